@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use aerodb_engine::order::{DISTANCE, RELEVANCE};
 use serde_json::Value;
 
-use super::condition::{Operator, RowCondition};
+use super::condition::{ColumnOperator, RowCondition};
 use super::scan;
 
 /// The arguments of a call, by the names of parameters without their `$`.
@@ -68,25 +68,27 @@ impl RowCondition {
             return Ok(Self::Compare { path, operator, operand });
         }
         let (bound, has_null) = match operator {
-            Operator::In => bind_list(&operand, ('(', ')'), arguments)?,
-            Operator::Contains | Operator::ContainedBy | Operator::Overlaps => {
+            ColumnOperator::In => bind_list(&operand, ('(', ')'), arguments)?,
+            ColumnOperator::Contains | ColumnOperator::ContainedBy | ColumnOperator::Overlaps => {
                 match bind_json(&operand, arguments)? {
                     Some(json) => (json, false),
                     None => bind_list(&operand, ('{', '}'), arguments)?,
                 }
             }
             // A distance from null is null.
-            Operator::Around(_) if is_one_null(&operand, arguments)? => return Ok(Self::Unknown),
-            Operator::Around(_) => match bind_json(&operand, arguments)? {
+            ColumnOperator::Around(_) if is_one_null(&operand, arguments)? => {
+                return Ok(Self::Unknown);
+            }
+            ColumnOperator::Around(_) => match bind_json(&operand, arguments)? {
                 Some(json) => (json, false),
                 None => (bind_text(&operand, arguments)?.unwrap_or_default(), false),
             },
             _ => match (bind_text(&operand, arguments)?, operator) {
                 (Some(bound), _) => (bound, false),
-                (None, Operator::Is) => ("null".to_owned(), false),
-                (None, Operator::Distinct) => {
+                (None, ColumnOperator::Is) => ("null".to_owned(), false),
+                (None, ColumnOperator::Distinct) => {
                     let operand = "not_null".to_owned();
-                    return Ok(Self::Compare { path, operator: Operator::Is, operand });
+                    return Ok(Self::Compare { path, operator: ColumnOperator::Is, operand });
                 }
                 (None, _) => return Ok(Self::Unknown),
             },
@@ -101,8 +103,8 @@ impl RowCondition {
     pub fn lack_search(conditions: &[Self], rank: &str) -> bool {
         let has = |test: &dyn Fn(&Self) -> bool| conditions.iter().any(|it| it.has(test));
         let is_ranking = |condition: &Self| match condition {
-            Self::Compare { operator: Operator::Text { .. }, .. } => rank == RELEVANCE,
-            Self::Compare { operator: Operator::Around("$near"), .. } => rank == DISTANCE,
+            Self::Compare { operator: ColumnOperator::Text { .. }, .. } => rank == RELEVANCE,
+            Self::Compare { operator: ColumnOperator::Around("$near"), .. } => rank == DISTANCE,
             _ => false,
         };
         has(&|condition| matches!(condition, Self::Unknown)) && !has(&is_ranking)

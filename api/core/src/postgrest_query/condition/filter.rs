@@ -3,7 +3,7 @@
 use aerodb_engine::json::Value;
 
 use super::reader::array_elements;
-use super::{Operator, RowCondition};
+use super::{ColumnOperator, RowCondition};
 use crate::postgrest_query::{QuerySyntaxError, TableSchema, scan};
 
 impl RowCondition {
@@ -38,12 +38,12 @@ impl RowCondition {
 fn compare(
     types: &TableSchema,
     path: &str,
-    operator: Operator,
+    operator: ColumnOperator,
     operand: &str,
     negated: bool,
 ) -> Result<Value, QuerySyntaxError> {
     // A search may name a text index in the place of a column.
-    let is_index = matches!(operator, Operator::Text { .. }) && types.is_text_index(path);
+    let is_index = matches!(operator, ColumnOperator::Text { .. }) && types.is_text_index(path);
     if !is_index {
         types.check(path)?;
     }
@@ -52,13 +52,13 @@ fn compare(
     let list = |values: Vec<Value>| Value::Array(values);
     let found = match operator {
         // These know no third answer: null is a value like any other.
-        Operator::Is => return is(types, path, operand, negated),
-        Operator::Distinct => {
+        ColumnOperator::Is => return is(types, path, operand, negated),
+        ColumnOperator::Distinct => {
             let operator = if negated { "$in" } else { "$nin" };
             return Ok(test(operator, list(types.values(path, operand)?)));
         }
-        Operator::Equal => test("$in", list(types.values(path, operand)?)),
-        Operator::In => {
+        ColumnOperator::Equal => test("$in", list(types.values(path, operand)?)),
+        ColumnOperator::In => {
             let items = scan::elements(scan::within(operand, '(', ')')?);
             let values = |text: fn(&str) -> &str| {
                 let values =
@@ -77,7 +77,7 @@ fn compare(
                 false => test("$in", values(|item| item)?),
             }
         }
-        Operator::Range(operator) => {
+        ColumnOperator::Range(operator) => {
             // A value of another type is neither greater nor less.
             any(types
                 .values(path, operand)?
@@ -85,13 +85,13 @@ fn compare(
                 .map(|value| test(operator, value))
                 .collect())
         }
-        Operator::Like { any_case } => test("$regex", Value::String(like(operand, any_case))),
-        Operator::Match { any_case } => {
+        ColumnOperator::Like { any_case } => test("$regex", Value::String(like(operand, any_case))),
+        ColumnOperator::Match { any_case } => {
             // As in PostgreSQL, a dot is any character, line breaks too.
             let flags = if any_case { "(?is)" } else { "(?s)" };
             test("$regex", Value::String(format!("{flags}{operand}")))
         }
-        Operator::Contains => match serde_json::from_str(operand) {
+        ColumnOperator::Contains => match serde_json::from_str(operand) {
             Ok(wanted @ (serde_json::Value::Object(_) | serde_json::Value::Array(_))) => {
                 contains(path, &wanted)
             }
@@ -102,7 +102,7 @@ fn compare(
                     .collect(),
             ),
         },
-        Operator::Around(operator) => {
+        ColumnOperator::Around(operator) => {
             let limits = aerodb_engine::json::Limits::default();
             let wanted = aerodb_engine::json::parse(operand.as_bytes(), &limits);
             let wanted = wanted.map_err(|_| {
@@ -116,7 +116,7 @@ fn compare(
                 wanted => test(operator, wanted),
             }
         }
-        Operator::Text { syntax, language, is_forgiving } => {
+        ColumnOperator::Text { syntax, language, is_forgiving } => {
             let text = |text: &str| Value::String(text.to_owned());
             let mut search = vec![
                 ("search".to_owned(), text(operand)),
@@ -127,10 +127,10 @@ fn compare(
             search.extend(is_forgiving.then(|| ("forgiving".to_owned(), Value::Bool(true))));
             test("$text", Value::Object(search))
         }
-        Operator::Overlaps => {
+        ColumnOperator::Overlaps => {
             test("$in", list(elements(types, path, operand)?.into_iter().flatten().collect()))
         }
-        Operator::ContainedBy => {
+        ColumnOperator::ContainedBy => {
             let allowed = list(elements(types, path, operand)?.into_iter().flatten().collect());
             let outside = object([("$elemMatch", object([("$nin", allowed)]))]);
             every(vec![test("$type", Value::String("array".into())), test("$not", outside)])

@@ -22,7 +22,7 @@ pub enum RowCondition {
         /// The column, as a path in the document.
         path: String,
         /// How it is compared.
-        operator: Operator,
+        operator: ColumnOperator,
         /// What it is compared with, as the client wrote it.
         operand: String,
     },
@@ -34,7 +34,7 @@ pub enum RowCondition {
 
 /// How a column is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operator {
+pub enum ColumnOperator {
     Equal,
     Distinct,
     Range(&'static str),
@@ -61,7 +61,7 @@ pub enum Operator {
     Around(&'static str),
 }
 
-impl Operator {
+impl ColumnOperator {
     fn named(name: &str) -> Option<Self> {
         let text = |syntax| Self::Text { syntax, language: None, is_forgiving: false };
         Some(match name {
@@ -96,7 +96,7 @@ impl RowCondition {
     pub fn null_test(&self) -> Option<(&str, bool)> {
         match self {
             Self::Not(condition) => condition.null_test().map(|(path, is_null)| (path, !is_null)),
-            Self::Compare { path, operator: Operator::Is, operand } => {
+            Self::Compare { path, operator: ColumnOperator::Is, operand } => {
                 match operand.to_ascii_lowercase().as_str() {
                     "null" => Some((path, true)),
                     "not_null" => Some((path, false)),

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use aerodb_engine::filter::FILTER_NODES_MAX;
 use aerodb_engine::search::text::TextLanguage;
 
-use super::{Operator, RowCondition};
+use super::{ColumnOperator, RowCondition};
 use crate::postgrest_query::{QuerySyntaxError, path, scan};
 
 /// Nested `and` and `or`, at most.
@@ -32,7 +32,7 @@ impl RowCondition {
         // Full-text search may name its language.
         let name = name.split_once('(').map_or(name, |(name, _)| name);
         let others = ["neq", "sl", "sr", "nxl", "nxr", "adj"];
-        Operator::named(name).is_some() || others.contains(&name)
+        ColumnOperator::named(name).is_some() || others.contains(&name)
     }
 
     /// Reads `id=gt.5,status=eq.open`: all of them must hold. Quotes keep commas in a value.
@@ -70,7 +70,7 @@ impl RowCondition {
         };
         let operator = match name.split_once('(') {
             Some((name, rules)) => search_by(name, rules.trim_end_matches(')'))?,
-            None => Operator::named(name),
+            None => ColumnOperator::named(name),
         };
         let Some(operator) = operator else {
             let known = "eq neq gt gte lt lte like ilike match imatch in is isdistinct cs cd ov fts plfts phfts wfts";
@@ -94,16 +94,18 @@ impl RowCondition {
 
 /// `fts(english)`: a search in texts of this language. `wfts(forgiving)`: one that forgives a wrong
 /// letter.
-fn search_by(name: &str, rules: &str) -> Result<Option<Operator>, QuerySyntaxError> {
-    let Some(Operator::Text { syntax, .. }) = Operator::named(name) else { return Ok(None) };
+fn search_by(name: &str, rules: &str) -> Result<Option<ColumnOperator>, QuerySyntaxError> {
+    let Some(ColumnOperator::Text { syntax, .. }) = ColumnOperator::named(name) else {
+        return Ok(None);
+    };
     if rules == "forgiving" {
-        return Ok(Some(Operator::Text { syntax, language: None, is_forgiving: true }));
+        return Ok(Some(ColumnOperator::Text { syntax, language: None, is_forgiving: true }));
     }
     let language = TextLanguage::from_name(rules).ok_or_else(|| {
         let known = TextLanguage::ALL.map(TextLanguage::name).join(" ");
         QuerySyntaxError::new(rules, format!("`forgiving`, or one of the languages {known}"))
     })?;
-    Ok(Some(Operator::Text { syntax, language: Some(language), is_forgiving: false }))
+    Ok(Some(ColumnOperator::Text { syntax, language: Some(language), is_forgiving: false }))
 }
 
 /// Reads lists of conditions from left to right.

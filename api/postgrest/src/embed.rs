@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::time::Duration;
 
 use aerodb_engine::filter::Filter;
@@ -11,7 +12,8 @@ use aerodb_engine::view::ListQuery;
 use bytes::Bytes;
 
 use super::embedded_lists::{EmbeddedLists, ListForm, add};
-use super::error::{RestError, RestFailure};
+use super::embedding_budget::EmbeddingBudget;
+use super::error::RestFailure;
 use super::grouped_rows::GroupedRows;
 use super::relations::{CollectionRelation, find_relation};
 use super::request::{RowSelection, UrlQuery};
@@ -25,8 +27,6 @@ use aerodb_api_core::postgrest_query::{
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
 use aerodb_api_http::error::{Code, Problem};
 
-/// Rows of all embedded collections of one answer, at most.
-const EMBEDDED_ROWS_MAX: usize = 20_000;
 /// Ids of one lookup: as many as a list in a filter takes.
 pub(super) const IDS_MAX: usize = 1_000;
 /// Documents that are read by their ids at once, at most: such a read may run on the request's own
@@ -43,8 +43,8 @@ pub(super) struct Embedder<'a> {
     pub(super) revision: u64,
     /// What is asked of the rows and of those that are embedded.
     pub(super) query: &'a UrlQuery,
-    /// How many rows may still be embedded.
-    pub(super) left: usize,
+    /// What may still be embedded.
+    pub(super) left: EmbeddingBudget,
 }
 
 impl<'a> Embedder<'a> {
@@ -54,7 +54,7 @@ impl<'a> Embedder<'a> {
         revision: u64,
         query: &'a UrlQuery,
     ) -> Self {
-        Self { state, caller, revision, query, left: EMBEDDED_ROWS_MAX }
+        Self { state, caller, revision, query, left: EmbeddingBudget::default() }
     }
 
     /// Refuses what [`Self::embed`] would refuse whatever the rows are. It reads no document: a
@@ -167,6 +167,7 @@ impl<'a> Embedder<'a> {
                         writer.write(child, &mut text)?;
                         let first = links.partition_point(|(far, _)| *far < id);
                         for (_, near) in links[first..].iter().take_while(|(far, _)| *far == id) {
+                            self.left.take(0, text.len())?;
                             lists.of(near).into_iter().for_each(|list| list.copy(&text));
                         }
                     }
@@ -193,12 +194,14 @@ impl<'a> Embedder<'a> {
             writer.write(child, &mut text)?;
             places.extend(child.key("id").map(|id| (id, begin..text.len())));
         }
-        let text = Bytes::from(text);
+        let (text, mut bytes) = (Bytes::from(text), 0);
         add(rows, wanted, |row| {
             let place = row.key(column).and_then(|id| places.get(&id));
+            bytes += place.map_or(0, Range::len);
             place.map_or(Bytes::from_static(NULL_TEXT), |place| text.slice(place.clone()))
         });
-        Ok(())
+        // The answer has a copy for each row that refers to it.
+        Ok(self.left.take(0, bytes.saturating_sub(text.len()))?)
     }
 
     /// The rows of `target` whose `column` holds one of `ids`, in their order, with what they
@@ -260,7 +263,7 @@ impl<'a> Embedder<'a> {
         let mut found = Vec::with_capacity(ids.len());
         for ids in ids.chunks(FETCHED_MAX) {
             let some = documents.get_many(ids).await?;
-            self.count(some.len())?;
+            self.left.read(&some)?;
             found.extend(some.into_iter().map(DocumentRow::new));
         }
         Ok(found)
@@ -298,22 +301,13 @@ impl<'a> Embedder<'a> {
                 }
                 page => page?,
             };
-            self.count(page.items.len())?;
+            self.left.read(&page.items)?;
             found.extend(page.items.into_iter().map(DocumentRow::new));
             match page.next_cursor {
                 Some(cursor) => query.cursor = Some(cursor),
                 None => return Ok(found),
             }
         }
-    }
-
-    /// Counts embedded rows, of which an answer has so many at most.
-    pub(super) fn count(&mut self, rows: usize) -> Result<(), RestError> {
-        self.left = self.left.checked_sub(rows).ok_or_else(|| {
-            RestError::new(400, "54000", format!("more than {EMBEDDED_ROWS_MAX} rows are embedded"))
-                .hint("ask for fewer rows, or for the other collection by itself")
-        })?;
-        Ok(())
     }
 
     /// The filters for `!inner`: only rows that have such a row of the other collection. With

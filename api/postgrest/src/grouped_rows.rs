@@ -211,7 +211,7 @@ impl Embedder<'_> {
             found.extend(groups.items);
         }
         // One group for each id costs no more than the rows that have these ids.
-        self.count(if within.is_some() { found.len().saturating_sub(apart) } else { 0 })?;
+        self.left.take(if within.is_some() { found.len().saturating_sub(apart) } else { 0 }, 0)?;
         let mut rows: Vec<DocumentRow> = found.into_iter().map(DocumentRow::new).collect();
         Box::pin(self.embed(collection, &mut rows, &plan.embedded, place)).await?;
         let group = |row: &DocumentRow| {

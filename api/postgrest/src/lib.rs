@@ -9,6 +9,7 @@ mod client;
 mod embed;
 mod embedded_lists;
 mod embedded_order;
+mod embedding_budget;
 mod error;
 mod function_rows;
 mod grouped_rows;

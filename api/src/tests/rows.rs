@@ -612,3 +612,21 @@ async fn rows_of_functions_are_selected_like_others() {
     drop(routes);
     api.end().await;
 }
+
+#[tokio::test]
+async fn embedded_rows_are_bounded_by_their_bytes() {
+    let api = TestApi::with_notes().await;
+    let large = json!({ "id": "dan", "text": "x".repeat(900_000) });
+    api.write(Method::POST, "/api/people", large.to_string()).await;
+    for _ in 0..21 {
+        let notes = json!(vec![json!({ "author": "dan" }); 1_000]);
+        api.write(Method::POST, "/api/notes", notes.to_string()).await;
+    }
+    let many = api.expect("GET people?id=eq.dan&select=id,notes(id)", &[], "200 dan").await.json();
+    assert_eq!(many[0]["notes"].as_array().map(Vec::len), Some(21_000));
+    // Each note would have a copy of the text.
+    let refused = api.expect("GET notes?select=people(text)", &[], "400 54000").await.json();
+    assert_eq!(refused["message"], "more than 256 MiB are embedded");
+    assert_eq!(api.rest("GET notes?select=people(id)", &[]).await.status, 200);
+    api.end().await;
+}

@@ -12,8 +12,9 @@ mod sequence;
 pub(crate) use catalog_changes::{random_catalog_changes, together};
 pub(crate) use commands::{
     IDS, SECRET, SeededRandom, ack, bootstrap, caller, command, create, create_index, create_with,
-    delete, drop, drop_index, drop_policy, insert, keyed, patch, patch_or_create, policy, put,
-    random, relate, restore, set_schema, sign_in, snapshot, transact, upsert, user_caller, when,
+    delete, drop, drop_index, drop_policy, index_upkeep, insert, keyed, patch, patch_or_create,
+    policy, put, random, relate, restore, set_schema, sign_in, snapshot, transact, upsert,
+    user_caller, when,
 };
 pub(crate) use leader::{START_MS, TestLeader, outcome};
 pub(crate) use node::{TestEngine, copy_dir, env, replay};

@@ -271,3 +271,31 @@ async fn searches_find_what_each_caller_should_find_on_every_node() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_finds_groups_of_many_vectors_by_itself() {
+    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let client = cluster.client(1);
+    client.post("/admin/collections", &json!({ "name": "notes" })).await.unwrap().ok().unwrap();
+    let index = json!({ "name": "v", "vector": { "path": "v", "dimensions": 4 } });
+    client.post("/admin/collections/notes/indexes", &index).await.unwrap().ok().unwrap();
+    let dice = &mut SeededDice(1);
+    let vectors: Vec<[f64; 4]> = (0..20_000).map(|_| [(); 4].map(|()| number(dice))).collect();
+    for from in (0..vectors.len()).step_by(1_000) {
+        let batch = (from..from + 1_000).map(|n| json!({ "id": format!("v{n}"), "v": vectors[n] }));
+        client.post("/api/notes", &batch.collect()).await.unwrap().ok().unwrap();
+    }
+    let grouped = || async {
+        let index = client.get("/admin/collections/notes/indexes/v").await?.ok()?.body;
+        anyhow::ensure!(index["trained_documents"] == vectors.len(), "{index}");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "groups of vectors", grouped).await.unwrap();
+    let filter = json!({ "v": { "$near": { "vector": vectors[7] } } });
+    let search = json!({ "filter": filter, "order": "_distance", "limit": 1 });
+    for id in cluster.ids() {
+        let found = cluster.client(id).post("/api/notes/query", &search).await.unwrap();
+        assert_eq!(found.ok().unwrap().body["items"][0]["id"], "v7", "node {id}");
+    }
+    cluster.wait_converged(SOON).await.unwrap();
+}

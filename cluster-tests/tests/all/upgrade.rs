@@ -116,6 +116,32 @@ async fn restore_backup_of(released: &Path, cluster: &Cluster) {
     assert_eq!(kept.body["n"], 7);
 }
 
+/// Times in an indexed field, whose order as texts is not that of their moments.
+async fn write_times(cluster: &Cluster) {
+    let schema = json!({ "properties": { "at": { "type": "string", "format": "date-time" } } });
+    let times = json!([
+        { "id": "early", "at": "2026-01-01T12:00:00+05:00" },
+        { "id": "late", "at": "2026-01-01T09:00:00Z" },
+    ]);
+    for (path, body) in [
+        ("/admin/collections", json!({ "name": "times", "schema": schema })),
+        ("/admin/collections/times/indexes", json!({ "name": "at", "fields": ["at"] })),
+        ("/api/times", times),
+    ] {
+        cluster.client(1).post(path, &body).await.unwrap().ok().unwrap();
+    }
+}
+
+/// The leader has the index built anew by itself.
+async fn wait_for_order_of_moments(cluster: &Cluster) {
+    let is_in_order = || async {
+        let page = cluster.client(1).get("/api/times?order=at").await?.ok()?.body;
+        ensure!(page["items"][0]["id"] == "early", "{page}");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "times in the order of their moments", is_in_order).await.unwrap();
+}
+
 async fn upgrade_from(released: &Path) {
     let today = binary().unwrap();
     let cluster =
@@ -123,6 +149,7 @@ async fn upgrade_from(released: &Path) {
             .await
             .unwrap();
     restore_backup_of(released, &cluster).await;
+    write_times(&cluster).await;
     let load =
         BackgroundLoad::start(&cluster, Work { clients: 6, ..Work::default() }).await.unwrap();
     let upgrade = RollingUpgradeTest { cluster, load };
@@ -138,6 +165,7 @@ async fn upgrade_from(released: &Path) {
     upgrade.replace(3, &today).await;
     upgrade.is_finished().await;
     upgrade.lead(3).await;
+    wait_for_order_of_moments(&upgrade.cluster).await;
 
     let RollingUpgradeTest { cluster, load } = upgrade;
     let report = load.stop().await;

@@ -35,8 +35,12 @@ pub(super) fn check(
         )
     );
     // A service writes for itself, or for a caller, which is then checked as any other.
-    let by_service =
-        matches!(command.op, Some(Op::System(_) | Op::NoteBackup(_))) && command.caller.is_none();
+    let by_service = command.caller.is_none()
+        && match &command.op {
+            Some(Op::System(_) | Op::NoteBackup(_)) => true,
+            Some(Op::ChangeSettings(change)) => is_index_upkeep(change),
+            _ => false,
+        };
     if internal || by_service {
         return Ok(Ok(None));
     }
@@ -62,6 +66,18 @@ pub(super) fn check(
         }
         Ok(_) => Err(refusal("forbidden", "this key or user may not do that")),
     })
+}
+
+/// Whether a change only has indexes made again, as nodes ask by themselves: with new centres, where
+/// they lack entries, or where an older version has compared times as texts.
+fn is_index_upkeep(change: &proto::ChangeSettings) -> bool {
+    let upkeep = proto::ChangeSettings {
+        collection: change.collection.clone(),
+        lacking_indexes: change.lacking_indexes.clone(),
+        trained_index: change.trained_index.clone(),
+        ..proto::ChangeSettings::default()
+    };
+    *change == upkeep
 }
 
 /// Whether policies can say what of this is allowed.

@@ -23,6 +23,11 @@ pub(crate) fn command(op: Op) -> Command {
     Command { caller: Some(caller()), op: Some(op), ..Command::default() }
 }
 
+/// A change that a node asks for by itself: it has no caller.
+pub(crate) fn index_upkeep(change: proto::ChangeSettings) -> Command {
+    Command { op: Some(Op::ChangeSettings(change)), ..Command::default() }
+}
+
 pub(crate) fn bootstrap(feature_level: u32) -> Command {
     let service_key = proto::NewDocument {
         id: caller().key_id,

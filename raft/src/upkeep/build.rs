@@ -23,6 +23,8 @@ const BUILD_STEPS_UNDER_WAY: usize = 2;
 /// decided on.
 const CHECK_DOCUMENTS_PER_STEP: u64 = 2_000;
 const CHECK_BYTES_PER_STEP: usize = 2 << 20;
+/// Refusals of a step whose cause passes by itself.
+const PASSING_REFUSALS: [&str; 2] = ["prepared_too_early", "restoring"];
 /// A pause before a build goes on that could not.
 const BUILD_PAUSE: Duration = Duration::from_millis(200);
 
@@ -173,7 +175,15 @@ fn read_behind(
 pub(super) async fn submit(consensus: &NodeConsensus, op: Op) -> bool {
     let command = Command { op: Some(op), ..Command::default() };
     match consensus.submitter.submit_internal(command, Instant::now() + PATIENCE).await {
-        Ok(outcome) => !matches!(outcome.result, Some(outcome::Result::Refusal(_))),
+        Ok(proto::Outcome { result: Some(outcome::Result::Refusal(refusal)), .. }) => {
+            let (code, detail) = (refusal.code.as_str(), refusal.detail.as_str());
+            match PASSING_REFUSALS.contains(&code) {
+                true => tracing::debug!(code, detail, "work on an index or a schema is put off"),
+                false => tracing::warn!(code, detail, "work on an index or a schema is refused"),
+            }
+            false
+        }
+        Ok(_) => true,
         Err(error) => {
             tracing::debug!(%error, "a step of an index's build, or of a schema's check, is put off");
             false

@@ -1,7 +1,7 @@
 //! Fields that are compared as moments: from when on, and what becomes of their indexes.
 
 use super::*;
-use crate::testing::{command, insert, set_schema};
+use crate::testing::{command, index_upkeep, insert, set_schema};
 
 const SCHEMA: &str = r#"{"properties":{"at":{"format":"date-time"}}}"#;
 
@@ -120,7 +120,7 @@ fn date_times_are_compared_as_texts_until_the_upgrade_is_finished() {
     leader.apply();
     assert_eq!(fields(&leader), [""; 0]);
     let change = unsettled(&leader).expect("an older version has left it");
-    leader.submit(&command(Op::ChangeSettings(change)));
+    leader.submit(&index_upkeep(change));
     leader.apply();
     assert_eq!((fields(&leader), unsettled(&leader)), (vec!["at".to_owned()], None));
 }

@@ -5,7 +5,7 @@ use proto::effect::Kind;
 
 use super::*;
 use crate::apply::ApplyPayload;
-use crate::testing::{command, delete, insert};
+use crate::testing::{delete, index_upkeep, insert, show};
 
 /// Inserts a document as a program that knows no index of it.
 fn insert_without_entries(leader: &mut TestLeader, body: &str) {
@@ -40,7 +40,9 @@ fn index_that_lacks_an_entry_is_made_again() {
     assert!(view.collection("c").unwrap().indexes[0].lacks_entries, "it serves no query");
     let due = view.due_replacement().unwrap().expect("it has to be made again");
     assert_eq!(due.lacking_indexes, [1]);
-    leader.submit(&command(Op::ChangeSettings(due)));
+    let more = proto::ChangeSettings { drop_schema: true, ..due.clone() };
+    assert!(show(&leader.decide(&index_upkeep(more))).contains("unauthorized"));
+    leader.submit(&index_upkeep(due));
     leader.build(10);
     let view = leader.node.view();
     let collection = view.collection("c").unwrap();

@@ -194,7 +194,7 @@ impl ListQuery {
 }
 
 /// Whether some conditions have a search that gives documents this rank.
-fn asks(conditions: &[FilterCondition], rank: &str) -> bool {
+pub(super) fn asks(conditions: &[FilterCondition], rank: &str) -> bool {
     let is_search = |test: &FieldTest| match test {
         FieldTest::Text(_) => rank == RELEVANCE,
         FieldTest::Near(_) => rank == DISTANCE,

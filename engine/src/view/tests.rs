@@ -21,6 +21,7 @@ mod groups;
 mod limits;
 mod memory_reads;
 pub(super) mod model;
+mod preselection;
 mod reads;
 mod searches;
 mod sequences;

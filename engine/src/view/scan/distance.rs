@@ -2,7 +2,8 @@
 //!
 //! Places are looked for in growing circles, until there are enough. Of vectors, the groups around
 //! the wanted one are looked through; what their entries tell is a little less exact than the
-//! documents, which then decide. Without an index, all documents are asked.
+//! documents, which then decide. Without an index, all documents are asked, and so are a few
+//! preselected ones.
 
 use std::sync::Arc;
 
@@ -12,6 +13,8 @@ use aerodb_search::vectors::PackedVector;
 
 use super::deadline;
 use super::entries::IndexWalk;
+use super::other_conditions::EarlyCheck;
+use super::preselection::PreselectedIds;
 use super::ranked::{
     CANDIDATES_MIN, FETCHED_MAX, FirstOnes, RankedId, RankedRun, RankedSource, candidates_max,
 };
@@ -42,6 +45,13 @@ const ENTRIES_MIN: usize = 5_000;
 const GROUPS_SHARE: usize = 32;
 /// How many times more entries are compared by their documents than are wanted.
 const COMPARED_FACTOR: usize = 2;
+/// Preselected documents up to which no group of vectors is left out.
+const EXACT_DOCUMENTS_MAX: usize = if cfg!(test) { 200 } else { 1_000 };
+/// Preselected entries that are looked through for each one that is compared: they lie in many more
+/// groups than as many others.
+const PRESELECTED_PER_VECTOR: usize = 4;
+/// Entries that are looked through in the time that the distance of one document takes.
+const ENTRIES_PER_DOCUMENT: u64 = 50;
 /// Entries or documents between two checks of the deadline.
 const STEPS_PER_CHECK: usize = 4_096;
 
@@ -169,12 +179,14 @@ impl<'a> RankedRun<'a> {
             }
             _ => None,
         });
+        let documents = self.view.counts(self.collection)?.documents;
+        let are_cheaper = |ids: &[Vec<u8>]| ids.len() as u64 * ENTRIES_PER_DOCUMENT <= documents;
         match found {
-            Some(source) => Ok(source),
+            Some(source) if !self.few_preselected().is_some_and(are_cheaper) => Ok(source),
             None if self.collection.full_scans_forbidden => {
                 Err(QueryError::FullScan { collection: self.collection.name.clone() })
             }
-            None => Ok(Box::new(NearDocuments { run, path, near })),
+            _ => Ok(Box::new(NearDocuments { run, path, near })),
         }
     }
 }
@@ -213,7 +225,7 @@ impl RankedSource for NearPlaces<'_> {
                 let rank = (self.center.distance(cell.place()) * PLACE_STEPS).round() as i64;
                 let id = walk.id()?;
                 let is_behind = behind.is_none_or(|behind| (rank, id) > (behind.0, &behind.1[..]));
-                if is_behind && (is_last || rank <= complete) {
+                if is_behind && (is_last || rank <= complete) && self.run.may_match(id) {
                     first.add(rank, id);
                 }
             }
@@ -301,12 +313,14 @@ impl NearVectors<'_> {
         let least = groups.len().div_ceil(GROUPS_SHARE);
         let steps_max = (entries * ENTRIES_PER_VECTOR).max(ENTRIES_MIN);
         let mut first = FirstOnes::new(entries);
-        let (mut steps, mut is_all) = (0, true);
+        let met_min = self.run.preselected.map_or(0, |_| entries * PRESELECTED_PER_VECTOR);
+        let reads_all = is_exact || self.run.few_preselected().is_some();
+        let (mut steps, mut met, mut is_all) = (0, 0, true);
         // How much nearer than its rank one of the first may be, at most.
         let mut error = 0_u64;
         for (place, group) in groups.into_iter().enumerate() {
-            let is_enough = steps >= steps_max && first.found.len() >= entries;
-            if place >= least && is_enough && !is_exact {
+            let is_enough = steps >= steps_max && met >= met_min && first.found.len() >= entries;
+            if place >= least && is_enough && !reads_all {
                 is_all = false;
                 break;
             }
@@ -316,6 +330,10 @@ impl NearVectors<'_> {
                 if steps % STEPS_PER_CHECK == 0 {
                     deadline::check(self.run.expired)?;
                 }
+                if self.run.preselected.is_some() && !self.run.may_match(walk.id()?) {
+                    continue;
+                }
+                met += 1;
                 let distance = own.packed(walk.key()?).and_then(|packed| target.distance(packed));
                 let distance =
                     distance.ok_or_else(|| Error::malformed("a vector index", "a key is short"))?;
@@ -338,13 +356,13 @@ impl NearVectors<'_> {
             false => found.len(),
         };
         let (found, further) = found.split_at(read_first);
-        let mut exact = self.run.ranked(found.iter(), self.path, self.near)?;
+        let mut exact = self.run.ranked(found.iter().map(estimated), self.path, self.near)?;
         let last = wanted.checked_sub(1).and_then(|last| exact.get(last)).map(|(rank, _)| *rank);
         let may_be_nearer = |(rank, _): &&RankedId| match (last, rank.checked_sub_unsigned(error)) {
             (Some(last), Some(least)) => least <= last,
             _ => true,
         };
-        let further = further.iter().filter(may_be_nearer);
+        let further = further.iter().filter(may_be_nearer).map(estimated);
         exact.extend(self.run.ranked(further, self.path, self.near)?);
         exact.sort_unstable();
         exact.retain(|place| behind.is_none_or(|behind| place > behind));
@@ -352,7 +370,14 @@ impl NearVectors<'_> {
     }
 }
 
-/// All documents, where no index has the field.
+/// A document, and its rank as far as an entry tells it.
+type EstimatedId<'i> = (Option<i64>, &'i [u8]);
+
+fn estimated((rank, id): &RankedId) -> EstimatedId<'_> {
+    (Some(*rank), id)
+}
+
+/// All documents that may match, where they are few or no index has the field.
 struct NearDocuments<'a> {
     run: RankedRun<'a>,
     path: &'a FieldPath,
@@ -361,7 +386,14 @@ struct NearDocuments<'a> {
 
 impl RankedSource for NearDocuments<'_> {
     fn best(&self, behind: Option<&RankedId>, wanted: usize) -> Result<Vec<RankedId>, QueryError> {
-        let RankedRun { view, collection, revision, expired, .. } = self.run;
+        let RankedRun { view, collection, revision, expired, preselected, .. } = self.run;
+        if let Some(ids) = preselected {
+            let ids = ids.as_slice().iter().map(|id| (None, id.as_slice()));
+            let mut ranked = self.run.ranked(ids, self.path, self.near)?;
+            ranked.retain(|place| behind.is_none_or(|behind| place > behind));
+            ranked.truncate(wanted);
+            return Ok(ranked);
+        }
         let mut members = MemberNames::default();
         members.add(self.path);
         let (mut reader, mut first) = (BodyReader::new(members), FirstOnes::new(wanted));
@@ -385,15 +417,23 @@ impl RankedSource for NearDocuments<'_> {
 }
 
 impl<'a> RankedRun<'a> {
+    /// The preselected ids, if they are so few that their order is exact.
+    fn few_preselected(&self) -> Option<&'a [Vec<u8>]> {
+        self.preselected
+            .map(PreselectedIds::as_slice)
+            .filter(|ids| ids.len() <= EXACT_DOCUMENTS_MAX)
+    }
+
     fn walk(&self, index: &'a CompiledIndex, ranges: Vec<EntryRange>) -> IndexWalk<'a> {
         let Self { view, collection, revision, expired, .. } = *self;
         IndexWalk::new(view, collection.id, index, revision, ranges, false).in_one().until(expired)
     }
 
-    /// Some documents, by their own ranks.
+    /// Some documents, by their own ranks. Those that the other conditions sort out keep their
+    /// estimates: they only tell the page how far the search has come.
     fn ranked<'f>(
         &self,
-        found: impl Iterator<Item = &'f RankedId>,
+        ids: impl Iterator<Item = EstimatedId<'f>>,
         path: &FieldPath,
         near: &NearTest,
     ) -> Result<Vec<RankedId>, QueryError> {
@@ -401,16 +441,20 @@ impl<'a> RankedRun<'a> {
         let prefix = collection.id.to_be_bytes();
         let mut members = MemberNames::default();
         members.add(path);
-        let mut reader = BodyReader::new(members);
-        let ids: Vec<&[u8]> = found.map(|(_, id)| id.as_slice()).collect();
+        let (mut reader, mut early) = (BodyReader::new(members), EarlyCheck::new(self.others));
+        let ids: Vec<EstimatedId<'_>> = ids.collect();
         let mut ranked = Vec::with_capacity(ids.len());
         for ids in ids.chunks(FETCHED_MAX) {
             deadline::check(expired)?;
             let mut wanted = PackedKeys::with_capacity(ids.len());
-            ids.iter().for_each(|id| wanted.push(keys::doc_parts(&prefix, id)));
+            ids.iter().for_each(|(_, id)| wanted.push(keys::doc_parts(&prefix, id)));
             let documents = view.documents_of(collection.id, &wanted, revision)?;
-            for (id, document) in ids.iter().zip(documents) {
+            for ((estimate, id), document) in ids.iter().zip(documents) {
                 let Some(document) = document else { continue };
+                if !early.passes(&document.body)? {
+                    ranked.extend(estimate.map(|rank| (rank, id.to_vec())));
+                    continue;
+                }
                 let value = reader.read(&document.body);
                 let value = value.map_err(|error| Error::malformed("a document", error))?;
                 ranked.extend(rank_of(path, near, value).map(|rank| (rank, id.to_vec())));

@@ -11,6 +11,8 @@ use aerodb_proto::Collection;
 use bytes::Bytes;
 
 use super::deadline::{self, DeadlineCheck};
+use super::other_conditions::{EarlyCheck, other_conditions};
+use super::preselection::PreselectedIds;
 use crate::body::BodyReader;
 use crate::error::Error;
 use crate::filter::Filter;
@@ -93,6 +95,10 @@ pub(super) struct RankedRun<'a> {
     pub(super) query: &'a ListQuery,
     pub(super) revision: u64,
     pub(super) expired: DeadlineCheck<'a>,
+    /// The conditions beside the search.
+    pub(super) others: Option<&'a Filter>,
+    /// The only documents that may match, if they are few.
+    pub(super) preselected: Option<&'a PreselectedIds>,
 }
 
 /// What a cursor has kept: the last place, and what the order depends on.
@@ -128,7 +134,10 @@ impl StateView {
         if query.order.is_combined() {
             return self.list_combined(collection, query, expired);
         }
-        let now = RankedRun { view: self, collection, query, revision: self.revision(), expired };
+        let others = other_conditions(query);
+        let (revision, others, preselected) = (self.revision(), others.as_ref(), None);
+        let now =
+            RankedRun { view: self, collection, query, revision, expired, others, preselected };
         if query.order.is_by_relevance() && now.lacks_words() {
             // Without a word to go by, all are alike.
             let by_id = ListQuery { order: SortOrder::default(), ..query.clone() };
@@ -139,7 +148,9 @@ impl StateView {
             None => None,
             Some(place) => Some(RankedStart::read(place).ok_or_else(cursor::invalid)?),
         };
-        let run = RankedRun { view: self, collection, query, revision, expired };
+        let run = RankedRun { revision, ..now };
+        let preselected = run.preselect()?;
+        let run = RankedRun { preselected: preselected.as_ref(), ..run };
         let source = match query.order.is_by_relevance() {
             true => run.by_relevance(start.as_ref())?,
             false => run.by_distance()?,
@@ -164,6 +175,11 @@ impl StateView {
 }
 
 impl RankedRun<'_> {
+    /// Whether the other conditions leave this document, as far as that is known.
+    pub(super) fn may_match(&self, id: &[u8]) -> bool {
+        self.preselected.is_none_or(|ids| ids.contains(id))
+    }
+
     fn page(
         &self,
         source: &dyn RankedSource,
@@ -215,6 +231,7 @@ struct RankedPage<'a> {
     /// What documents are checked against.
     filter: Option<&'a Filter>,
     policies_now: Option<crate::policy::DocumentAccess>,
+    early: EarlyCheck<'a>,
     reader: BodyReader,
     items: Vec<Bytes>,
     bytes: usize,
@@ -232,6 +249,7 @@ impl<'a> RankedPage<'a> {
             run,
             filter,
             policies_now: run.query.policies_now(run.view, run.collection, run.revision),
+            early: EarlyCheck::new(run.others),
             reader: BodyReader::new(run.query.members_with(filter)),
             items: Vec::new(),
             bytes: 0,
@@ -248,7 +266,7 @@ impl<'a> RankedPage<'a> {
         candidates: &[RankedId],
         skip: &mut usize,
     ) -> Result<bool, QueryError> {
-        let RankedRun { view, collection, query, revision, expired } = *self.run;
+        let RankedRun { view, collection, query, revision, expired, .. } = *self.run;
         deadline::check(expired)?;
         let prefix = collection.id.to_be_bytes();
         let mut wanted = PackedKeys::with_capacity(candidates.len());
@@ -261,6 +279,9 @@ impl<'a> RankedPage<'a> {
             };
             self.cost.examined += 1;
             self.cost.examined_bytes += document.body.len() as u64;
+            if !self.early.passes(&document.body)? {
+                continue;
+            }
             let value = self.reader.read(&document.body);
             let value = value.map_err(|error| Error::malformed("a document", error))?;
             let id = std::str::from_utf8(id).map_err(|e| Error::malformed("an id", e))?;

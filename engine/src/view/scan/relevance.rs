@@ -14,6 +14,7 @@ use aerodb_search::text::{RelevanceScale, TermGroup, WordWeight};
 
 use super::deadline::{self, DeadlineCheck};
 use super::entries::IndexWalk;
+use super::preselection::PreselectedIds;
 use super::ranked::{FirstOnes, RankedId, RankedRun, RankedSource, RankedStart, candidates_max};
 use crate::error::Error;
 use crate::index::{CompiledIndex, EntryRange, EntryRole, SearchIndex, entries_of_terms};
@@ -46,6 +47,7 @@ struct SearchRun<'a> {
     words: Vec<SearchWord>,
     scale: RelevanceScale,
     expired: DeadlineCheck<'a>,
+    preselected: Option<&'a PreselectedIds>,
 }
 
 /// A word, in all forms that count.
@@ -72,9 +74,10 @@ impl<'a> RankedRun<'a> {
             let problem = "to order by relevance, a text index has to have the fields of the filter's `$text`";
             return Err(QueryError::InvalidOrder(problem.to_owned()));
         };
-        let Self { view, collection, query, revision, expired } = *self;
+        let Self { view, collection, query, revision, expired, preselected, .. } = *self;
         let scale = RelevanceScale { documents: 0, entries: 0 };
-        let mut run = SearchRun { view, collection, index, revision, words, scale, expired };
+        let mut run =
+            SearchRun { view, collection, index, revision, words, scale, expired, preselected };
         match start {
             None if query.policy_conditions > 0 => run.assume(),
             None => run.measure()?,
@@ -158,6 +161,7 @@ impl RankedSource for SearchRun<'_> {
         let has_required = self.words.iter().any(|word| word.is_required);
         let mut best = FirstOnes::new(wanted);
         let (mut met, mut id) = (0, Vec::new());
+        let mut preselected = self.preselected.map(PreselectedIds::as_slice);
         loop {
             // The next document that may have all words that it must have.
             let required = || words.iter().filter(|walk| walk.word.is_required);
@@ -165,6 +169,13 @@ impl RankedSource for SearchRun<'_> {
                 true if required().any(|walk| walk.is_done) => None,
                 true => required().map(|walk| &walk.id).max(),
                 false => words.iter().filter(|walk| !walk.is_done).map(|walk| &walk.id).min(),
+            };
+            let next = match &mut preselected {
+                None => next,
+                Some(rest) => next.and_then(|next| {
+                    *rest = &rest[rest.partition_point(|id| id < next)..];
+                    rest.first()
+                }),
             };
             let Some(next) = next else { break };
             id.clone_from(next);
@@ -175,7 +186,8 @@ impl RankedSource for SearchRun<'_> {
             if met % DOCUMENTS_PER_CHECK == 0 {
                 deadline::check(self.expired)?;
             }
-            if words.iter().any(|walk| walk.word.is_required && !walk.is_at(&id)) {
+            let lacks_word = words.iter().any(|walk| walk.word.is_required && !walk.is_at(&id));
+            if lacks_word || !words.iter().any(|walk| walk.is_at(&id)) {
                 continue;
             }
             let here = words.iter().filter(|walk| walk.is_at(&id));

@@ -37,7 +37,7 @@ const SEARCHES: [&str; 14] = [
     "nothing",
 ];
 
-fn build(leader: &mut TestLeader) {
+pub(super) fn build(leader: &mut TestLeader) {
     while leader.build_step(7).is_some() {
         leader.append();
         leader.apply();
@@ -495,7 +495,7 @@ fn nearest_documents_come_first() {
     // With groups, the index is made again, and most of the nearest are still found.
     let centers = view.due_centers(&|| false).unwrap().expect("there are many vectors");
     drop(view);
-    leader.submit(&command(Op::ChangeSettings(centers)));
+    leader.submit(&crate::testing::index_upkeep(centers));
     build(&mut leader);
     let view = leader.node.view();
     let collection = view.collection("c").unwrap();

@@ -1,0 +1,47 @@
+//! What a filter and the policies ask beside the search that gives the order.
+
+use crate::body::BodyReader;
+use crate::error::Error;
+use crate::filter::{Filter, FilterCondition};
+use crate::json::MemberNames;
+use crate::order::{DISTANCE, RELEVANCE};
+use crate::view::list::{ListQuery, asks};
+
+/// The other conditions of `query`, if it has any. Every document that matches meets them.
+pub(super) fn other_conditions(query: &ListQuery) -> Option<Filter> {
+    let rank = if query.order.is_by_relevance() { RELEVANCE } else { DISTANCE };
+    let mut conditions = Vec::new();
+    add_without_search(&query.filter.as_ref()?.conditions, rank, &mut conditions);
+    (!conditions.is_empty()).then_some(Filter { conditions })
+}
+
+fn add_without_search(conditions: &[FilterCondition], rank: &str, to: &mut Vec<FilterCondition>) {
+    for condition in conditions {
+        match condition {
+            FilterCondition::And(filters) => {
+                filters.iter().for_each(|filter| add_without_search(&filter.conditions, rank, to));
+            }
+            _ if asks(std::slice::from_ref(condition), rank) => {}
+            _ => to.push(condition.clone()),
+        }
+    }
+}
+
+/// Sorts documents out by the other conditions, before their long vectors or texts are parsed.
+pub(super) struct EarlyCheck<'a>(Option<(&'a Filter, BodyReader)>);
+
+impl<'a> EarlyCheck<'a> {
+    pub(super) fn new(others: Option<&'a Filter>) -> Self {
+        Self(others.map(|filter| {
+            let mut members = MemberNames::default();
+            filter.each_path(&mut |path| members.add(path));
+            (filter, BodyReader::new(members))
+        }))
+    }
+
+    pub(super) fn passes(&mut self, body: &[u8]) -> Result<bool, Error> {
+        let Some((filter, reader)) = &mut self.0 else { return Ok(true) };
+        let members = reader.read(body).map_err(|error| Error::malformed("a document", error))?;
+        Ok(filter.matches(members))
+    }
+}

@@ -4,13 +4,15 @@
 //! checked before anything is done with it. RocksDB's own `CURRENT`, `MANIFEST-*` and `OPTIONS-*`
 //! are files like any other.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use aerodb_proto as proto;
 use prost::Message;
 
+use super::SnapshotDir;
 use crate::convert;
 use crate::types::SnapshotMeta;
 
@@ -43,8 +45,12 @@ impl From<InvalidManifest> for io::Error {
     }
 }
 
-/// The files of the snapshot in `dir`, sorted by name, with their checksums. Reads all of them.
-pub(crate) fn scan(dir: &Path) -> io::Result<Vec<proto::SnapshotFile>> {
+/// The files of the snapshot in `dir`, sorted by name, with their checksums. Reads those that it
+/// does not share with a `former` snapshot: the work is that of the writes since, not of all data.
+pub(crate) fn scan(
+    dir: &Path,
+    former: Option<&SnapshotDir>,
+) -> io::Result<Vec<proto::SnapshotFile>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -58,11 +64,29 @@ pub(crate) fn scan(dir: &Path) -> io::Result<Vec<proto::SnapshotFile>> {
             return Err(InvalidManifest(format!("{name} is not a plain file")).into());
         }
         check_name(name)?;
-        let (size_bytes, crc32c) = checksum(&entry.path())?;
+        let about = entry.metadata()?;
+        let (size_bytes, crc32c) = match former.and_then(|former| shared(former, name, &about)) {
+            Some(known) => (known.size_bytes, known.crc32c),
+            None => checksum(&entry.path())?,
+        };
         files.push(proto::SnapshotFile { name: name.to_owned(), size_bytes, crc32c });
     }
     files.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(files)
+}
+
+/// What a snapshot says of the file `name`, if it has a link to the very file. Checkpoints link
+/// only files that never change.
+fn shared<'s>(
+    snapshot: &'s SnapshotDir,
+    name: &str,
+    about: &Metadata,
+) -> Option<&'s proto::SnapshotFile> {
+    let files = &snapshot.manifest.files;
+    let known = &files[files.binary_search_by(|file| file.name.as_str().cmp(name)).ok()?];
+    let there = fs::metadata(snapshot.path().join(name)).ok()?;
+    let is_same = (there.dev(), there.ino()) == (about.dev(), about.ino());
+    is_same.then_some(known)
 }
 
 /// The size and CRC-32C of a file.
@@ -119,7 +143,7 @@ pub(crate) fn read(dir: &Path) -> io::Result<proto::SnapshotManifest> {
 pub(crate) fn verify(dir: &Path, manifest: &proto::SnapshotManifest) -> io::Result<()> {
     let mut expected = manifest.files.clone();
     expected.sort_by(|a, b| a.name.cmp(&b.name));
-    let found = scan(dir)?;
+    let found = scan(dir, None)?;
     if found == expected {
         return Ok(());
     }
@@ -229,7 +253,7 @@ mod tests {
         fs::write(dir.path().join("CURRENT"), b"MANIFEST-000004\n").unwrap();
         fs::write(dir.path().join("000012.sst"), vec![7; READ_BYTES + 1]).unwrap();
         fs::write(dir.path().join("000013.log"), b"").unwrap();
-        let made = manifest(scan(dir.path()).unwrap());
+        let made = manifest(scan(dir.path(), None).unwrap());
         assert_eq!(
             made.files.iter().map(|f| f.name.as_str()).collect::<Vec<_>>(),
             ["000012.sst", "000013.log", "CURRENT"]
@@ -240,6 +264,28 @@ mod tests {
 
         fs::write(dir.path().join("000012.sst"), vec![8; READ_BYTES + 1]).unwrap();
         assert!(verify(dir.path(), &made).unwrap_err().to_string().contains("000012.sst"));
+    }
+
+    /// Damage to a shared file gets no new checksum either: it is found when the file is sent.
+    #[test]
+    fn files_of_the_former_snapshot_are_not_read_again() {
+        let root = tempfile::tempdir().unwrap();
+        let [first, second] = ["first", "second"].map(|name| root.path().join(name));
+        for dir in [&first, &second] {
+            fs::create_dir(dir).unwrap();
+            fs::write(dir.join("CURRENT"), &dir.file_name().unwrap().as_encoded_bytes()[..5])
+                .unwrap();
+        }
+        fs::write(first.join("000012.sst"), b"table").unwrap();
+        fs::hard_link(first.join("000012.sst"), second.join("000012.sst")).unwrap();
+        fs::write(second.join("000013.sst"), b"new table").unwrap();
+        let former = SnapshotDir::new(first.clone(), manifest(scan(&first, None).unwrap()));
+        let whole = scan(&second, None).unwrap();
+        assert_eq!(scan(&second, Some(&former)).unwrap(), whole);
+
+        fs::write(second.join("000012.sst"), b"tabld").unwrap();
+        assert_eq!(scan(&second, Some(&former)).unwrap(), whole);
+        assert_ne!(scan(&second, None).unwrap(), whole);
     }
 
     #[test]

@@ -67,7 +67,7 @@ impl SnapshotStore {
         let manifest = proto::SnapshotManifest {
             last_log_id: contents.meta.applied,
             membership: Some(contents.membership),
-            files: manifest::scan(&dir)?,
+            files: manifest::scan(&dir, self.current().as_ref())?,
             revision: contents.meta.revision,
             cluster_id: contents.cluster_id,
         };

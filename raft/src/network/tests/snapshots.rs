@@ -36,7 +36,7 @@ fn snapshot(dir: &Path) -> Snapshot {
     }
     let manifest = proto::SnapshotManifest {
         last_log_id: Some(proto::LogId { term: TERM, index: 50 }),
-        files: manifest::scan(&path).unwrap(),
+        files: manifest::scan(&path, None).unwrap(),
         revision: 1,
         cluster_id: "here".to_owned(),
         membership: None,

@@ -39,7 +39,7 @@ fn snapshot(dir: &Path, index: u64) -> SnapshotDir {
     fs::write(path.join("CURRENT"), b"MANIFEST-000004\n").unwrap();
     let manifest = proto::SnapshotManifest {
         last_log_id: Some(proto::LogId { term: TERM, index }),
-        files: manifest::scan(&path).unwrap(),
+        files: manifest::scan(&path, None).unwrap(),
         revision: index,
         cluster_id: "c".to_owned(),
         membership: None,

@@ -24,6 +24,8 @@ use crate::types::{
 
 /// Entries applied in one batch at most.
 const BATCH_ENTRIES_MAX: usize = 128;
+/// Bytes of effects behind which a batch ends. Its writes take several times as much memory.
+const BATCH_BYTES_MAX: usize = 4 << 20;
 /// Bytes of effects that are applied where Raft runs. They say little of the work: to delete a
 /// document takes a hundred of them and copies all of the document to history. So many are a score
 /// of documents at most, which heartbeats can wait for however large those are.
@@ -80,10 +82,22 @@ impl StateMachine {
 
 /// Whether applying these takes so little that heartbeats can wait for it.
 fn is_little(entries: &[ReplicatedEntry]) -> bool {
-    let bytes = |entry: &ReplicatedEntry| {
-        if let Payload::Normal(proposal) = &entry.payload { proposal.0.len() } else { 0 }
+    entries.iter().map(effect_bytes).sum::<usize>() <= BYTES_HERE_MAX
+}
+
+fn effect_bytes(entry: &ReplicatedEntry) -> usize {
+    if let Payload::Normal(proposal) = &entry.payload { proposal.0.len() } else { 0 }
+}
+
+/// How many of these entries are applied in the next batch.
+fn batch_length<'e>(entries: impl Iterator<Item = &'e ReplicatedEntry>) -> usize {
+    let mut bytes = 0;
+    let has_room = |entry: &&ReplicatedEntry| {
+        let before = bytes;
+        bytes += effect_bytes(entry);
+        before < BATCH_BYTES_MAX
     };
-    entries.iter().map(bytes).sum::<usize>() <= BYTES_HERE_MAX
+    entries.take_while(has_room).count()
 }
 
 pub(crate) fn to_apply(entry: &ReplicatedEntry) -> ApplyEntry {
@@ -119,10 +133,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut batches = entries.ready_chunks(BATCH_ENTRIES_MAX);
-        while let Some(batch) = batches.next().await {
-            let (entries, responders): (Vec<_>, Vec<_>) =
-                batch.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter().unzip();
+        let (mut chunks, mut ready) = (entries.ready_chunks(BATCH_ENTRIES_MAX), Vec::new());
+        loop {
+            if ready.is_empty() {
+                let Some(chunk) = chunks.next().await else { return Ok(()) };
+                ready = chunk.into_iter().collect::<Result<Vec<_>, _>>()?;
+            }
+            let length = batch_length(ready.iter().map(|(entry, _)| entry));
+            let (entries, responders): (Vec<_>, Vec<_>) = ready.drain(..length).unzip();
             // Usually a few microseconds of memory, less than another thread would take to wake.
             // Much at once, and what the storage makes wait, must not be where heartbeats run.
             let applied = if !is_little(&entries) || self.engine.is_stalled() {
@@ -137,7 +155,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 }
             }
         }
-        Ok(())
     }
 
     async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Self::SnapshotBuilder> {
@@ -304,6 +321,21 @@ mod tests {
         };
         let entries = |count: u64| (1..=count).map(delete).collect::<Vec<_>>();
         assert!(super::is_little(&entries(20)) && !super::is_little(&entries(30)));
+    }
+
+    /// A node that starts again finds up to 256 MiB of entries to apply.
+    #[test]
+    fn batches_are_bounded_by_their_bytes() {
+        use crate::types::Proposal;
+        let entry = |mebibytes: &usize| ReplicatedEntry {
+            log_id: LogId::new(crate::types::CommittedLeaderId::new(1), 1),
+            payload: Payload::Normal(Proposal(vec![0; mebibytes << 20].into())),
+        };
+        for (sizes, expected) in [(&[0, 0, 0][..], 3), (&[1; 9], 4), (&[3, 3, 3], 2), (&[9, 0], 1)]
+        {
+            let entries: Vec<_> = sizes.iter().map(entry).collect();
+            assert_eq!(super::batch_length(entries.iter()), expected, "{sizes:?}");
+        }
     }
 
     /// openraft's own suite, against the real log store and the real state machine.

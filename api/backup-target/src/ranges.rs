@@ -16,17 +16,17 @@ const LIST_NAMES_MIN: u64 = 500;
 const LIST_NAMES_MORE: u32 = 4_000;
 
 /// Pairs of one family of the state, in the order of their keys.
-pub struct CutRange {
+pub struct CutRange<'c> {
     /// The family.
     pub family: u8,
     /// The pairs, for [`RangePairs`].
-    pub content: Vec<u8>,
+    pub content: &'c [u8],
 }
 
 /// Takes the ranges that a cutter has finished.
-type RangeSink<'s> = dyn FnMut(CutRange) -> io::Result<()> + 's;
+type RangeSink<'s> = dyn FnMut(CutRange<'_>) -> io::Result<()> + 's;
 
-/// Cuts the pairs of a state into ranges.
+/// Cuts the pairs of a state into ranges, all in one buffer.
 #[derive(Default)]
 pub struct RangeCutter {
     family: u8,
@@ -67,7 +67,9 @@ impl RangeCutter {
         if self.content.is_empty() {
             return Ok(());
         }
-        take(CutRange { family: self.family, content: std::mem::take(&mut self.content) })
+        take(CutRange { family: self.family, content: &self.content })?;
+        self.content.clear();
+        Ok(())
     }
 }
 

@@ -13,10 +13,10 @@ fn pairs(changed: Option<usize>) -> Vec<(u8, Vec<u8>, Vec<u8>)> {
     (0..70_000).map(pair).collect()
 }
 
-fn cut(pairs: &[(u8, Vec<u8>, Vec<u8>)]) -> Vec<CutRange> {
+fn cut(pairs: &[(u8, Vec<u8>, Vec<u8>)]) -> Vec<(u8, Vec<u8>)> {
     let (mut cutter, mut ranges) = (RangeCutter::default(), Vec::new());
-    let mut take = |range: CutRange| {
-        ranges.push(range);
+    let mut take = |range: CutRange<'_>| {
+        ranges.push((range.family, range.content.to_vec()));
         Ok(())
     };
     for (family, key, value) in pairs {
@@ -31,15 +31,15 @@ fn change_of_a_pair_changes_only_its_range() {
     let (all, ranges) = (pairs(None), cut(&pairs(None)));
     assert!(ranges.len() > 2, "{}", ranges.len());
     let mut read = Vec::new();
-    for range in &ranges {
-        let mut pairs = RangePairs::new(range.content.clone());
+    for (family, content) in &ranges {
+        let mut pairs = RangePairs::new(content.clone());
         while let Some((key, value)) = pairs.pair().unwrap() {
-            read.push((range.family, key.to_vec(), value.to_vec()));
+            read.push((*family, key.to_vec(), value.to_vec()));
         }
     }
     assert!(read == all, "the pairs come back in their order");
     let after = cut(&pairs(Some(30_000)));
-    let differ = ranges.iter().zip(&after).filter(|(one, other)| one.content != other.content);
+    let differ = ranges.iter().zip(&after).filter(|(one, other)| one != other);
     assert_eq!((after.len(), differ.count()), (ranges.len(), 1));
     assert!(RangePairs::new(vec![1, 0, 0, 0, 9]).pair().is_err());
 }

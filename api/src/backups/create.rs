@@ -372,11 +372,11 @@ impl StateReader {
     }
 
     /// Adds a range, and sends it if the target does not have it.
-    fn add(&mut self, range: &CutRange, known: &KnownRanges) -> io::Result<()> {
-        let hash = Bytes::from(self.target.sealer.hash(&range.content));
+    fn add(&mut self, range: &CutRange<'_>, known: &KnownRanges) -> io::Result<()> {
+        let hash = Bytes::from(self.target.sealer.hash(range.content));
         let stored_bytes = match known.get(&hash) {
             Some(stored_bytes) => *stored_bytes,
-            None => self.send(&hash, &range.content).map_err(io::Error::other)?,
+            None => self.send(&hash, range.content).map_err(io::Error::other)?,
         };
         self.ranges.push(StateRange {
             hash,

@@ -142,6 +142,8 @@ impl StoreEnv for RocksEnv {
         framing::check(dir)?;
         let mut options = self.options(spec);
         options.create_if_missing(false);
+        // Each further thread would get a heap of its own, which keeps what it has once held.
+        options.set_max_file_opening_threads(1);
         let db = DB::open_cf_descriptors_read_only(
             &options,
             dir,

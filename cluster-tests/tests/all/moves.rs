@@ -21,7 +21,12 @@ const SUPABASE_SIZE: SupabaseProject = SupabaseProject { rows: 5_000, users: 50,
 async fn supabase_project_comes_whole_though_its_move_is_killed() {
     let tables = dumped_tables(Path::new(SUPABASE));
     let table = |name: &str| tables.iter().find(|table| table.name == name).unwrap();
-    let files = project_files(table("storage.objects"));
+    let mut files = project_files(table("storage.objects"));
+    // One is empty, and one takes several requests.
+    let unbounded = files.iter_mut().filter(|(bucket, ..)| bucket == "documents");
+    for ((_, name, content), bytes) in unbounded.zip([0, 6 << 20]) {
+        *content = file_content(name, bytes);
+    }
     let Some(server) = S3Server::start(&["avatars", "documents"]).await.unwrap() else {
         return eprintln!("left out: moto, which has the project's files, is not in AERODB_PYTHON");
     };

@@ -27,13 +27,13 @@ use crate::client::{ApiRequest, ClusterClient, Error, Problem, segment};
 const BUCKETS: &str = "/storage/v1/bucket";
 /// Where the ledger keeps files.
 const FILES: &str = "_files";
-/// Files under way at once.
-const IN_FLIGHT_MAX: usize = 8;
+/// Files under way at once: their writes share entries of the log.
+const IN_FLIGHT_MAX: usize = 24;
 /// Names of files that are in memory at once.
 const LISTED_FILES_MAX: usize = 50_000;
 /// Bytes that are read at once, of the source and of an object store.
 const PIECE_BYTES: usize = 256 << 10;
-const RANGE_BYTES: u64 = 8 << 20;
+const RANGE_BYTES: u64 = 4 << 20;
 /// Attempts to send a file, and the wait before each further one.
 const ATTEMPTS: u32 = 5;
 const RETRY_WAIT: Duration = Duration::from_secs(1);
@@ -252,7 +252,7 @@ impl FileSender<'_> {
             if known.is_none() && !self.replaces && self.earlier.have_moved(&self.key(file)) {
                 return Ok(FileOutcome::Deleted);
             }
-            let content = match self.open(file).await? {
+            let content = match self.open(file, known.is_none() || self.replaces).await? {
                 Ok(Some(content)) => content,
                 Ok(None) => return Ok(FileOutcome::WithoutContent),
                 Err(why) => return refused(&why),
@@ -279,8 +279,12 @@ impl FileSender<'_> {
         }
     }
 
-    /// Opens the content. `Err` is why that is impossible.
-    async fn open(&self, file: &SourceFile) -> anyhow::Result<Result<Option<FileContent>, String>> {
+    /// Opens the content; `is_needed`: it is sure to be sent. `Err` is why that is impossible.
+    async fn open(
+        &self,
+        file: &SourceFile,
+        is_needed: bool,
+    ) -> anyhow::Result<Result<Option<FileContent>, String>> {
         let wanted = file.clone();
         match self.reader.run(move |project| project.open_file(&wanted)).await? {
             Ok(Some(content)) => return Ok(Ok(Some(FileContent::Local(content)))),
@@ -288,7 +292,7 @@ impl FileSender<'_> {
             Err(error) => return Ok(Err(error.to_string())),
         }
         let Some(storage) = self.storage else { return Ok(Ok(None)) };
-        Ok(storage.find(file).await.map(|found| Some(FileContent::Stored(found))))
+        Ok(storage.find(file, is_needed).await.map(|found| Some(FileContent::Stored(found))))
     }
 }
 
@@ -412,13 +416,14 @@ fn body(content: FileContent) -> reqwest::Body {
             });
             reqwest::Body::wrap_stream(ReceiverStream::new(read))
         }
-        FileContent::Stored(StoredFile { store, meta }) => {
+        FileContent::Stored(StoredFile { store, meta, first }) => {
             let (size, path) = (meta.size, meta.location);
-            let starts = (0..size).step_by(RANGE_BYTES as usize);
+            let starts = (first.len() as u64..size).step_by(RANGE_BYTES as usize);
             let parts = stream::iter(starts).then(move |start| {
                 let (store, path) = (Arc::clone(&store), path.clone());
                 async move { store.get_range(&path, start..size.min(start + RANGE_BYTES)).await }
             });
+            let parts = stream::iter((!first.is_empty()).then_some(Ok(first))).chain(parts);
             reqwest::Body::wrap_stream(parts.map_err(std::io::Error::other))
         }
     }

@@ -5,10 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use aerodb_backup_target::TargetSettings;
 use aerodb_migration::SourceFile;
+use bytes::Bytes;
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt};
 
 use crate::exit::UserError;
+
+/// Bytes of a file that come with the first request: all of most files.
+const FIRST_BYTES: u64 = 1 << 20;
 
 /// Where the content of files is.
 pub(super) struct ProjectStorage {
@@ -28,6 +32,8 @@ enum StoragePlace {
 pub(super) struct StoredFile {
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) meta: ObjectMeta,
+    /// Its beginning, as far as that is read already.
+    pub(super) first: Bytes,
 }
 
 impl ProjectStorage {
@@ -82,8 +88,12 @@ impl ProjectStorage {
         Ok(store)
     }
 
-    /// Finds a file. `Err` is why not.
-    pub(super) async fn find(&self, file: &SourceFile) -> Result<StoredFile, String> {
+    /// Finds a file, and with `is_needed` reads its beginning by the same request. `Err` is why not.
+    pub(super) async fn find(
+        &self,
+        file: &SourceFile,
+        is_needed: bool,
+    ) -> Result<StoredFile, String> {
         let store = self.store(&file.bucket).map_err(|error| error.to_string())?;
         let own_key = || format!("{}/{}", file.bucket, file.name);
         let key = match &self.place {
@@ -94,8 +104,16 @@ impl ProjectStorage {
             }
         };
         let path = Path::parse(&key).map_err(|error| error.to_string())?;
+        let options = GetOptions { range: Some((0..FIRST_BYTES).into()), ..GetOptions::default() };
+        // An empty file has no such range. Other failures are met again below.
+        if is_needed && let Ok(found) = store.get_opts(&path, options).await {
+            let meta = found.meta.clone();
+            if let Ok(first) = found.bytes().await {
+                return Ok(StoredFile { store, meta, first });
+            }
+        }
         let meta = store.head(&path).await.map_err(|error| error.to_string())?;
-        Ok(StoredFile { store, meta })
+        Ok(StoredFile { store, meta, first: Bytes::new() })
     }
 }
 

@@ -19,13 +19,12 @@ use crate::packages::run as run_tool;
 use crate::processes::{anonymous_bytes, usage};
 use crate::product::{Aerodb, BenchmarkMix};
 use crate::table::{ComparisonReport, ComparisonTable, MedianSpread, thousands};
+use crate::words::SeededWords;
 
 /// Documents of a gigabyte, of 1 KB each.
 const DOCUMENTS_PER_GIGABYTE: u64 = 1_000_000;
 /// Bytes of a document's text.
 const TEXT_BYTES: usize = 840;
-/// Words that texts are made of.
-const WORDS: u64 = 20_000;
 /// Documents that are inserted at once, and batches on their way at the same time.
 const BATCH: u64 = 500;
 const BATCHES_MAX: usize = 4;
@@ -39,6 +38,8 @@ const WRITERS: u32 = 16;
 /// Windows in which writes are counted. They are few: a backup is slow while clients write.
 const WINDOW: Duration = Duration::from_millis(500);
 const WINDOWS: u32 = 20;
+/// Runs of all windows before the first one that counts.
+const WARM_UPS: u32 = 3;
 /// Time between two looks at the memory.
 const MEMORY_PACE: Duration = Duration::from_millis(200);
 /// A node is quiet once it has used a twentieth of a processor for so long.
@@ -147,6 +148,10 @@ async fn measure(args: &BackupCostArgs, rows: &mut BackupCostRows<'_>) -> Result
 async fn first_backup(aerodb: &Aerodb, target: &Path, rows: &mut BackupCostRows<'_>) -> Result<()> {
     let client = &aerodb.cluster.client(1);
     let pid = aerodb.cluster.node(1).pid().context("the node does not run")?;
+    // The writes fill memtables of their own first, which is no cost of the backup.
+    for _ in 0..WARM_UPS {
+        write_rates(aerodb).await?;
+    }
     let (alone, memory_before) = memory_during(pid, write_rates(aerodb)).await?;
     let backup = async {
         let place = json!({ "type": "folder", "path": target });
@@ -210,44 +215,14 @@ async fn restore(
     Ok(())
 }
 
-/// Words as a language has them: some are frequent, most are not.
-struct SeededWords(Vec<String>);
-
-impl SeededWords {
-    fn new() -> Self {
-        const SYLLABLES: [&str; 24] = [
-            "an", "ber", "con", "de", "er", "fol", "gra", "hin", "in", "ker", "lo", "ment", "no",
-            "or", "pre", "qui", "re", "sta", "ti", "un", "ver", "wor", "ya", "zen",
-        ];
-        let dice = &mut SeededDice(1);
-        let word = |_| {
-            let syllables = 1 + dice.below(4);
-            (0..syllables).map(|_| SYLLABLES[dice.below(SYLLABLES.len() as u64) as usize]).collect()
-        };
-        Self((0..WORDS).map(word).collect())
-    }
-
-    /// Words of at least so many bytes.
-    fn text(&self, dice: &mut SeededDice, bytes: usize) -> String {
-        let mut text = String::with_capacity(bytes + 16);
-        while text.len() < bytes {
-            // The first ones are taken most.
-            let (some, few) = (1 + dice.below(WORDS), dice.below(u64::MAX));
-            text.push_str(&self.0[(few % some) as usize]);
-            text.push(' ');
-        }
-        text
-    }
-
-    /// The document with this number, which follows from the number alone.
-    fn document(&self, number: u64, suffix: &str) -> Value {
-        let dice = &mut SeededDice(number ^ ((suffix.len() as u64) << 40));
-        json!({
-            "id": format!("n{number:010}{suffix}"), "author": format!("user {}", dice.below(9_000)),
-            "title": self.text(dice, 40), "text": self.text(dice, TEXT_BYTES),
-            "likes": dice.below(1_000), "public": dice.below(4) > 0,
-        })
-    }
+/// The document with this number, which follows from the number alone.
+fn document(words: &SeededWords, number: u64, suffix: &str) -> Value {
+    let dice = &mut SeededDice(number ^ ((suffix.len() as u64) << 40));
+    json!({
+        "id": format!("n{number:010}{suffix}"), "author": format!("user {}", dice.below(9_000)),
+        "title": words.text(dice, 40), "text": words.text(dice, TEXT_BYTES),
+        "likes": dice.below(1_000), "public": dice.below(4) > 0,
+    })
 }
 
 /// Inserts a document for every so many of these numbers.
@@ -265,7 +240,7 @@ async fn import(
             // On a thread of its own: making documents takes time, too.
             let insert = async move {
                 let numbers = (from..documents.min(from + BATCH * every)).step_by(step);
-                let batch = numbers.map(|number| words.document(number, suffix)).collect();
+                let batch = numbers.map(|number| document(&words, number, suffix)).collect();
                 let request = client.request(Method::POST, "/api/notes").timeout(STEP_TIME_MAX);
                 let request = request.header("prefer", "return=minimal").json(&batch);
                 request.send().await?.ok().map(drop)
@@ -390,11 +365,11 @@ mod tests {
     #[test]
     fn documents_have_a_kilobyte_and_follow_from_their_numbers() {
         let words = SeededWords::new();
-        let bytes: usize = (0..1_000).map(|n| words.document(n, "").to_string().len()).sum();
+        let bytes: usize = (0..1_000).map(|n| document(&words, n, "").to_string().len()).sum();
         assert!((950_000..1_050_000).contains(&bytes), "{bytes}");
-        assert_eq!(words.document(7, ""), SeededWords::new().document(7, ""));
-        assert_ne!(words.document(7, "")["text"], words.document(7, "-new")["text"]);
-        assert_ne!(words.document(7, "")["text"], words.document(8, "")["text"]);
+        assert_eq!(document(&words, 7, ""), document(&SeededWords::new(), 7, ""));
+        assert_ne!(document(&words, 7, "")["text"], document(&words, 7, "-new")["text"]);
+        assert_ne!(document(&words, 7, "")["text"], document(&words, 8, "")["text"]);
     }
 
     #[test]

@@ -68,6 +68,13 @@ impl SmallRequests {
             }
         };
         let time = started.elapsed();
+        // Those that are still on their way may be the slowest.
+        while let Some(answered) = requests.join_next().await {
+            match answered? {
+                Ok(time) => millis.push(time.as_secs_f64() * 1e3),
+                Err(_) => failed += 1,
+            }
+        }
         ensure!(!millis.is_empty(), "no small request was answered within {time:?}");
         millis.sort_by(f64::total_cmp);
         let p99_ms = millis[(millis.len() - 1) * 99 / 100];

@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -15,10 +16,13 @@ use serde_json::{Value, json};
 use crate::bystander::{FeltLatency, SmallRequests};
 use crate::product::Aerodb;
 use crate::table::{ComparisonReport, ComparisonTable, thousands};
+use crate::words::SeededWords;
 
 /// Documents that are inserted at once, and batches on their way at the same time.
 const BATCH: u64 = 1_000;
 const BATCHES_MAX: usize = 6;
+/// Bytes of a document's text.
+const TEXT_BYTES: usize = 440;
 /// Queries of a step, and pages of another one, with so many documents each.
 const QUERIES: u64 = 2_000;
 const PAGES: u64 = 200;
@@ -158,11 +162,13 @@ impl GrowthRun {
     }
 }
 
+/// Its text is a part of one long text: making each anew would take the processors from the nodes.
 fn document(number: u64) -> Value {
-    json!({
-        "id": aerodb_load::id(number), "n": number, "kind": number % 97,
-        "text": format!("{number} ").repeat(400 / (number.to_string().len() + 1)),
-    })
+    static TEXT: LazyLock<String> =
+        LazyLock::new(|| SeededWords::new().text(&mut SeededDice(1), 4 << 20));
+    let from = SeededDice(number).below((TEXT.len() - TEXT_BYTES) as u64) as usize;
+    let text = &TEXT[from..from + TEXT_BYTES];
+    json!({ "id": aerodb_load::id(number), "n": number, "kind": number % 97, "text": text })
 }
 
 async fn import(clients: &[TestClient], documents: u64) -> Result<()> {
@@ -172,7 +178,7 @@ async fn import(clients: &[TestClient], documents: u64) -> Result<()> {
             // On a thread of its own: making documents takes time, too.
             let insert = async move {
                 let batch = (from..documents.min(from + BATCH)).map(document).collect();
-                let request = client.request(Method::POST, "/api/data");
+                let request = client.request(Method::POST, "/api/data").timeout(STEP_TIME_MAX);
                 let request = request.header("prefer", "return=minimal").json(&batch);
                 request.send().await?.ok().map(drop)
             };
@@ -186,10 +192,8 @@ async fn build_index(aerodb: &Aerodb, client: &TestClient) -> Result<()> {
     let index = json!({ "name": "n", "fields": ["n"] });
     client.post("/admin/collections/data/indexes", &index).await?.ok()?;
     let is_ready = || async {
-        let collection = client.get("/admin/collections/data").await?.ok()?.body;
-        let indexes = collection["indexes"].as_array().into_iter().flatten();
-        let state = indexes.filter(|index| index["name"] == "n").map(|index| &index["state"]);
-        ensure!(state.eq([&json!("ready")]), "{collection}");
+        let index = client.get("/admin/collections/data/indexes/n").await?.ok()?.body;
+        ensure!(index["state"] == "ready", "{index}");
         Ok(())
     };
     aerodb.cluster.wait_until(STEP_TIME_MAX, "an index that is ready", is_ready).await
@@ -251,11 +255,11 @@ pub(crate) async fn run_program(
 ) -> Result<()> {
     let mut command = tokio::process::Command::new(program);
     command.args(args).env("AERODB_URL", urls.join(",")).env("AERODB_SERVICE_KEY", SERVICE_KEY);
-    if let Some(output) = output {
-        command.stdout(File::create(output)?);
-    }
+    command.stdout(output.map(File::create).transpose()?.map_or_else(Stdio::null, Stdio::from));
     command.stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
-    let done = tokio::time::timeout(STEP_TIME_MAX, command.output()).await;
+    // Not `output`, which would take standard output away from the file.
+    let child = command.spawn().context("start aerodb")?;
+    let done = tokio::time::timeout(STEP_TIME_MAX, child.wait_with_output()).await;
     let done = done.with_context(|| format!("aerodb {} has no end", args.join(" ")))?;
     let done = done.context("run aerodb")?;
     let said = String::from_utf8_lossy(&done.stderr);

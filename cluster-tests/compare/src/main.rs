@@ -20,6 +20,7 @@ mod files;
 mod growth;
 mod idle;
 mod measured;
+mod messages;
 mod moves;
 mod neighbours;
 mod offline;
@@ -33,6 +34,7 @@ mod search;
 mod services;
 mod table;
 mod throughput;
+mod words;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -65,6 +67,8 @@ enum CompareCommand {
     Files(files::FileComparisonArgs),
     /// Requests to each service beside the same ones a layer below
     Services(services::ServiceComparisonArgs),
+    /// What a message to many subscribers costs, beside a bare writer
+    Messages(messages::MessageCostArgs),
     /// What small requests feel of a user who calls functions, previews and large queries
     Neighbours(neighbours::NeighbourArgs),
     /// Each step of a cluster's life with ten times the documents
@@ -107,6 +111,7 @@ fn main() -> Result<()> {
         CompareCommand::Failover(args) => runtime.block_on(failover::run(&args, &mut report)),
         CompareCommand::Files(args) => runtime.block_on(files::run(&args, &mut report)),
         CompareCommand::Services(args) => runtime.block_on(services::run(&args, &mut report)),
+        CompareCommand::Messages(args) => runtime.block_on(messages::run(&args, &mut report)),
         CompareCommand::Neighbours(args) => runtime.block_on(neighbours::run(&args, &mut report)),
         CompareCommand::Growth(args) => runtime.block_on(growth::run(&args, &mut report)),
         CompareCommand::Backups(args) => runtime.block_on(backups::run(&args, &mut report)),

@@ -18,6 +18,9 @@ use crate::table::{ComparisonReport, ComparisonTable, MedianSpread};
 const BATCH: u64 = 1_000;
 /// One document in so many is the user's. Only those are read by id.
 const OWNED_EVERY: u64 = 10;
+/// Authors of the documents: the first 50 have different ones.
+const AUTHORS: u64 = 100;
+const WITH_AUTHORS: &str = "/rest/v1/notes?limit=50&select=*,authors(name)";
 /// A small component, which says hello.
 const FUNCTION: &[u8] = include_bytes!("../../../api/wasm/tests/guest.wasm");
 
@@ -67,7 +70,7 @@ const fn request(
     ServiceRequest { what, sender, path, beside }
 }
 
-const REQUESTS: [ServiceRequest; 9] = {
+const REQUESTS: [ServiceRequest; 10] = {
     use RequestCaller::{ServiceKey, Stranger, User};
     [
         request("a document by id, `/api`", ServiceKey, "/api/notes/", None),
@@ -77,8 +80,9 @@ const REQUESTS: [ServiceRequest; 9] = {
         request("a page of 50, `/api`", ServiceKey, "/api/notes?limit=50", None),
         request("a page of 50, `/rest/v1`", ServiceKey, "/rest/v1/notes?limit=50", Some(4)),
         request("the same as a user, with an index", User, "/rest/v1/notes?limit=50", Some(5)),
+        request("a page of 50 with a column of each author", ServiceKey, WITH_AUTHORS, Some(5)),
         request("a bare Node.js server", Stranger, "/hello", None),
-        request("a function (a small component)", ServiceKey, "/functions/v1/hello", Some(7)),
+        request("a function (a small component)", ServiceKey, "/functions/v1/hello", Some(8)),
     ]
 };
 
@@ -158,7 +162,12 @@ async fn fill(aerodb: &Aerodb, documents: u64) -> Result<String> {
     let user = json!({ "email": "user@example.com", "password": "a long word for a user 7" });
     let session = client.post("/auth/v1/signup", &user).await?.ok()?.body;
     let token = session["access_token"].as_str().context("the user has no token")?;
-    client.post("/admin/collections", &json!({ "name": "notes" })).await?.ok()?;
+    client.post("/admin/collections", &json!({ "name": "authors" })).await?.ok()?;
+    let author = |number| json!({ "id": format!("a{number}"), "name": format!("Author {number}") });
+    client.post("/api/authors", &(0..AUTHORS).map(author).collect()).await?.ok()?;
+    let references = json!([{ "field": "by", "collection": "authors" }]);
+    let notes = json!({ "name": "notes", "references": references });
+    client.post("/admin/collections", &notes).await?.ok()?;
     let index = json!({ "name": "owner", "fields": ["owner"] });
     client.post("/admin/collections/notes/indexes", &index).await?.ok()?;
     let policy = json!({
@@ -172,7 +181,8 @@ async fn fill(aerodb: &Aerodb, documents: u64) -> Result<String> {
                 0 => session["user"]["id"].clone(),
                 other => format!("user {other}").into(),
             };
-            json!({ "id": aerodb_load::id(number), "owner": owner, "n": number, "text": text })
+            let (id, by) = (aerodb_load::id(number), format!("a{}", number % AUTHORS));
+            json!({ "id": id, "owner": owner, "by": by, "n": number, "text": text })
         };
         let batch: Vec<Value> = (from..documents.min(from + BATCH)).map(document).collect();
         client.post("/rest/v1/notes", &Value::Array(batch)).await?.ok()?;

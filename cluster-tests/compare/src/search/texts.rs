@@ -126,8 +126,8 @@ async fn aerodb(
         let (client, filter) = (client.clone(), json!({ "$text": words }));
         async move { search(&client, "articles", &filter, "_relevance").await }
     };
-    // Once before, for all: files are read into memory.
-    args.time(searches, ask).await?;
+    // Some before, for all: files are read into memory.
+    args.time(&searches[..searches.len() / 10], ask).await?;
     let times = args.time(searches, ask).await?;
     add_row(table, "AeroDB", [filled, built], memory_mb(&aerodb.pids()), &times);
     // What the index costs a write.
@@ -211,7 +211,7 @@ async fn postgres(
             Ok(rows.iter().map(|row| row.get(0)).collect())
         }
     };
-    args.time(searches, ask).await?;
+    args.time(&searches[..searches.len() / 10], ask).await?;
     let times = args.time(searches, ask).await?;
     add_row(table, "PostgreSQL", [filled, built], memory_mb(&postgres.pids()), &times);
     Ok(())
@@ -244,7 +244,7 @@ async fn sqlite(
     let sqlite = SqliteArticles::fill(articles, connections, args.cache)?;
     let filled = started.elapsed();
     let ask = |at: usize, words: &String| sqlite.search(at, words);
-    args.time(searches, ask).await?;
+    args.time(&searches[..searches.len() / 10], ask).await?;
     let times = args.time(searches, ask).await?;
     add_row(table, "SQLite", [filled, Duration::ZERO], "in this process".to_owned(), &times);
     Ok(())

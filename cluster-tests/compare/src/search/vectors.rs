@@ -52,8 +52,15 @@ pub(super) async fn run(args: &SearchComparisonArgs, report: &mut ComparisonRepo
         &format!("The ten most similar of {} vectors", thousands(args.vectors as f64)),
         &[&[" search", "true ones found"][..], &TIMES].concat(),
     );
-    let parts = [("all", None), ("1 % pass a filter", Some(0))];
-    for ((what, part), truth) in parts.into_iter().zip(&truth) {
+    let [all, filtered] = &truth;
+    for (what, part, truth, index) in [
+        ("all", None, all, None),
+        ("1 % pass a filter", Some(0), filtered, None),
+        ("the same, with an index of its field", Some(0), filtered, Some("part")),
+    ] {
+        if let Some(field) = index {
+            build_index(&client, "vectors", &json!({ "name": field, "fields": [field] })).await?;
+        }
         let ask = |_, vector: &Vec<f32>| {
             let mut filter = json!({ "embedding": { "$near": { "vector": rounded(vector) } } });
             if let Some(part) = part {
@@ -62,7 +69,8 @@ pub(super) async fn run(args: &SearchComparisonArgs, report: &mut ComparisonRepo
             let client = client.clone();
             async move { search(&client, "vectors", &filter, "_distance").await }
         };
-        args.time(&searches, ask).await?;
+        // Files are read into memory.
+        args.time(&searches[..searches.len() / 10], ask).await?;
         let times = args.time(&searches, ask).await?;
         let both = times.found.iter().zip(truth);
         let found: usize =

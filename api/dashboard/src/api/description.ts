@@ -3,9 +3,16 @@ import { queryOptions, useQuery } from '@tanstack/react-query';
 import { read } from './request';
 
 export interface Description {
-  paths: Record<string, Record<string, { operationId: string; parameters?: { name: string }[] }>>;
+  paths: Record<string, Record<string, { parameters?: { name: string }[] }>>;
   components?: { schemas?: Record<string, { properties?: Record<string, unknown> }> };
 }
+
+/** Only its names: every page needs them. */
+export const outline = queryOptions({
+  queryKey: ['description', 'outline'],
+  queryFn: ({ signal }) => read<Description>('/openapi.json?outline=true', signal),
+  staleTime: Number.POSITIVE_INFINITY,
+});
 
 export const description = queryOptions({
   queryKey: ['description'],
@@ -15,17 +22,17 @@ export const description = queryOptions({
 
 /** Whether the API has an operation, by its path and method. */
 export function useOperation(method: string, path: string): boolean {
-  return useQuery(description).data?.paths[path]?.[method] !== undefined;
+  return useQuery(outline).data?.paths[path]?.[method] !== undefined;
 }
 
 /** Whether a `GET` takes a parameter. */
 export function useParameter(path: string, name: string): boolean {
-  const parameters = useQuery(description).data?.paths[path]?.get?.parameters;
+  const parameters = useQuery(outline).data?.paths[path]?.get?.parameters;
   return parameters?.some((parameter) => parameter.name === name) ?? false;
 }
 
 /** Whether a value of the API has a field, by the name of its schema. */
 export function useField(schema: string, field: string): boolean {
-  const schemas = useQuery(description).data?.components?.schemas;
+  const schemas = useQuery(outline).data?.components?.schemas;
   return schemas?.[schema]?.properties?.[field] !== undefined;
 }

@@ -22049,7 +22049,10 @@ export interface operations {
     };
     readDescription: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Only the names of operations, parameters and fields */
+                outline?: boolean;
+            };
             header?: never;
             path?: never;
             cookie?: never;

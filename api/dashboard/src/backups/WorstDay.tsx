@@ -1,6 +1,6 @@
 import { List, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
-import { description, useOperation } from '../api/description';
+import { outline, useOperation } from '../api/description';
 import { cluster } from '../api/queries';
 import { Code } from '../ui/Code';
 import { scheduled } from './backups';
@@ -12,7 +12,7 @@ export function WorstDay() {
   const schedules = useOperation('get', '/admin/backups/schedule');
   const { data } = useQuery({ ...scheduled, enabled: schedules });
   const { data: topology } = useQuery(cluster);
-  const isDescribed = useQuery(description).data !== undefined;
+  const isDescribed = useQuery(outline).data !== undefined;
   const commands = isDescribed ? worstDay(schedules, data, topology?.cluster_id) : undefined;
   return (
     <Part title="The worst day">

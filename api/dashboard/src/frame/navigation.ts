@@ -22,7 +22,7 @@ import {
 } from '@tabler/icons-react';
 import { useQuery } from '@tanstack/react-query';
 import { useAccess, useAccount } from '../api/account';
-import { description } from '../api/description';
+import { outline } from '../api/description';
 import { type Collection, collections } from '../api/queries';
 import { type Area, accessOf } from '../api/rights';
 
@@ -174,7 +174,7 @@ const navigation: Entry[] = [
 
 /** The pages that the signed-in admin's role covers, and for which this node has what they need. */
 export function useNavigation(): Entry[] {
-  const paths = useQuery(description).data?.paths;
+  const paths = useQuery(outline).data?.paths;
   const role = useAccount()?.operator_role;
   return navigation.filter(
     ({ needs, area }) =>

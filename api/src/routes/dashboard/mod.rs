@@ -113,11 +113,17 @@ fn send(
     tag.extend(depth.map(|depth| format!("-{depth}-{:x}", named.finish())));
     let tag = HeaderValue::try_from(format!("\"{tag}\"")).map_err(Problem::internal)?;
     let known = headers.get_all(header::IF_NONE_MATCH).iter().any(|theirs| *theirs == tag);
+    // Browsers ask for Brotli over HTTPS and on their own machine.
+    let brotli = DashboardAssets::get(&format!("{path}.br")).filter(|_| accepts(headers, "br"));
+    let compressed = match &brotli {
+        Some(file) => Some(("br", file)),
+        None => accepts(headers, "gzip").then_some(("gzip", file)),
+    };
     let mut answer = if known {
         typed(StatusCode::NOT_MODIFIED, content_type(path), Vec::new())
-    } else if depth.is_none() && accepts_gzip(headers) {
+    } else if let Some((coding, file)) = compressed.filter(|_| depth.is_none()) {
         let mut answer = typed(StatusCode::OK, content_type(path), file.data.to_vec());
-        answer.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        answer.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static(coding));
         answer
     } else {
         let mut plain = Vec::new();
@@ -141,14 +147,14 @@ fn send(
     Ok(answer)
 }
 
-fn accepts_gzip(headers: &HeaderMap) -> bool {
+fn accepts(headers: &HeaderMap, wanted: &str) -> bool {
     let lines =
         headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|line| line.to_str().ok());
     lines.flat_map(|line| line.split(',')).any(|coding| {
         let (name, quality) = coding.split_once(';').unwrap_or((coding, ""));
         let refused =
             quality.trim().strip_prefix("q=").is_some_and(|quality| quality.parse() == Ok(0.0_f32));
-        name.trim().eq_ignore_ascii_case("gzip") && !refused
+        name.trim().eq_ignore_ascii_case(wanted) && !refused
     })
 }
 
@@ -229,7 +235,7 @@ mod tests {
         ] {
             let headers =
                 HeaderMap::from_iter([(header::ACCEPT_ENCODING, HeaderValue::from_static(accept))]);
-            assert_eq!(accepts_gzip(&headers), expected, "{accept}");
+            assert_eq!(accepts(&headers, "gzip"), expected, "{accept}");
         }
     }
 }

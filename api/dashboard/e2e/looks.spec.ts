@@ -1,17 +1,20 @@
 /**
  * Looks at every page: pictures of both themes and two widths go to the folder AERODB_PICTURES, and
- * all faults that can be measured are listed. `deploy/dashboard pages FOLDER` runs it.
+ * all faults that can be measured are listed in `faults.txt`, and the times in `times.txt`.
+ * `deploy/dashboard pages FOLDER` runs it.
  */
-import { writeFileSync } from 'node:fs';
+import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import AxeBuilder from '@axe-core/playwright';
 import type { Page } from '@playwright/test';
 import { layoutFaults } from './layout';
 import { PAGES } from './pages';
 import { fill } from './samples';
-import { expect, pages, test } from './user';
+import { ask, expect, pages, test } from './user';
 
 const folder = process.env.AERODB_PICTURES ?? '';
+/** With AERODB_TIMES_ONLY no pictures are made, which takes a tenth of the time. */
+const SCHEMES = process.env.AERODB_TIMES_ONLY ? [] : (['light', 'dark'] as const);
 const WIDE = { width: 1440, height: 900 };
 const NARROW = { width: 390, height: 844 };
 /** What a page may need: requests that wait for one another, bytes, and time after the last answer. */
@@ -70,18 +73,21 @@ const cost = (page: Page) =>
   page.evaluate(() => {
     const came = performance.getEntriesByType('resource') as PerformanceResourceTiming[];
     const data = came.filter(({ initiatorType }) => initiatorType === 'fetch');
-    let [waits, end] = [0, -1];
+    const readyAt = window.readyAt ?? performance.now();
+    const waits: string[] = [];
+    let end = -1;
     for (const one of data.toSorted((a, b) => a.responseEnd - b.responseEnd)) {
-      if (one.startTime < end) continue;
-      waits += 1;
+      if (one.startTime < end || one.startTime > readyAt) continue;
+      waits.push(new URL(one.name).pathname);
       end = one.responseEnd;
     }
     const bytes = came.reduce((sum, { encodedBodySize }) => sum + encodedBodySize, 0);
-    const readyAt = window.readyAt ?? performance.now();
     const answers = data.map(({ responseEnd }) => responseEnd).filter((time) => time < readyAt);
     const drawn = Math.round(readyAt - Math.max(0, ...answers));
     return { waits, kilobytes: Math.round(bytes / 1_000), drawn };
   });
+
+const noteTime = (line: string) => appendFileSync(join(folder, 'times.txt'), `${line}\n`);
 
 async function look(page: Page, path: string): Promise<string[]> {
   const faults: string[] = [];
@@ -91,10 +97,11 @@ async function look(page: Page, path: string): Promise<string[]> {
   await page.goto(pages() + path);
   await ready(page);
   const { waits, kilobytes, drawn } = await cost(page);
-  if (waits > WAITS_MAX) faults.push(`${waits} requests, one after the other`);
+  noteTime(`${path}: ${kilobytes} kB, drawn in ${drawn} ms, after ${waits.join(', ')}`);
+  if (waits.length > WAITS_MAX) faults.push(`${waits.length} requests, one after the other`);
   if (kilobytes > KILOBYTES_MAX) faults.push(`${kilobytes} kB`);
   if (drawn > DRAWN_MS_MAX) faults.push(`ready ${drawn} ms after the last answer`);
-  for (const colorScheme of ['light', 'dark'] as const) {
+  for (const colorScheme of SCHEMES) {
     await page.emulateMedia({ colorScheme });
     for (const [size, viewport] of Object.entries({ wide: WIDE, narrow: NARROW })) {
       await page.setViewportSize(viewport);
@@ -117,9 +124,45 @@ async function look(page: Page, path: string): Promise<string[]> {
 test('all pages are looked at', async ({ signedIn: page }) => {
   test.skip(folder === '', 'only for people who look at the pictures');
   test.setTimeout(3_600_000);
+  writeFileSync(join(folder, 'times.txt'), '');
   await fill();
   await page.addInitScript(noteReady);
   const all: string[] = [];
   for (const path of [...PAGES, ...MORE]) all.push(...(await look(page, path)));
   writeFileSync(join(folder, 'faults.txt'), `${all.join('\n')}\n`);
+});
+
+/** Makes a collection of so many thousand documents. */
+async function makeCollection(name: string, thousands: number) {
+  await ask('POST', '/admin/collections', { name });
+  for (let batch = 0; batch < thousands; batch += 1) {
+    const documents = Array.from({ length: 1_000 }, (_, n) => ({ title: `${batch}.${n}`, n }));
+    await (await ask('POST', `/api/${name}`, documents)).arrayBuffer();
+  }
+}
+
+/** The median of five times until a page is ready, in milliseconds. */
+async function openingTime(page: Page, path: string): Promise<number> {
+  const times: number[] = [];
+  while (times.length < 5) {
+    await page.goto(pages() + path);
+    await ready(page);
+    times.push(await page.evaluate(() => Math.round(window.readyAt ?? performance.now())));
+  }
+  return times.toSorted((a, b) => a - b)[2] ?? 0;
+}
+
+test('a million documents open like a thousand', async ({ signedIn: page }) => {
+  test.skip(folder === '', 'only for people who look at the times');
+  test.setTimeout(3_600_000);
+  await makeCollection('small', 1);
+  await makeCollection('large', 1_000);
+  await page.addInitScript(noteReady);
+  for (const path of ['/documents/', '/collections/']) {
+    const small = await openingTime(page, `${path}small`);
+    const large = await openingTime(page, `${path}large`);
+    const line = `${path}: ready after ${small} ms, with a million documents ${large} ms`;
+    noteTime(line);
+    if (large > small + DRAWN_MS_MAX) appendFileSync(join(folder, 'faults.txt'), `${line}\n`);
+  }
 });

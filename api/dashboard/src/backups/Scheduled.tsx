@@ -158,11 +158,7 @@ function Proof({ backups }: { backups: Backup[] }) {
 
 function List({ backups, isHeld }: { backups: Backup[]; isHeld: boolean }) {
   return (
-    <Table.ScrollContainer
-      minWidth={440}
-      // Nothing in the table takes the keys that scroll it.
-      scrollAreaProps={{ offsetScrollbars: 'present', viewportProps: { tabIndex: 0 } }}
-    >
+    <Table.ScrollContainer minWidth={440}>
       <Table>
         <Table.Thead>
           <Table.Tr>

@@ -136,7 +136,8 @@ export function Settings({ collection, editable }: { collection: Collection; edi
         <Stack className="card" p="md" gap="sm">
           <Title order={2}>Drop this collection</Title>
           <Text size="sm">
-            Its documents, their history and its indexes are deleted. This cannot be undone.
+            Its documents, their history and its indexes are deleted. Snapshots has the collection
+            for a day, as long as there is room.
           </Text>
           <Group align="flex-end">
             <TextInput

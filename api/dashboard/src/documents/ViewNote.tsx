@@ -20,7 +20,14 @@ export function ViewNote(props: {
       <Text size="sm" flex={1} className={props.long ? 'cut' : ''} title={props.long}>
         {props.children}
       </Text>
-      <Anchor component="button" type="button" size="sm" underline="always" onClick={props.onEnd}>
+      <Anchor
+        component="button"
+        type="button"
+        size="sm"
+        c="inherit"
+        underline="always"
+        onClick={props.onEnd}
+      >
         {props.end}
       </Anchor>
     </Group>

@@ -136,7 +136,7 @@ function Line({ record }: { record: LogRecord }) {
         {figures}{' '}
       </Text>
       {request_id && (
-        <PageLink inherit to="/requests" search={{ request: request_id }}>
+        <PageLink inherit underline="always" to="/requests" search={{ request: request_id }}>
           request
         </PageLink>
       )}

@@ -18,3 +18,7 @@ test('a dropped collection comes back from the newest snapshot that has it', () 
   ]);
   expect(dropped(all, ['notes', 'old', 'gone'])).toEqual([]);
 });
+
+test('files are not taken for a dropped collection', () => {
+  expect(dropped([snapshot('a', 1, '_buckets', '_objects')], [])).toEqual([]);
+});

@@ -10,9 +10,11 @@ export interface Dropped {
 /** What can come back, the last one that was dropped first. `present` are the collections of now. */
 export function dropped(snapshots: Snapshot[], present: string[]): Dropped[] {
   const newest = snapshots.toSorted((a, b) => b.revision - a.revision);
+  // Those of the system, such as the files, are never dropped and in no list of collections.
+  const isGone = (name: string) => !name.startsWith('_') && !present.includes(name);
   const found = new Map<string, Snapshot>();
   for (const snapshot of newest)
     for (const collection of snapshot.collections)
-      if (!present.includes(collection) && !found.has(collection)) found.set(collection, snapshot);
+      if (isGone(collection) && !found.has(collection)) found.set(collection, snapshot);
   return [...found].map(([collection, snapshot]) => ({ collection, snapshot }));
 }

@@ -54,6 +54,9 @@ export const theme = createTheme({
     // Words of badges and buttons are never cut: what stands beside them gives way.
     Badge: Badge.extend({ styles: { root: { minWidth: 'max-content' } } }),
     Button: Button.extend({ styles: { root: { flexShrink: 0 }, label: { fontWeight: 500 } } }),
+    // The page has its banner already.
+    DrawerHeader: { defaultProps: { role: 'presentation' } },
+    ModalHeader: { defaultProps: { role: 'presentation' } },
     FileButton: FileButton.extend({ defaultProps: { inputProps: fileChoice } }),
     Notification: Notification.extend({
       defaultProps: { closeButtonProps: { 'aria-label': 'Close this message' } },
@@ -62,7 +65,10 @@ export const theme = createTheme({
     SegmentedControl: SegmentedControl.extend({ styles: { root: { flexWrap: 'wrap' } } }),
     Table: Table.extend({ defaultProps: { verticalSpacing: 6, horizontalSpacing: 'sm' } }),
     TableScrollContainer: Table.ScrollContainer.extend({
-      defaultProps: { scrollAreaProps: { offsetScrollbars: 'present' } },
+      // A table may have nothing else that takes the keys which scroll it.
+      defaultProps: {
+        scrollAreaProps: { offsetScrollbars: 'present', viewportProps: { tabIndex: 0 } },
+      },
     }),
     Tooltip: Tooltip.extend({ defaultProps: { openDelay: 300, withArrow: true } }),
   },

@@ -128,7 +128,9 @@ impl ObjectSealer {
             ..BackupHeader::default()
         };
         let write = || {
-            let mut writer = ArchiveWriter::begin(Vec::new(), header, recipients)?;
+            // Only pages that are written take memory. Growing would leave copies behind.
+            let object = Vec::with_capacity(content.len());
+            let mut writer = ArchiveWriter::begin(object, header, recipients)?;
             writer.add(CONTENT, content_bytes, content)?;
             writer.finish(String::new())
         };

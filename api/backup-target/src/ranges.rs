@@ -48,6 +48,10 @@ impl RangeCutter {
             self.family = family;
         }
         let before = self.content.len();
+        if before == 0 {
+            // Only pages that are written take memory. Growing would leave copies behind.
+            self.content.reserve(2 * RANGE_BYTES_MAX);
+        }
         for length in [key.len(), value.len()] {
             self.content.extend_from_slice(&(length as u32).to_le_bytes());
         }

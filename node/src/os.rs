@@ -51,6 +51,9 @@ pub(crate) fn leave_terminal(command: &mut Command) {
 /// MiB at the end of each of its heaps, and all that lies before something in use. Otherwise every
 /// memtable is given back to the system and its successor pays a page fault for each 4 KiB: six of
 /// ten that a write cost.
+///
+/// It gets one heap for each processor, not eight. A heap keeps what it has once held, and cached
+/// blocks move from heap to heap with the threads that read them.
 #[allow(unsafe_code)]
 pub(crate) fn keep_freed_memory() {
     #[cfg(target_env = "gnu")]
@@ -61,6 +64,8 @@ pub(crate) fn keep_freed_memory() {
         // one.
         libc::mallopt(libc::M_MMAP_THRESHOLD, 32 << 20);
         libc::mallopt(libc::M_TRIM_THRESHOLD, 64 << 20);
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        libc::mallopt(libc::M_ARENA_MAX, libc::c_int::try_from(processors).unwrap_or(1));
     }
 }
 

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use cluster_tests::{SERVICE_KEY, SeededDice, TestClient, TestNode, binary};
 use futures::{StreamExt, TryStreamExt, stream};
 use reqwest::Method;
@@ -21,6 +21,9 @@ use crate::words::SeededWords;
 /// Documents that are inserted at once, and batches on their way at the same time.
 const BATCH: u64 = 1_000;
 const BATCHES_MAX: usize = 6;
+/// Attempts to send a batch, and the time between two.
+const ATTEMPTS_MAX: u32 = 20;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Bytes of a document's text.
 const TEXT_BYTES: usize = 440;
 /// Queries of a step, and pages of another one, with so many documents each.
@@ -176,16 +179,28 @@ async fn import(clients: &[TestClient], documents: u64) -> Result<()> {
         let client = clients[(from / BATCH) as usize % clients.len()].clone();
         async move {
             // On a thread of its own: making documents takes time, too.
-            let insert = async move {
+            let sent = async move {
                 let batch = (from..documents.min(from + BATCH)).map(document).collect();
-                let request = client.request(Method::POST, "/api/data").timeout(STEP_TIME_MAX);
-                let request = request.header("prefer", "return=minimal").json(&batch);
-                request.send().await?.ok().map(drop)
+                insert(&client, &format!("batch-{from}"), &batch).await
             };
-            tokio::spawn(insert).await?
+            tokio::spawn(sent).await?
         }
     });
     stream::iter(batches).buffer_unordered(BATCHES_MAX).try_collect().await
+}
+
+/// Sends a batch as `aerodb import` does: again with its key while the cluster is too busy.
+async fn insert(client: &TestClient, key: &str, batch: &Value) -> Result<()> {
+    for _ in 0..ATTEMPTS_MAX {
+        let request = client.request(Method::POST, "/api/data").header("idempotency-key", key);
+        let answer = request.header("prefer", "return=minimal").json(batch).send().await?;
+        if ![503, 504].contains(&answer.status.as_u16()) {
+            return answer.ok().map(drop);
+        }
+        eprintln!("{key} is sent again: {}", answer.body["code"]);
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    bail!("{key} was not taken in {ATTEMPTS_MAX} attempts")
 }
 
 async fn build_index(aerodb: &Aerodb, client: &TestClient) -> Result<()> {

@@ -13,7 +13,7 @@ import { fill } from './samples';
 import { ask, expect, pages, test } from './user';
 
 const folder = process.env.AERODB_PICTURES ?? '';
-/** With AERODB_TIMES_ONLY no pictures are made, which takes a tenth of the time. */
+/** With AERODB_TIMES_ONLY no pictures are made: they take most of the time. */
 const SCHEMES = process.env.AERODB_TIMES_ONLY ? [] : (['light', 'dark'] as const);
 const WIDE = { width: 1440, height: 900 };
 const NARROW = { width: 390, height: 844 };

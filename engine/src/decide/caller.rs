@@ -68,8 +68,8 @@ pub(super) fn check(
     })
 }
 
-/// Whether a change only has indexes made again, as nodes ask by themselves: with new centres, where
-/// they lack entries, or where an older version has compared times as texts.
+/// Whether a change only has indexes made again, as nodes ask by themselves: with new centres,
+/// where they lack entries, or where an older version has compared times as texts.
 fn is_index_upkeep(change: &proto::ChangeSettings) -> bool {
     let upkeep = proto::ChangeSettings {
         collection: change.collection.clone(),

@@ -88,7 +88,7 @@ impl ProjectStorage {
         Ok(store)
     }
 
-    /// Finds a file, and with `is_needed` reads its beginning by the same request. `Err` is why not.
+    /// Finds a file; with `is_needed` the same request reads its beginning. `Err` is why not.
     pub(super) async fn find(
         &self,
         file: &SourceFile,

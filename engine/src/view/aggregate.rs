@@ -262,6 +262,12 @@ impl Grouping {
         self.aggregates.iter().filter_map(|(_, aggregate)| aggregate.path()).for_each(visit);
     }
 
+    /// Whether it asks for nothing but the number of all documents.
+    fn only_counts(&self) -> bool {
+        let is_count = |(_, aggregate): &(String, Aggregate)| *aggregate == Aggregate::Count(None);
+        self.group_by.is_empty() && self.aggregates.iter().all(is_count)
+    }
+
     /// The query for the documents of the groups of `query`.
     pub(super) fn documents(&self, query: &ListQuery) -> ListQuery {
         ListQuery {
@@ -289,19 +295,7 @@ impl StateView {
         let documents = grouping.documents(query);
         let plan = self.plan_to_run(collection, &documents, revision)?;
         let actual = Mutex::default();
-        let (view, members) = (self, query.members());
-        let run = QueryRun {
-            view,
-            collection,
-            query: &documents,
-            revision,
-            start: None,
-            expired,
-            actual: &actual,
-            counter: None,
-            alternative: None,
-            members,
-        };
+        let run = QueryRun::new(self, collection, &documents, revision, expired, &actual);
         let mut rows = self.rows(&run, &plan.access, grouping, &query.order)?;
         rows.sort_unstable_by(|a, b| query.order.compare(&a.place, &b.place));
         let count = (query.count != CountMode::None).then_some(rows.len() as u64);
@@ -347,8 +341,12 @@ impl StateView {
             problem: "there are more groups than a query may keep in memory: narrow the filter, or group by less",
         };
         let new = || GroupTable::new(grouping);
-        let parts =
-            run.each_in_parts(access, memory, new, |groups, _, document| groups.add(document))?;
+        let parts = match grouping.only_counts() && run.count_is_kept() {
+            true => vec![GroupTable::of_count(grouping, self.counts(run.collection)?.documents)],
+            false => {
+                run.each_in_parts(access, memory, new, |groups, _, found| groups.add(found))?
+            }
+        };
         let mut parts = parts.into_iter();
         let mut groups = parts.next().unwrap_or_else(new);
         parts.for_each(|part| groups.add_groups(part));
@@ -380,6 +378,13 @@ impl<'a> GroupTable<'a> {
         if grouping.group_by.is_empty() {
             groups.begin(Vec::new(), Vec::new());
         }
+        groups
+    }
+
+    /// The one group of a grouping that only counts, with so many documents.
+    fn of_count(grouping: &'a Grouping, documents: u64) -> Self {
+        let mut groups = Self::new(grouping);
+        groups.rows[0].tallies.fill_with(|| AggregateState::Count(documents));
         groups
     }
 

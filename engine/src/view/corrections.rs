@@ -167,18 +167,8 @@ impl WordCounter<'_> {
             ..ListQuery::of(plan::ALL)
         };
         let plan = view.plan_to_take(collection, query, revision)?;
-        let run = QueryRun {
-            view,
-            collection,
-            query,
-            revision,
-            start: None,
-            expired,
-            actual: &Mutex::default(),
-            counter: None,
-            alternative: None,
-            members: query.members(),
-        };
+        let actual = Mutex::default();
+        let run = QueryRun::new(view, collection, query, revision, expired, &actual);
         let mut found = 0;
         run.each_by(&plan.access, None, HIDDEN_MAX, MemberReads::ForTheFilter, &mut |_, _| {
             found += 1;

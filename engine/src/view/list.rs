@@ -309,20 +309,9 @@ impl StateView {
         let query = &ListQuery { filter, ..ListQuery::of(limit) };
         let revision = self.settled_revision(collection);
         let plan = self.plan_to_run(collection, query, revision)?;
-        let (actual, members) = (&Mutex::default(), query.members());
-        let (start, counter, alternative) = (None, None, plan.alternative.as_ref());
-        let run = QueryRun {
-            view: self,
-            collection,
-            query,
-            revision,
-            start,
-            expired,
-            actual,
-            counter,
-            alternative,
-            members,
-        };
+        let actual = Mutex::default();
+        let run = QueryRun::new(self, collection, query, revision, expired, &actual);
+        let run = QueryRun { alternative: plan.alternative.as_ref(), ..run };
         let mut found = Vec::new();
         if let Some(entries) = plan.access.covering() {
             // An index that covers the filter gives the answer, in any order: no document is read.
@@ -488,19 +477,9 @@ impl StateView {
     ) -> Result<(DocumentPage, QueryCost), QueryError> {
         let revision = if planted!("cursor-at-the-latest") { self.revision() } else { revision };
         let actual = Mutex::default();
-        let members = query.members();
-        let run = QueryRun {
-            view: self,
-            collection,
-            query,
-            revision,
-            start,
-            expired,
-            actual: &actual,
-            counter: plan.counter.as_ref(),
-            alternative: plan.alternative.as_ref(),
-            members,
-        };
+        let run = QueryRun::new(self, collection, query, revision, expired, &actual);
+        let (counter, alternative) = (plan.counter.as_ref(), plan.alternative.as_ref());
+        let run = QueryRun { start, counter, alternative, ..run };
         let ListResult { items, next, count } = if plan.access.is_ordered() {
             run.ordered(&plan.access)?
         } else {

@@ -114,18 +114,9 @@ impl MembershipLookup for StateView {
         };
         let revision = self.settled_revision(&collection);
         let plan = self.plan_to_run(&collection, query, revision)?;
-        let run = QueryRun {
-            view: self,
-            collection: &collection,
-            query,
-            revision,
-            start: None,
-            expired: &|| false,
-            actual: &Mutex::default(),
-            counter: None,
-            alternative: plan.alternative.as_ref(),
-            members: query.members(),
-        };
+        let actual = Mutex::default();
+        let run = QueryRun::new(self, &collection, query, revision, &|| false, &actual);
+        let run = QueryRun { alternative: plan.alternative.as_ref(), ..run };
         let mut values = Vec::new();
         run.each(&plan.access, None, MemberReads::Always, |_, document| {
             crate::policy::add_values(&of.field, document, &mut values);

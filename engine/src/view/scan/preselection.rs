@@ -43,18 +43,8 @@ impl RankedRun<'_> {
         if !is_narrow {
             return Ok(None);
         }
-        let run = QueryRun {
-            view,
-            collection,
-            query,
-            revision,
-            start: None,
-            expired,
-            actual: &Mutex::default(),
-            counter: None,
-            alternative: None,
-            members: query.members(),
-        };
+        let actual = Mutex::default();
+        let run = QueryRun::new(view, collection, query, revision, expired, &actual);
         // The planner's number is an estimate.
         let mut ids = Vec::new();
         gather::each_id(&run, &plan.access, &mut |id| {

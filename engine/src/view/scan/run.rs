@@ -42,6 +42,32 @@ pub(in crate::view) struct QueryRun<'a> {
     pub(in crate::view) members: MemberNames,
 }
 
+impl<'a> QueryRun<'a> {
+    /// `query` from its first document on, by one access path. Its cost is added to `actual`.
+    pub(in crate::view) fn new(
+        view: &'a StateView,
+        collection: &'a Collection,
+        query: &'a ListQuery,
+        revision: u64,
+        expired: DeadlineCheck<'a>,
+        actual: &'a Mutex<QueryCost>,
+    ) -> Self {
+        let (start, counter, alternative, members) = (None, None, None, query.members());
+        Self {
+            view,
+            collection,
+            query,
+            revision,
+            start,
+            expired,
+            actual,
+            counter,
+            alternative,
+            members,
+        }
+    }
+}
+
 /// Whether members are read of documents that need no check against the filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::view) enum MemberReads {
@@ -122,8 +148,9 @@ impl QueryRun<'_> {
     }
 
     /// The number of documents at the latest revision is a maintained statistic.
-    fn count_is_kept(&self) -> bool {
-        self.query.filter.is_none() && self.revision == self.view.revision()
+    pub(in crate::view) fn count_is_kept(&self) -> bool {
+        let matches_all = self.query.filter.as_ref().is_none_or(|all| all.conditions.is_empty());
+        matches_all && self.revision == self.view.revision()
     }
 
     /// The requested count. `matched` documents were read, which may be all.

@@ -31,6 +31,27 @@ fn five() -> TestLeader {
 }
 
 #[test]
+fn count_of_all_documents_reads_none() {
+    let mut leader = five();
+    let before = leader.node.view().revision();
+    leader.submit(&crate::testing::delete("c", "a"));
+    leader.apply();
+    let view = leader.node.view();
+    let collection = view.collection("c").unwrap();
+    let grouping = grouping(&[], &[("n", Aggregate::Count(None))]);
+    for (text, as_of, expected) in [
+        ("{}", None, (r#"{"n":4}"#, 0)),
+        ("{}", Some(before), (r#"{"n":5}"#, 5)),
+        (r#"{"n":1}"#, None, (r#"{"n":1}"#, 4)),
+    ] {
+        let query =
+            ListQuery { filter: filter(text), as_of, grouping: grouping.clone(), ..query(9) };
+        let (page, cost) = view.run(&collection, &query, &|| false).unwrap();
+        assert_eq!((&*texts(&page)[0], cost.examined), expected, "{text}");
+    }
+}
+
+#[test]
 fn aggregates_have_the_right_values() {
     let leader = five();
     let all = [

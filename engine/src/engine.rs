@@ -338,6 +338,11 @@ impl Engine {
         self.current().store.is_stalled()
     }
 
+    /// How far the storage is behind with its compactions: [`KvStore::compaction_backlog`].
+    pub fn compaction_backlog(&self) -> u32 {
+        self.current().store.compaction_backlog()
+    }
+
     /// Errors that the storage met in the background; more than none means that the node must stop.
     pub fn background_errors(&self) -> u64 {
         self.current().store.background_errors()

@@ -86,6 +86,10 @@ impl KvStore for ErrorReporting<Arc<dyn KvStore>> {
         self.inner.is_stalled()
     }
 
+    fn compaction_backlog(&self) -> u32 {
+        self.inner.compaction_backlog()
+    }
+
     fn background_errors(&self) -> u64 {
         self.inner.background_errors()
     }

@@ -123,6 +123,12 @@ pub trait KvStore: Send + Sync + 'static {
     /// True while a write would have to wait, because flushes or compactions do not keep up.
     fn is_stalled(&self) -> bool;
 
+    /// Flushed tables that wait for their compaction beyond the usual number, in the family that
+    /// has most. It grows while writes outrun compactions, and long before they stall.
+    fn compaction_backlog(&self) -> u32 {
+        0
+    }
+
     /// Errors that the store met in the background (a failed flush reaches no writer when there is
     /// no log).
     fn background_errors(&self) -> u64;

@@ -33,6 +33,19 @@ const BLOCK_BYTES: usize = 16 << 10;
 /// callers that may wait.
 const SKIPPED_AT_ONCE_MAX: u64 = 4_096;
 
+/// Tables of level 0 that are no backlog: four are compacted together, and more come meanwhile.
+const FLUSHED_TABLES_USUAL: u64 = 6;
+/// Write buffers that the level below level 0 holds. A flushed table spans nearly all keys, so each
+/// compaction of level 0 writes that whole level again.
+const BASE_LEVEL_BUFFERS: u64 = 2;
+/// RocksDB writes each table of the last level once more after a snapshot is released, to drop what
+/// that may have kept. Snapshots come and go all the time here and keep next to nothing, so this
+/// waits for a day: at once it would double the compactions of an import.
+const LAST_LEVEL_DELAY: &str = "bottommost_file_compaction_delay=86400";
+/// Flushes and compactions at one time: one for two processors, within these bounds. More would
+/// compete with the log's fsync and with requests.
+const BACKGROUND_JOBS: (usize, usize) = (2, 8);
+
 /// Bytes of the cache of stores that are opened for reading only: a copy that is read from end to
 /// end must not drive out what clients ask for.
 const COPIES_CACHE_BYTES: usize = 8 << 20;
@@ -68,9 +81,9 @@ impl RocksEnv {
         options.create_missing_column_families(true);
         options.set_paranoid_checks(true);
         options.set_atomic_flush(spec.logging == WalMode::None);
-        // A flush and a compaction side by side; more would only compete with the log's fsync for
-        // two cores.
-        options.set_max_background_jobs(2);
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let jobs = (processors / 2).clamp(BACKGROUND_JOBS.0, BACKGROUND_JOBS.1);
+        options.set_max_background_jobs(jobs as i32);
         options.set_keep_log_file_num(2);
         options.set_max_log_file_size(4 << 20);
         options.set_bytes_per_sync(1 << 20);
@@ -86,7 +99,8 @@ impl RocksEnv {
         block.set_cache_index_and_filter_blocks(true);
         block.set_pin_l0_filter_and_index_blocks_in_cache(true);
         block.set_format_version(5);
-        let mut options = Options::default();
+        let options = Options::default().get_options_from_string(LAST_LEVEL_DELAY);
+        let mut options = options.expect("RocksDB knows the option");
         match spec.logging {
             // A log's tables are short-lived, and looked into for what is there: neither pays.
             WalMode::WriteAhead => options.set_compression_type(DBCompressionType::None),
@@ -104,6 +118,8 @@ impl RocksEnv {
                 // compressed.
                 options
                     .set_compression_per_level(&[DBCompressionType::None, DBCompressionType::Lz4]);
+                let base_bytes = spec.write_buffer_bytes as u64 * BASE_LEVEL_BUFFERS;
+                options.set_max_bytes_for_level_base(base_bytes);
             }
         }
         options.set_block_based_table_factory(&block);
@@ -164,6 +180,13 @@ struct RocksStore {
 impl RocksStore {
     fn family(&self, cf: Cf) -> Result<&ColumnFamily> {
         family(&self.db, self.families, cf)
+    }
+
+    /// A figure of each family that RocksDB knows it of.
+    fn of_families(&self, property: &str) -> impl Iterator<Item = u64> {
+        (0..self.families.len())
+            .filter_map(|n| self.family(Cf(n as u8)).ok())
+            .filter_map(move |cf| self.db.property_int_value_cf(cf, property).ok().flatten())
     }
 
     /// A figure of the whole store; 0 when RocksDB does not know it.
@@ -283,17 +306,17 @@ impl KvStore for RocksStore {
             .any(|sign| self.property(sign) > 0)
     }
 
+    fn compaction_backlog(&self) -> u32 {
+        let tables = self.of_families("rocksdb.num-files-at-level0").max().unwrap_or(0);
+        u32::try_from(tables.saturating_sub(FLUSHED_TABLES_USUAL)).unwrap_or(u32::MAX)
+    }
+
     fn background_errors(&self) -> u64 {
         self.property("rocksdb.background-errors")
     }
 
     fn figures(&self) -> Vec<(&'static str, f64)> {
-        let sum = |property: &str| -> f64 {
-            let values = (0..self.families.len())
-                .filter_map(|n| self.family(Cf(n as u8)).ok())
-                .filter_map(|cf| self.db.property_int_value_cf(cf, property).ok().flatten());
-            values.map(|v| v as f64).sum()
-        };
+        let sum = |property: &str| self.of_families(property).sum::<u64>() as f64;
         let whole = |property: &str| self.property(property) as f64;
         vec![
             ("sst_bytes", sum("rocksdb.total-sst-files-size")),
@@ -301,6 +324,7 @@ impl KvStore for RocksStore {
             ("memtable_bytes", sum("rocksdb.cur-size-all-mem-tables")),
             ("table_reader_bytes", sum("rocksdb.estimate-table-readers-mem")),
             ("pending_compaction_bytes", sum("rocksdb.estimate-pending-compaction-bytes")),
+            ("compaction_backlog_tables", f64::from(self.compaction_backlog())),
             ("block_cache_bytes", whole("rocksdb.block-cache-usage")),
             ("running_compactions", whole("rocksdb.num-running-compactions")),
             ("running_flushes", whole("rocksdb.num-running-flushes")),

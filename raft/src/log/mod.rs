@@ -45,7 +45,7 @@ pub(crate) use store::LogStore;
 pub(crate) const LOG_SPEC: StoreOptions = StoreOptions {
     families: LOG_FAMILIES,
     logging: WalMode::WriteAhead,
-    write_buffer_bytes: 64 << 20,
+    write_buffer_bytes: 32 << 20,
 };
 
 /// Entries from `from` on of the log in `store`, which no `LogStore` has open. At least one, and no

@@ -420,3 +420,27 @@ fn loaded_pairs_lie_between_those_that_were_written() {
     drop(target);
     assert_eq!(all(&*open(dir.path(), WalMode::None), A), "a=1 c=3 d=4 e=5 z=9");
 }
+
+#[test]
+fn compaction_backlog_counts_flushed_tables_beyond_the_usual() {
+    let dir = TempDir::new().unwrap();
+    let (env, spec) = (RocksEnv::new(1 << 20), spec(WalMode::None));
+    let families = RocksEnv::descriptors(&spec, &env.cache);
+    let db = rocksdb::DB::open_cf_descriptors(&env.options(&spec), dir.path(), families).unwrap();
+    let store =
+        super::RocksStore { db: Arc::new(db), families: spec.families, logging: spec.logging };
+    let set_paused = |paused| {
+        let option = [("disable_auto_compactions", paused)];
+        store.db.set_options_cf(store.family(B).unwrap(), &option).unwrap();
+    };
+    set_paused("true");
+    let backlog_after_flush = |_| {
+        write(&store, "B:a=1 B:z=1");
+        store.flush().unwrap();
+        store.compaction_backlog()
+    };
+    assert_eq!((0..9).map(backlog_after_flush).collect::<Vec<_>>(), [0, 0, 0, 0, 0, 0, 1, 2, 3]);
+    set_paused("false");
+    store.wait_for_compactions();
+    assert_eq!(store.compaction_backlog(), 0);
+}

@@ -14,9 +14,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::batch_delay::BatchDelay;
+use super::bulk_queue::{BulkQueue, bulk_weight};
 use super::pipeline_depth::PipelineDepth;
 use super::{
-    IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl, refusals,
+    IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl, at, refusals,
 };
 use crate::leadership::Leadership;
 use crate::types::{CommittedLeaderId, EntryResult, Proposal, TypeConfig};
@@ -38,6 +39,8 @@ type CommitReceiver = oneshot::Receiver<ClientWriteResult<TypeConfig>>;
 struct InFlightEntry {
     seq: u64,
     began: Instant,
+    /// The weight of its bulk commands.
+    bulk: usize,
     tasks: Vec<(PendingCommand, Outcome)>,
     result: CommitReceiver,
 }
@@ -54,6 +57,8 @@ pub(super) struct Epoch<'a> {
     seen: &'a mut SeenAttempts,
     /// Commands in the entry under construction.
     building: Vec<(PendingCommand, Outcome)>,
+    /// The weight of the bulk commands among them.
+    building_bulk: usize,
     in_flight: VecDeque<InFlightEntry>,
     /// Numbers that are acknowledged, and the entry with whose application that is certain. Until
     /// then an acknowledgement may be lost with its entry, and only the [`SeenAttempts`] keep a
@@ -87,6 +92,7 @@ impl<'a> Epoch<'a> {
             waiting,
             seen,
             building: Vec::new(),
+            building_bulk: 0,
             in_flight: VecDeque::new(),
             acknowledged: VecDeque::new(),
             answers: VecDeque::new(),
@@ -120,12 +126,12 @@ impl<'a> Epoch<'a> {
                 // A promotion that gave up meanwhile says so by `Resume`.
                 let _ = drained.send(());
             }
-            let takes = self.takes();
+            let (takes, bulk) = (self.takes(), self.bulk_in_flight());
             let until = self.gather.deadline().filter(|_| takes && self.decider.has_work());
             let ProposerContext { leadership, .. } = &mut *self.parts;
             tokio::select! {
-                result = front(&mut self.in_flight) => self.handed(result),
-                task = tasks.recv(), if takes => match task {
+                result = front(&mut self.in_flight) => self.handed(result, &mut tasks.bulk),
+                task = tasks.recv(bulk), if takes => match task {
                     Some(task) => self.waiting.push_back(task),
                     None => self.end = Some(EpochEnd::TermOver),
                 },
@@ -155,6 +161,11 @@ impl<'a> Epoch<'a> {
         self.end.is_none() && !self.paused && self.in_flight.len() < self.depth.allowed()
     }
 
+    /// The weight of the bulk commands that are decided and not applied.
+    fn bulk_in_flight(&self) -> usize {
+        self.building_bulk + self.in_flight.iter().map(|entry| entry.bulk).sum::<usize>()
+    }
+
     /// Takes nothing more, and says so once all that was taken is applied.
     async fn drain(&mut self, drained: oneshot::Sender<()>) {
         if self.end.is_none() {
@@ -167,7 +178,8 @@ impl<'a> Epoch<'a> {
     /// come.
     async fn fill(&mut self, tasks: &mut IntakeQueue) -> Result<(), Error> {
         while self.takes() {
-            let Some(task) = self.waiting.pop_front().or_else(|| tasks.try_recv()) else { break };
+            let next = self.waiting.pop_front().or_else(|| tasks.try_recv(self.bulk_in_flight()));
+            let Some(task) = next else { break };
             let full = self.decider.has_work()
                 && self.decider.building_bytes() + task.bytes > self.parts.entry_bytes_max;
             if full {
@@ -216,6 +228,7 @@ impl<'a> Epoch<'a> {
         match self.decider.decide(number, &task.command, now_ms)? {
             CommandVerdict::Proposed(outcome) => {
                 refusals::log(&task.command, &outcome);
+                self.building_bulk += bulk_weight(&task);
                 self.building.push((task, outcome));
             }
             CommandVerdict::Read { outcome, after_seq } => {
@@ -273,12 +286,13 @@ impl<'a> Epoch<'a> {
             tracing::error!(%fatal, "the log takes no more entries");
             self.end = Some(EpochEnd::TermOver);
         }
-        self.in_flight.push_back(InFlightEntry { seq, began, tasks, result });
+        let bulk = std::mem::take(&mut self.building_bulk);
+        self.in_flight.push_back(InFlightEntry { seq, began, bulk, tasks, result });
         self.parts.metrics.entries_in_flight.set(self.in_flight.len() as i64);
     }
 
     /// Takes the result of the oldest entry in flight.
-    fn handed(&mut self, result: Option<ClientWriteResult<TypeConfig>>) {
+    fn handed(&mut self, result: Option<ClientWriteResult<TypeConfig>>, held: &mut BulkQueue) {
         let in_flight = self.in_flight.len();
         let Some(entry) = self.in_flight.pop_front() else { return };
         self.parts.metrics.entries_in_flight.set(self.in_flight.len() as i64);
@@ -288,6 +302,7 @@ impl<'a> Epoch<'a> {
                     || planted!("void-acknowledged") =>
             {
                 self.depth.done(entry.began, in_flight);
+                self.pace_bulk(&entry, held);
                 self.applied_seq = entry.seq;
                 self.decider.applied(entry.seq);
                 self.forget_acknowledged();
@@ -328,6 +343,17 @@ impl<'a> Epoch<'a> {
                 }
             }
         }
+    }
+
+    /// Tells the bulk commands that wait how an entry has fared, and whether reads wait too.
+    fn pace_bulk(&self, entry: &InFlightEntry, held: &mut BulkQueue) {
+        if entry.bulk == 0 {
+            return held.small_entry_done(entry.began);
+        }
+        if self.parts.reads.take_was_asked() {
+            held.note_other_request(Instant::now());
+        }
+        held.bulk_entry_done(entry.began, self.parts.engine.compaction_backlog());
     }
 
     /// Commands that had no effect are decided again, before all others and in their order.
@@ -378,14 +404,6 @@ impl<'a> Epoch<'a> {
         }
         self.parts.metrics.entries_in_flight.set(0);
         self.take_back();
-    }
-}
-
-/// At this moment; never, when there is none.
-async fn at(moment: Option<Instant>) {
-    match moment {
-        Some(moment) => tokio::time::sleep_until(moment).await,
-        None => std::future::pending().await,
     }
 }
 

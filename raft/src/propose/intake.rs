@@ -13,7 +13,8 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::{PendingCommand, ProposeResult};
+use super::bulk_queue::{BulkQueue, bulk_weight};
+use super::{PendingCommand, ProposeResult, at};
 use crate::metrics::Metrics;
 
 /// How long a command may wait while the queue stands.
@@ -33,6 +34,8 @@ pub(super) struct IntakeSender {
 /// The other end.
 pub(super) struct IntakeQueue {
     tasks: mpsc::Receiver<PendingCommand>,
+    /// Bulk commands that were admitted, and wait for their turn.
+    pub(super) bulk: BulkQueue,
     bytes: Arc<AtomicUsize>,
     metrics: Arc<Metrics>,
     /// Since when every command has waited in the queue for `TARGET` or longer.
@@ -49,7 +52,7 @@ pub(super) fn intake(
     let bytes = Arc::new(AtomicUsize::new(0));
     (
         IntakeSender { tasks: sender, bytes: bytes.clone(), bytes_max, metrics: metrics.clone() },
-        IntakeQueue { tasks, bytes, metrics, standing_since: None },
+        IntakeQueue { tasks, bulk: BulkQueue::default(), bytes, metrics, standing_since: None },
     )
 }
 
@@ -83,12 +86,19 @@ impl IntakeSender {
 }
 
 impl IntakeQueue {
-    /// The next task to decide; `None` once all senders are gone.
-    pub(super) async fn recv(&mut self) -> Option<PendingCommand> {
+    /// The next task to decide, while bulk commands of the weight `in_flight` are on their way;
+    /// `None` once all senders are gone.
+    pub(super) async fn recv(&mut self, in_flight: usize) -> Option<PendingCommand> {
         loop {
-            let task = self.tasks.recv().await?;
-            if let Some(task) = self.admit(task) {
+            if let Some(task) = self.due_bulk(in_flight) {
                 return Some(task);
+            }
+            tokio::select! {
+                biased;
+                task = self.tasks.recv() => if let Some(task) = self.admit(task?) {
+                    return Some(task);
+                },
+                () = at(self.bulk.due(in_flight)) => {}
             }
         }
     }
@@ -101,14 +111,20 @@ impl IntakeQueue {
 
     /// The next task, however long it has waited.
     pub(super) async fn recv_any(&mut self) -> Option<PendingCommand> {
-        let task = self.tasks.recv().await?;
+        let task = match self.bulk.pop() {
+            Some(task) => task,
+            None => self.tasks.recv().await?,
+        };
         self.note_gone(&task);
         Some(task)
     }
 
-    /// The next task, if one waits.
-    pub(super) fn try_recv(&mut self) -> Option<PendingCommand> {
+    /// The next task as by [`IntakeQueue::recv`], if there is one now.
+    pub(super) fn try_recv(&mut self, in_flight: usize) -> Option<PendingCommand> {
         loop {
+            if let Some(task) = self.due_bulk(in_flight) {
+                return Some(task);
+            }
             let Ok(task) = self.tasks.try_recv() else {
                 self.standing_since = None;
                 return None;
@@ -119,28 +135,47 @@ impl IntakeQueue {
         }
     }
 
+    fn due_bulk(&mut self, in_flight: usize) -> Option<PendingCommand> {
+        let (due, now) = (self.bulk.due(in_flight)?, Instant::now());
+        let task = if due <= now { self.bulk.pop()? } else { return None };
+        self.note_gone(&task);
+        Some(PendingCommand { taken: now, ..task })
+    }
+
     fn note_gone(&self, task: &PendingCommand) {
         let before = self.bytes.fetch_sub(task.bytes, Ordering::Relaxed);
         self.metrics.intake_bytes.set((before - task.bytes) as i64);
-        self.metrics.intake_depth.set(self.tasks.len() as i64);
+        self.metrics.intake_depth.set((self.tasks.len() + self.bulk.len()) as i64);
     }
 
-    /// Gives the task back if it is to be decided; otherwise it is answered.
-    fn admit(&mut self, mut task: PendingCommand) -> Option<PendingCommand> {
-        self.note_gone(&task);
+    /// Gives the task back if it is to be decided now; otherwise it is held or answered.
+    fn admit(&mut self, task: PendingCommand) -> Option<PendingCommand> {
         let now = Instant::now();
-        task.taken = now;
-        if now.duration_since(task.arrived) < TARGET {
-            self.standing_since = None;
-            return Some(task);
-        }
-        let since = *self.standing_since.get_or_insert(now);
+        let is_of_client = task.attempt_id.session != 0;
         // The nodes' own commands are few, and no client retries them.
-        if task.attempt_id.session == 0 || now.duration_since(since) < INTERVAL {
-            return Some(task);
+        let is_refused = self.is_standing(task.arrived, now) && is_of_client;
+        if !is_refused && bulk_weight(&task) > 0 {
+            self.bulk.push(task);
+            return None;
         }
-        task.reply.send(ProposeResult::NotTaken { overloaded: true });
-        None
+        self.note_gone(&task);
+        if is_refused {
+            task.reply.send(ProposeResult::NotTaken { overloaded: true });
+            return None;
+        }
+        if is_of_client {
+            self.bulk.note_other_request(now);
+        }
+        Some(PendingCommand { taken: now, ..task })
+    }
+
+    /// Notes how long a command has waited, and says whether all have waited long for an interval.
+    fn is_standing(&mut self, arrived: Instant, now: Instant) -> bool {
+        if now.duration_since(arrived) < TARGET {
+            self.standing_since = None;
+            return false;
+        }
+        now.duration_since(*self.standing_since.get_or_insert(now)) >= INTERVAL
     }
 }
 
@@ -192,9 +227,9 @@ mod tests {
             .collect();
         for _ in &answers {
             advance(TARGET).await;
-            assert!(intake.try_recv().is_some());
+            assert!(intake.try_recv(0).is_some());
         }
-        assert!(intake.try_recv().is_none());
+        assert!(intake.try_recv(0).is_none());
         // Each waits longer than the target, one after the other, without end.
         let mut waiting = Vec::new();
         for number in 10..30 {
@@ -205,11 +240,11 @@ mod tests {
         let mut decided = 0;
         for _ in 0..5 {
             advance(TARGET).await;
-            decided += usize::from(intake.try_recv().is_some());
+            decided += usize::from(intake.try_recv(0).is_some());
         }
         assert_eq!(decided, 5);
         advance(TARGET).await;
-        assert!(intake.try_recv().is_none(), "the rest is turned away at once");
+        assert!(intake.try_recv(0).is_none(), "the rest is turned away at once");
         // Those that were decided are dropped here without an answer.
         let answers: Vec<_> =
             waiting.iter_mut().filter_map(|answer| answer.try_recv().ok()).collect();
@@ -217,7 +252,72 @@ mod tests {
         // The next command finds an empty queue.
         let (task, _answer) = task(40, 1);
         entrance.submit(task);
-        assert!(intake.try_recv().is_some());
+        assert!(intake.try_recv(0).is_some());
+    }
+
+    /// The bytes of an import's batch, and a time that an entry takes.
+    const BATCH: usize = 500_000;
+    const TOOK: Duration = Duration::from_millis(20);
+
+    /// An intake with commands of these sizes, numbered from 0.
+    fn intake_with(sizes: &[usize]) -> (IntakeSender, IntakeQueue) {
+        let (entrance, intake) = intake(1_000, 1 << 30, metrics());
+        (0..).zip(sizes).for_each(|(number, bytes)| entrance.submit(task(number, *bytes).0));
+        (entrance, intake)
+    }
+
+    /// The numbers of all commands that may go now, none of which is applied meanwhile.
+    fn taken(intake: &mut IntakeQueue) -> Vec<u64> {
+        let (mut numbers, mut in_flight) = (Vec::new(), 0);
+        while let Some(task) = intake.try_recv(in_flight) {
+            in_flight += bulk_weight(&task);
+            numbers.push(task.attempt_id.number);
+        }
+        numbers
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn bulk_commands_go_one_by_one_beside_small_ones_only() {
+        assert_eq!(taken(&mut intake_with(&[BATCH; 4]).1), [0, 1, 2, 3]);
+        let (_entrance, mut intake) = intake_with(&[9, BATCH, BATCH, 9, BATCH, 9]);
+        assert_eq!(taken(&mut intake), [0, 1, 3, 5]);
+        assert_eq!(intake.bytes.load(Ordering::Relaxed), 2 * BATCH, "held commands take room");
+        assert_eq!(taken(&mut intake), [2]);
+        // A node that no longer leads answers those that it holds.
+        assert_eq!(intake.recv_any().await.map(|task| task.attempt_id.number), Some(4));
+        assert_eq!(intake.bytes.load(Ordering::Relaxed), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn bulk_commands_fill_a_long_round_trip() {
+        let (_entrance, mut intake) = intake_with(&[9, BATCH, BATCH, BATCH, BATCH]);
+        intake.bulk.small_entry_done(Instant::now() - Duration::from_millis(50));
+        assert_eq!(taken(&mut intake), [0, 1, 2, 3]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn bulk_commands_are_held_for_a_second_at_most() {
+        let (entrance, mut intake) = intake_with(&[9, BATCH, BATCH]);
+        let began = Instant::now();
+        assert_eq!(taken(&mut intake), [0, 1]);
+        advance(Duration::from_millis(900)).await;
+        entrance.submit(task(3, 9).0);
+        for number in [3, 2] {
+            assert_eq!(intake.recv(BATCH).await.map(|task| task.attempt_id.number), Some(number));
+        }
+        assert_eq!(began.elapsed(), Duration::from_secs(1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn bulk_commands_pause_for_compactions() {
+        for (backlog, pause) in [(0, Duration::ZERO), (2, TOOK), (6, TOOK * 3)] {
+            let (_entrance, mut intake) = intake_with(&[BATCH, BATCH]);
+            let began = Instant::now();
+            intake.bulk.bulk_entry_done(began - TOOK, backlog);
+            assert!(intake.recv(0).await.is_some());
+            assert_eq!(began.elapsed(), pause);
+            assert_eq!(intake.try_recv(BATCH).is_some(), backlog == 0);
+        }
     }
 
     #[tokio::test]
@@ -228,9 +328,9 @@ mod tests {
         let (second, mut answer) = task(2, 60);
         entrance.submit(second);
         assert_eq!(answer.try_recv(), Ok(TURNED_AWAY));
-        assert_eq!(intake.try_recv().map(|task| task.attempt_id.number), Some(1));
+        assert_eq!(intake.try_recv(0).map(|task| task.attempt_id.number), Some(1));
         let (third, _answer) = task(3, 60);
         entrance.submit(third);
-        assert_eq!(intake.try_recv().map(|task| task.attempt_id.number), Some(3));
+        assert_eq!(intake.try_recv(0).map(|task| task.attempt_id.number), Some(3));
     }
 }

@@ -11,6 +11,7 @@
 //! (natural batching), and with them those of clients that were answered a moment before.
 
 mod batch_delay;
+mod bulk_queue;
 mod epoch;
 mod intake;
 mod pipeline_depth;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 use aerodb_engine::Engine;
 use aerodb_engine::decide::Decider;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 
 use crate::Raft;
 use crate::applied_position::AppliedPosition;
@@ -208,5 +210,13 @@ impl ProposerLoop {
                 },
             }
         }
+    }
+}
+
+/// At this moment; never, when there is none.
+async fn at(moment: Option<Instant>) {
+    match moment {
+        Some(moment) => tokio::time::sleep_until(moment).await,
+        None => std::future::pending().await,
     }
 }

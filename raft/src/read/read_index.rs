@@ -1,5 +1,7 @@
 //! Linearizable reads on any node: ReadIndex rounds, shared by all waiting reads.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aerodb_proto as proto;
@@ -36,9 +38,11 @@ pub(crate) struct LeaderReads {
     /// While it is true this leader sends no heartbeats, see `upkeep/silence.rs`. Rounds that need
     /// them wait.
     silent: watch::Sender<bool>,
+    /// Set by reads, and taken by the proposer, which holds bulk commands back for them.
+    was_asked: Arc<AtomicBool>,
     /// The result of a round that is over.
     #[cfg(planted)]
-    former: std::sync::Arc<parking_lot::Mutex<Option<ReadPoint>>>,
+    former: Arc<parking_lot::Mutex<Option<ReadPoint>>>,
 }
 
 impl LeaderReads {
@@ -67,6 +71,7 @@ impl LeaderReads {
             voter_check,
             patience,
             silent,
+            was_asked: Arc::default(),
             #[cfg(planted)]
             former: Default::default(),
         }
@@ -77,6 +82,18 @@ impl LeaderReads {
         self.silent.send_replace(silent);
     }
 
+    /// Whether a read has asked for a round since the last call.
+    pub(crate) fn take_was_asked(&self) -> bool {
+        self.was_asked.swap(false, Ordering::Relaxed)
+    }
+
+    fn note_asked(&self) {
+        // Most calls only read, which costs other processors nothing.
+        if !self.was_asked.load(Ordering::Relaxed) {
+            self.was_asked.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// A read index for a voter that asks, and says in which term it stood behind this node when it
     /// did (0: in none).
     pub(crate) async fn confirm_for(
@@ -84,6 +101,7 @@ impl LeaderReads {
         voter: u64,
         seconds_term: u64,
     ) -> Result<ReadPoint, Error> {
+        self.note_asked();
         match self.voter_check.confirm_by_voter(voter, seconds_term).await? {
             Some(point) => Ok(point),
             // Not by the sole voter's last read index: the node that asks may not have applied it.
@@ -108,6 +126,7 @@ impl LeaderReads {
     }
 
     async fn round(&self) -> Result<ReadPoint, Error> {
+        self.note_asked();
         #[cfg(planted)]
         if aerodb_engine::planted!("round-used-twice") {
             let former = *self.former.lock();

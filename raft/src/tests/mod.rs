@@ -1,5 +1,6 @@
 //! Whole nodes in this process, over real stores: one on its own here, several in [`group`].
 
+mod bulk;
 mod clocks;
 mod forward;
 mod group;

@@ -1,13 +1,10 @@
 //! Threads that may help a query that looks at very many documents: as many as there are processors
-//! beside its own, for all queries of a node together. They give way to shorter requests.
+//! beside its own, for all queries of a node together.
 
 use std::any::Any;
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-
-/// How much longer than others such a thread waits for a processor, as the system counts it.
-const NICENESS: i32 = 10;
 
 thread_local! {
     static IS_HELPER: Cell<bool> = const { Cell::new(false) };
@@ -52,12 +49,12 @@ impl Drop for ThreadPermit {
     }
 }
 
-/// Makes the calling thread one that helps another with a query, for as long as it lives: it gives
-/// way to those of shorter requests. The thread that it helps must join it and repeat its panic.
+/// Makes the calling thread one that helps another with a query, for as long as it lives. The
+/// thread that it helps must join it and repeat its panic.
+///
+/// It keeps the priority of that thread, which waits for it in the end.
 pub fn begin_helper_thread() {
     IS_HELPER.set(true);
-    // If this fails, the work is done at the normal priority.
-    let _ = rustix::process::setpriority_process(None, NICENESS);
 }
 
 /// Whether the calling thread helps another with a query. A panic hook leaves a panic here to that

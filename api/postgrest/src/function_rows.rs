@@ -266,7 +266,7 @@ impl FunctionRowQuery {
 /// A turn among the queries, if as many `bytes` of rows are large.
 pub(super) async fn turn(state: &ApiState, bytes: usize) -> Result<impl Sized, Problem> {
     Ok(match bytes >= LARGE_BYTES_MIN {
-        true => Some(state.query_permit().await?),
+        true => Some(state.query_permit(None).await?),
         false => None,
     })
 }

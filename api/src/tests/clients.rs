@@ -177,7 +177,7 @@ async fn exports_that_are_interrupted_do_not_look_whole() {
             api.create("export").await;
             api.write(Method::POST, "/api/export", format!("[{}]", documents.join(","))).await;
             // The first page needs no turn, and the second one has to wait for it.
-            let turn = api.state.query_permit().await.unwrap();
+            let turn = api.state.query_permit(None).await.unwrap();
             let line = format!("GET /api/export HTTP/{version}");
             let mut stream = served
                 .sent(&request(&line, "accept: application/x-ndjson\r\nconnection: close\r\n", ""))

@@ -97,7 +97,7 @@ async fn exports_wait_for_a_query_permit() {
     let api = with_texts(options, Limits::default(), [20; 300].into_iter()).await;
     let answer =
         api.open(Method::GET, "/api/c", &[("accept", "application/x-ndjson")], Body::empty()).await;
-    let turn = api.state.query_permit().await.unwrap();
+    let turn = api.state.query_permit(None).await.unwrap();
     let mut reading = tokio::spawn(axum::body::to_bytes(answer.into_body(), ANSWER_BYTES_MAX));
     let ended = timeout(request_timeout + request_timeout / 2, &mut reading).await;
     assert!(

@@ -20,6 +20,7 @@ mod imports;
 mod layers;
 mod mails;
 mod manual;
+mod neighbours;
 mod node_settings;
 mod offline;
 mod pages;

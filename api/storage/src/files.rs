@@ -36,7 +36,7 @@ const DELETED_TOGETHER_MAX: usize = 250;
 pub(crate) struct FileAccess {
     pub(super) state: ApiState,
     /// `None`: the request is authorised in another way.
-    caller: Option<Caller>,
+    pub(super) caller: Option<Caller>,
     /// Owner of new objects if there is no caller.
     owner: Option<String>,
     /// Names are taken as they are: `a//b` is not `a/b`.

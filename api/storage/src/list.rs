@@ -141,7 +141,7 @@ impl FileAccess {
     ) -> StorageResult<(Vec<ListingEntry>, Option<String>)> {
         let (view, rights) = self.read().await?;
         let (bucket, readable) = (bucket_in(&view, bucket)?.id, rights.readable());
-        let listing = self.state.blocking(move |expired| {
+        let listing = self.state.blocking_of(self.caller.as_ref(), move |expired| {
             let scan = ObjectScan { view: &view, readable: &readable, bucket: &bucket, expired };
             let mut entries: Vec<ListingEntry> = Vec::new();
             let (mut skipped, mut is_cut) = (0, false);
@@ -172,7 +172,7 @@ impl FileAccess {
         let (view, rights) = self.read().await?;
         let (bucket, readable) = (bucket_in(&view, bucket)?.id, rights.readable());
         let wanted = list.offset.saturating_add(list.limit);
-        let sorting = self.state.blocking(move |expired| {
+        let sorting = self.state.blocking_of(self.caller.as_ref(), move |expired| {
             let scan = ObjectScan { view: &view, readable: &readable, bucket: &bucket, expired };
             let mut entries = Vec::new();
             let order = |a: &SortedName, b: &SortedName| a.compare(b, list.descending);

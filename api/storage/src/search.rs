@@ -101,7 +101,7 @@ impl FileAccess {
     ) -> StorageResult<NameMatches> {
         let (view, rights) = self.read().await?;
         let (bucket, readable) = (bucket_in(&view, bucket)?.id, rights.readable());
-        let searching = self.state.blocking(move |expired| {
+        let searching = self.state.blocking_of(self.caller.as_ref(), move |expired| {
             let scan = ObjectScan { view: &view, readable: &readable, bucket: &bucket, expired };
             let mut found = NameMatches::default();
             let (mut last, mut is_cut) = (None, false);

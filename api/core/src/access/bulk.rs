@@ -12,7 +12,7 @@ use proto::outcome;
 use super::bulk_part::{BulkPart, BulkPartEnd};
 use super::write::unexpected;
 use super::{CallerWriter, DocumentReader};
-use crate::state::{Freshness, FreshnessMode};
+use crate::state::{Freshness, FreshnessMode, keep_priority};
 use aerodb_api_http::error::{Code, Problem};
 
 /// Attempts to find the matches when too many documents change meanwhile.
@@ -120,9 +120,12 @@ impl DocumentReader<'_> {
         // Only these are looked for; decide asks the policies again.
         let wanted = ListQuery { filter: Some(filter), ..ListQuery::of(1) };
         let filter = self.within(&wanted).into_owned().filter.unwrap_or_default();
-        let found =
-            self.state.blocking(move |expired| view.matching(&collection, filter, expired)).await;
-        let (candidates, more) = found.map_err(|problem| problem.at(self.at()))?;
+        let found = self.state.blocking_of(self.caller.as_ref(), move |expired| {
+            // The search is in vain if too much is written meanwhile.
+            keep_priority();
+            view.matching(&collection, filter, expired)
+        });
+        let (candidates, more) = found.await.map_err(|problem| problem.at(self.at()))?;
         Ok(Op::Bulk(proto::BulkWrite {
             collection: self.reading.collection.name.clone(),
             collection_id: self.reading.collection.id,

@@ -64,10 +64,10 @@ impl BulkPart {
         )?;
         let query = ListQuery { filter: Some(behind), ..ListQuery::of(self.limit) };
         let query = documents.within(&query).into_owned();
-        let DocumentReader { state, reading, .. } = documents;
+        let DocumentReader { state, caller, reading, .. } = documents;
         let (view, collection) = (reading.view.clone(), reading.collection.clone());
         let bytes_max = state.limits().transaction_bytes_max / BYTES_SHARE;
-        let found = state.blocking(move |expired| {
+        let found = state.blocking_of(caller.as_ref(), move |expired| {
             let page = view.list(&collection, &query, expired)?;
             let mut bytes = 0;
             let fits = |item: &&bytes::Bytes| {

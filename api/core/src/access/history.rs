@@ -40,7 +40,9 @@ async fn read(
     }
     let query = query.clone();
     let page = state
-        .blocking(move |expired| view.history_within(&access, &collection, &query, expired))
+        .blocking_of(Some(caller), move |expired| {
+            view.history_within(&access, &collection, &query, expired)
+        })
         .await;
     let page = page.map_err(|problem| problem.at(at))?;
     Ok((ReadRevision { revision: page.revision, ..at }, page))

@@ -120,6 +120,8 @@ async fn is_visible_now(
 /// The documents of one collection at one revision, as a caller may see them.
 pub struct DocumentReader<'a> {
     state: &'a ApiState,
+    /// Set where the caller has a share of the node's queries.
+    caller: Option<Caller>,
     reading: CollectionView,
     /// The former revision that was asked for.
     as_of: Option<u64>,
@@ -136,8 +138,18 @@ impl<'a> DocumentReader<'a> {
         collection: &str,
     ) -> Result<Self, Problem> {
         let reading = state.read_collection(caller, freshness, collection).await?;
+        Ok(Self::new(state, caller, freshness, reading))
+    }
+
+    fn new(
+        state: &'a ApiState,
+        caller: &Caller,
+        freshness: Freshness,
+        reading: CollectionView,
+    ) -> Self {
         let audited = AuditedReader::of(caller, &reading.collection);
-        Ok(Self { state, reading, as_of: freshness.as_of, audited })
+        let caller = (!caller.is_service()).then(|| caller.clone());
+        Self { state, caller, reading, as_of: freshness.as_of, audited }
     }
 
     /// Opens `collection` as a table: where no policy opens it to the caller it is empty.
@@ -149,8 +161,7 @@ impl<'a> DocumentReader<'a> {
     ) -> Result<Self, Problem> {
         let reading = state.read_table(caller, freshness, collection).await?;
         let reading = CollectionView { access: reading.access.or_match_nothing(), ..reading };
-        let audited = AuditedReader::of(caller, &reading.collection);
-        Ok(Self { state, reading, as_of: freshness.as_of, audited })
+        Ok(Self::new(state, caller, freshness, reading))
     }
 
     /// Those documents that the caller may also change or delete, which is refused if nothing opens
@@ -363,7 +374,7 @@ impl<'a> DocumentReader<'a> {
             }
             result.map(|(page, _)| page)
         };
-        self.state.blocking_for(time, read).await
+        self.state.blocking_for(self.caller.as_ref(), time, read).await
     }
 
     /// How a query is answered; with `analyze` it is run too.
@@ -379,7 +390,9 @@ impl<'a> DocumentReader<'a> {
         }
         let (view, collection) = (self.reading.view.clone(), self.reading.collection.clone());
         self.state
-            .blocking_for(time, move |expired| view.explain(&collection, &query, analyze, expired))
+            .blocking_for(self.caller.as_ref(), time, move |expired| {
+                view.explain(&collection, &query, analyze, expired)
+            })
             .await
     }
 }

@@ -139,7 +139,7 @@ impl PageWalker {
 
     /// Reads a page when it is this stream's turn.
     async fn read(&self) -> Result<DocumentPage, Problem> {
-        let turn = self.state.query_permit().await?;
+        let turn = self.state.query_permit(Some(&self.caller)).await?;
         // Not before: as long as there is a view, the storage frees nothing that it shows.
         let view = self.state.local()?;
         self.caller.confirm(&view)?;

@@ -7,8 +7,9 @@ mod keys;
 mod node_info;
 mod node_settings;
 mod options;
+mod query_permits;
+mod query_threads;
 mod services;
-mod yielding;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -50,8 +51,11 @@ pub use freshness::{Freshness, FreshnessMode};
 pub use node_info::NodeInfo;
 pub use node_settings::{LiveLimits, NodeSetting, NodeSettings, SettingSource};
 pub use options::ApiOptions;
+pub use query_permits::QueryPermit;
+use query_permits::QueryPermits;
+use query_threads::QueryThreads;
+pub(crate) use query_threads::keep_priority;
 use services::ServiceRegistry;
-use yielding::YieldingThread;
 
 /// One caller holds at most one in so many of the places that all share.
 const SHARE: usize = 4;
@@ -85,7 +89,8 @@ struct ApiResources {
     streams_held: CallerQuotas,
     body_kib: Arc<Semaphore>,
     answer_kib: Arc<Semaphore>,
-    queries: Arc<Semaphore>,
+    queries: QueryPermits,
+    query_threads: QueryThreads,
     streams: Arc<Semaphore>,
     background: BackgroundThreads,
 }
@@ -147,7 +152,11 @@ impl ApiState {
             streams_held: CallerQuotas::default(),
             body_kib: Arc::new(semaphore(options.body_bytes_in_flight_max.div_ceil(1024))),
             answer_kib: Arc::new(semaphore(options.answer_bytes_unread_max.div_ceil(1024))),
-            queries: Arc::new(semaphore(options.queries_running_max)),
+            queries: QueryPermits::new(
+                options.queries_running_max,
+                options.queries_running_max / SHARE,
+            ),
+            query_threads: QueryThreads::default(),
             streams: Arc::new(semaphore(options.streams_open_max)),
             background: BackgroundThreads::default(),
             clock: handle.cluster_clock(),
@@ -332,19 +341,29 @@ impl ApiState {
         &self,
         work: impl FnOnce(&(dyn Fn() -> bool + Sync)) -> Result<T, QueryError> + Send + 'static,
     ) -> impl Future<Output = Result<T, Problem>> {
-        self.blocking_for(Duration::from_millis(self.live_limits().query_ms_max()), work)
+        self.blocking_of(None, work)
     }
 
-    /// Runs `work` like [`Self::blocking`], for at most `time`. Waiting for a free thread does not
-    /// count.
+    /// Runs `work` like [`Self::blocking`], within the share that `caller` has of the queries.
+    pub fn blocking_of<T: Send + 'static>(
+        &self,
+        caller: Option<&Caller>,
+        work: impl FnOnce(&(dyn Fn() -> bool + Sync)) -> Result<T, QueryError> + Send + 'static,
+    ) -> impl Future<Output = Result<T, Problem>> {
+        self.blocking_for(caller, Duration::from_millis(self.live_limits().query_ms_max()), work)
+    }
+
+    /// Runs `work` like [`Self::blocking_of`], for at most `time`. Waiting for a free thread does
+    /// not count.
     pub(crate) async fn blocking_for<T: Send + 'static>(
         &self,
+        caller: Option<&Caller>,
         time: Duration,
         work: impl FnOnce(&(dyn Fn() -> bool + Sync)) -> Result<T, QueryError> + Send + 'static,
     ) -> Result<T, Problem> {
         let _stage = begin_stage(RequestStage::Query);
-        let Ok(turn) =
-            tokio::time::timeout(self.live_limits().request_time_max(), self.query_permit()).await
+        let permit = self.query_permit(caller);
+        let Ok(turn) = tokio::time::timeout(self.live_limits().request_time_max(), permit).await
         else {
             return Err(Problem::new(
                 Code::Overloaded,
@@ -356,28 +375,32 @@ impl ApiState {
 
     /// A turn among the queries of this node, however long that takes: a stream waits for as long
     /// as its client does.
-    pub async fn query_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        self.0.queries.clone().acquire_owned().await.map_err(Problem::internal)
+    pub async fn query_permit(&self, caller: Option<&Caller>) -> Result<QueryPermit, Problem> {
+        let holder = caller.and_then(Caller::quota_key);
+        self.0.queries.acquire(holder.as_deref()).await.map_err(Problem::internal)
     }
 
     /// Runs `work` like [`Self::blocking_for`], for a caller that has a query permit already.
     pub(crate) async fn blocking_with_permit<T: Send + 'static>(
         &self,
-        turn: OwnedSemaphorePermit,
+        turn: QueryPermit,
         time: Duration,
         work: impl FnOnce(&(dyn Fn() -> bool + Sync)) -> Result<T, QueryError> + Send + 'static,
     ) -> Result<T, Problem> {
         let deadline = Instant::now() + time;
         let abandoned = CancellationToken::new();
         let _abandon = abandoned.clone().drop_guard();
-        let done = panics::spawn_blocking(move || {
-            let (_turn, thread) = (turn, YieldingThread::begin());
+        let done = self.0.query_threads.spawn(panics::of_caller(move || {
+            let _turn = turn;
             work(&|| {
-                thread.give_way();
-                abandoned.is_cancelled() || Instant::now() >= deadline
+                let now = Instant::now();
+                query_threads::give_way(now);
+                abandoned.is_cancelled() || now >= deadline
             })
-        });
-        Ok(done.await.map_err(Problem::from_join_error)??)
+        }));
+        let done = done.map_err(Problem::internal)?.await.map_err(Problem::internal)?;
+        let panicked = |text| Problem::internal(format!("a query panicked: {text}"));
+        Ok(done.map_err(|panic| panicked(panics::text(&*panic)))??)
     }
 
     /// Answers a request that reads much for one client on threads that give way to short requests.

@@ -1,0 +1,83 @@
+//! Permits for the queries that run at one time on a node. One caller gets a share of them, and its
+//! further queries wait behind its own: they do not keep those of other callers waiting.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
+
+/// The permits of a node.
+pub(super) struct QueryPermits {
+    all: Arc<Semaphore>,
+    /// Permits that one caller may have.
+    share: usize,
+    /// Of callers whose queries run or wait, and of some former ones.
+    shares: Mutex<HashMap<String, Weak<Semaphore>>>,
+}
+
+/// A running query's permit.
+pub struct QueryPermit {
+    _among_all: OwnedSemaphorePermit,
+    _of_caller: Option<OwnedSemaphorePermit>,
+}
+
+impl QueryPermits {
+    pub(super) fn new(all: usize, share: usize) -> Self {
+        let all = Arc::new(Semaphore::new(all.min(Semaphore::MAX_PERMITS)));
+        Self { all, share: share.clamp(1, Semaphore::MAX_PERMITS), shares: Mutex::default() }
+    }
+
+    /// Waits for a permit, within the share of `holder` if there is one.
+    pub(super) async fn acquire(&self, holder: Option<&str>) -> Result<QueryPermit, AcquireError> {
+        let of_caller = match holder {
+            Some(holder) => Some(self.share_of(holder).acquire_owned().await?),
+            None => None,
+        };
+        let among_all = self.all.clone().acquire_owned().await?;
+        Ok(QueryPermit { _among_all: among_all, _of_caller: of_caller })
+    }
+
+    fn share_of(&self, holder: &str) -> Arc<Semaphore> {
+        let mut shares = self.shares.lock();
+        if let Some(share) = shares.get(holder).and_then(Weak::upgrade) {
+            return share;
+        }
+        // Former callers go before the map would grow.
+        if shares.len() == shares.capacity() {
+            shares.retain(|_, share| share.strong_count() > 0);
+        }
+        let share = Arc::new(Semaphore::new(self.share));
+        shares.insert(holder.to_owned(), Arc::downgrade(&share));
+        share
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn queries_of_one_caller_wait_behind_each_other() {
+        let permits = QueryPermits::new(3, 2);
+        let at_once = |holder| permits.acquire(holder).now_or_never();
+        let (first, _second) = (at_once(Some("ada")).unwrap(), at_once(Some("ada")).unwrap());
+        let mut third = Box::pin(permits.acquire(Some("ada")));
+        assert!((&mut third).now_or_never().is_none());
+        let _other = at_once(Some("bob")).expect("another caller does not wait");
+        assert!(at_once(None).is_none(), "the node has no more");
+        drop(first);
+        assert!(third.now_or_never().is_some());
+    }
+
+    #[test]
+    fn former_callers_are_forgotten() {
+        let permits = QueryPermits::new(3, 2);
+        for caller in 0..10_000 {
+            assert!(permits.acquire(Some(&caller.to_string())).now_or_never().is_some());
+        }
+        assert!(permits.shares.lock().capacity() < 100);
+    }
+}

@@ -1,0 +1,172 @@
+//! The threads that run queries. One whose query runs long gives way to short requests.
+//!
+//! A thread can lower its priority, and cannot raise it again. So these are not tokio's blocking
+//! threads: one that has lowered its priority ends with its query.
+
+use std::cell::Cell;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread::{self, ThreadId};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+/// How long a query runs before it lets others go first, and after that between two such times. The
+/// system alone would let it run for several milliseconds at a time.
+const TURN: Duration = Duration::from_millis(1);
+/// After so many turns a query is long, and its thread lowers its priority.
+const SHORT_TURNS_MAX: u32 = 10;
+/// How much longer than others such a thread waits for a processor, as the system counts it.
+const NICENESS: i32 = 10;
+/// A thread without a query ends after this time.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+
+/// Runs a query, and gives what delivers its result.
+type QueryJob = Box<dyn FnOnce() -> Box<dyn FnOnce()> + Send>;
+
+thread_local! {
+    static TURNS: Cell<QueryTurns> = Cell::default();
+}
+
+/// The turns of the query that a thread runs, or helps with.
+#[derive(Clone, Copy, Default)]
+struct QueryTurns {
+    /// Of the present one.
+    began: Option<Instant>,
+    count: u32,
+    keeps_priority: bool,
+}
+
+impl QueryTurns {
+    fn is_lowered(self) -> bool {
+        self.count > SHORT_TURNS_MAX && !self.keeps_priority
+    }
+}
+
+/// Has this thread's query keep its priority however long it runs.
+pub(crate) fn keep_priority() {
+    TURNS.set(QueryTurns { keeps_priority: true, ..TURNS.get() });
+}
+
+/// Lets threads of other requests go first if the turn of this thread's query is over.
+pub(super) fn give_way(now: Instant) {
+    let before = TURNS.get();
+    let Some(began) = before.began else {
+        return TURNS.set(QueryTurns { began: Some(now), ..before });
+    };
+    if now.duration_since(began) < TURN {
+        return;
+    }
+    let turns = QueryTurns { count: before.count.saturating_add(1), ..before };
+    if turns.is_lowered() && !before.is_lowered() {
+        // Of this thread only. If it fails, the work is done at the normal priority.
+        let _ = rustix::process::setpriority_process(None, NICENESS);
+    }
+    thread::yield_now();
+    TURNS.set(QueryTurns { began: Some(Instant::now()), ..turns });
+}
+
+/// The idle threads, the most recent one last. They start with the queries that need them.
+#[derive(Clone, Default)]
+pub(super) struct QueryThreads(Arc<Mutex<Vec<IdleThread>>>);
+
+struct IdleThread {
+    id: ThreadId,
+    jobs: Sender<QueryJob>,
+}
+
+impl QueryThreads {
+    /// Starts `work`. The receiver gets its result, or its panic.
+    pub(super) fn spawn<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<oneshot::Receiver<thread::Result<T>>> {
+        let (sender, result) = oneshot::channel();
+        let job: QueryJob = Box::new(move || {
+            let done = catch_unwind(AssertUnwindSafe(work));
+            // The caller may have left.
+            Box::new(move || drop(sender.send(done)))
+        });
+        let idle = self.0.lock().pop();
+        match idle {
+            Some(idle) => idle.jobs.send(job).map_err(|_| io::Error::other("a thread is gone"))?,
+            None => {
+                let threads = self.clone();
+                thread::Builder::new().name("query".into()).spawn(move || threads.serve(job))?;
+            }
+        }
+        Ok(result)
+    }
+
+    fn serve(&self, first: QueryJob) {
+        let (id, (sender, jobs)) = (thread::current().id(), mpsc::channel());
+        let mut next = Some(first);
+        while let Some(job) = next {
+            let deliver = job();
+            if TURNS.take().is_lowered() {
+                return deliver();
+            }
+            // Before the result: the caller's next query finds this thread.
+            self.0.lock().push(IdleThread { id, jobs: sender.clone() });
+            deliver();
+            next = self.next_job(id, &jobs);
+        }
+    }
+
+    fn next_job(&self, id: ThreadId, jobs: &Receiver<QueryJob>) -> Option<QueryJob> {
+        jobs.recv_timeout(IDLE_MAX).ok().or_else(|| {
+            let mut idle = self.0.lock();
+            if let Some(place) = idle.iter().position(|thread| thread.id == id) {
+                idle.remove(place);
+                return None;
+            }
+            // A query has taken this thread just now.
+            drop(idle);
+            jobs.recv().ok()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A query of so many turns. Gives its thread, and the niceness at the end.
+    fn take_turns(turns: u32) -> (ThreadId, i32) {
+        give_way(Instant::now());
+        (0..turns).for_each(|_| give_way(Instant::now() + TURN));
+        (thread::current().id(), rustix::process::getpriority_process(None).unwrap())
+    }
+
+    fn run(threads: &QueryThreads, turns: u32) -> (ThreadId, i32) {
+        threads.spawn(move || take_turns(turns)).unwrap().blocking_recv().unwrap().unwrap()
+    }
+
+    #[test]
+    fn only_long_queries_lose_their_priority() {
+        let (threads, normal) =
+            (QueryThreads::default(), rustix::process::getpriority_process(None));
+        let short = run(&threads, SHORT_TURNS_MAX);
+        assert_eq!(Ok(short.1), normal);
+        assert_eq!(run(&threads, SHORT_TURNS_MAX), short, "short queries share a thread");
+        assert_eq!(run(&threads, SHORT_TURNS_MAX + 1), (short.0, NICENESS.max(short.1)));
+        let next = run(&threads, 0);
+        assert!(next.0 != short.0 && next.1 == short.1, "{next:?} follows {short:?}");
+        let kept = threads.spawn(|| {
+            keep_priority();
+            take_turns(SHORT_TURNS_MAX + 1)
+        });
+        assert_eq!(kept.unwrap().blocking_recv().unwrap().unwrap(), next);
+    }
+
+    #[test]
+    fn panics_of_queries_reach_their_callers() {
+        let threads = QueryThreads::default();
+        let panicked = threads.spawn(|| panic!("on purpose")).unwrap().blocking_recv().unwrap();
+        assert_eq!(panicked.map(|()| ()).unwrap_err().downcast_ref(), Some(&"on purpose"));
+        assert_eq!(threads.spawn(|| 1).unwrap().blocking_recv().unwrap().ok(), Some(1));
+    }
+}

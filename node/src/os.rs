@@ -81,6 +81,23 @@ pub(crate) fn return_freed_memory() {
     unsafe { mi_collect(true) };
 }
 
+/// Gives the free pages of the system's allocator back, also those between memory that is in use.
+#[allow(unsafe_code)]
+pub(crate) fn trim_heaps() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: malloc_trim takes a number and may be called at any time, on any thread.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
+/// Bytes of this process that are in memory; 0 where Linux does not tell.
+pub(crate) fn resident_bytes() -> u64 {
+    let figures = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
+    let pages = figures.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok());
+    pages.unwrap_or(0) * rustix::param::page_size() as u64
+}
+
 /// Has memory handed out by pages of 4 KiB, not of 2 MiB. Of what is taken for buffers a part is
 /// never touched: with huge pages an idle node takes a third more memory, and an idle connection
 /// three quarters more.
@@ -171,17 +188,33 @@ mod tests {
 
     #[test]
     fn freed_memory_returns_to_the_system() {
-        const BYTES: usize = 256 << 20;
-        let resident = || {
-            let pages = std::fs::read_to_string("/proc/self/statm").unwrap();
-            let pages: usize = pages.split(' ').nth(1).unwrap().parse().unwrap();
-            pages * rustix::param::page_size()
-        };
+        const BYTES: u64 = 256 << 20;
         let parts: Vec<_> = (0..BYTES >> 20).map(|_| vec![1_u8; 1 << 20]).collect();
-        let before = resident();
+        let before = resident_bytes();
         drop(parts);
         return_freed_memory();
         // Other tests take some meanwhile.
-        assert!(resident() < before - BYTES / 2);
+        assert!(resident_bytes() < before - BYTES / 2);
+    }
+
+    #[test]
+    #[cfg(target_env = "gnu")]
+    #[allow(unsafe_code)]
+    fn freed_blocks_between_others_return_with_a_trim() {
+        const BYTES: usize = 256 << 20;
+        const BLOCK_BYTES: usize = 64 << 10;
+        // SAFETY: each block is written within its size, and freed once.
+        let (before, trimmed) = unsafe {
+            let block = |_| libc::memset(libc::malloc(BLOCK_BYTES), 1, BLOCK_BYTES);
+            let blocks: Vec<_> =
+                std::hint::black_box((0..BYTES / BLOCK_BYTES).map(block).collect());
+            let before = resident_bytes();
+            blocks.chunks(16).flat_map(|chunk| &chunk[1..]).for_each(|block| libc::free(*block));
+            trim_heaps();
+            let trimmed = resident_bytes();
+            blocks.iter().step_by(16).for_each(|block| libc::free(*block));
+            (before, trimmed)
+        };
+        assert!(trimmed < before - BYTES as u64 / 2, "{before}, then {trimmed}");
     }
 }

@@ -6,6 +6,7 @@ mod args;
 mod certificates;
 pub(crate) mod config;
 mod disk_full;
+mod freed_memory;
 mod limits;
 mod machine_memory;
 mod peers;

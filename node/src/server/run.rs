@@ -24,6 +24,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::certificates::{Certificates, ClientCertificate};
+use super::freed_memory::return_freed_memory;
 use super::{NodeMode, ServerConfig, acme};
 use crate::backup;
 use crate::client::LocalNode;
@@ -37,12 +38,10 @@ use crate::tls::TlsConnector;
 
 /// Bytes of randomness in a generated service key.
 const KEY_BYTES: usize = 24;
-/// How often memory that was freed is given back to the system.
-const FREED_MEMORY_INTERVAL: Duration = Duration::from_secs(60);
 /// How long the keys of the cluster are waited for, to compare the configured one.
 const KEYS_TIMEOUT: Duration = Duration::from_secs(10);
-/// Threads that functions run on.
-const FUNCTION_THREADS: usize = 2;
+/// Threads that functions run on at least; there is one for each processor.
+const FUNCTION_THREADS_MIN: usize = 2;
 
 /// The node's storage failed it.
 #[derive(Debug, thiserror::Error)]
@@ -58,15 +57,6 @@ pub(super) enum ShutdownReason {
     Restart,
     /// The others remove it.
     Removed,
-}
-
-/// Returns what the start and large work have freed, also while the node idles.
-async fn return_freed_memory() {
-    loop {
-        tokio::time::sleep(FREED_MEMORY_INTERVAL).await;
-        // On a thread that no request waits for.
-        let _ = tokio::task::spawn_blocking(crate::os::return_freed_memory).await;
-    }
 }
 
 /// Runs a node until it is told to stop.
@@ -124,7 +114,7 @@ pub(super) async fn run(
     };
     let https_expires_ms = certificates.https_expires_ms.clone();
     tokio::spawn(certificates.watch());
-    tokio::spawn(return_freed_memory());
+    tokio::spawn(return_freed_memory(config.limits.cache_bytes_max));
     telemetry.records.register(&registry).context("registering the figures of records")?;
     telemetry.traces.register(&registry).context("registering the figures of traces")?;
     let folder = config.data_dir.join("metrics");
@@ -284,7 +274,8 @@ fn engine_limits(config: &ServerConfig) -> EngineLimits {
         history_seconds_default: config.limits.history_seconds,
         trigger_history_seconds: config.limits.trigger_history_seconds,
         trigger_history_bytes_max: config.limits.trigger_history_bytes_max,
-        document_cache_bytes_max: config.limits.cache_bytes_max as usize / 2,
+        // Half of the cache, less a sixteenth for the tables that find the documents.
+        document_cache_bytes_max: config.limits.cache_bytes_max as usize / 32 * 15,
         ..EngineLimits::default()
     }
 }
@@ -338,7 +329,9 @@ fn api_options(config: &ServerConfig) -> ApiOptions {
                 "/proc/self/exe".into(),
                 vec![function::COMPILE.to_owned()],
             ),
-            threads: FUNCTION_THREADS,
+            threads: std::thread::available_parallelism()
+                .map_or(1, usize::from)
+                .max(FUNCTION_THREADS_MIN),
             memory_bytes_max: config.limits.function_memory_bytes_max as usize,
         }),
         backup_prover: Some(("/proc/self/exe".into(), vec![backup::PROVE.to_owned()])),

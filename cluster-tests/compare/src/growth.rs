@@ -131,6 +131,7 @@ impl GrowthRun {
         add("200 pages, one after the other", small.during(pages(client)).await?.1);
         add("20 counts of 1 % by the index", small.during(count(client, documents, true)).await?.1);
         add("20 counts of all", small.during(count(client, documents, false)).await?.1);
+        add("20 sums of all, by the index", small.during(sums(client, documents)).await?.1);
         let follower = (aerodb.first_leader as u64 + 1) % 3 + 1;
         let restart = async {
             let node = aerodb.cluster.node(follower);
@@ -248,6 +249,17 @@ async fn count(client: &TestClient, documents: u64, by_index: bool) -> Result<()
         let query = json!({ "filter": filter, "aggregates": aggregates });
         let found = client.post("/api/data/query", &query).await?.ok()?.body;
         ensure!(found["items"][0]["count"] == part, "{found}, not {part}");
+    }
+    Ok(())
+}
+
+/// Adds up a field of all documents: no statistic has the answer.
+async fn sums(client: &TestClient, documents: u64) -> Result<()> {
+    let (query, sum) =
+        (json!({ "aggregates": { "sum": { "sum": "n" } } }), (0..documents).sum::<u64>());
+    for _ in 0..COUNTS {
+        let found = client.post("/api/data/query", &query).await?.ok()?.body;
+        ensure!(found["items"][0]["sum"] == sum, "{found}, not {sum}");
     }
     Ok(())
 }

@@ -52,7 +52,7 @@ impl Drop for ThreadPermit {
 /// Makes the calling thread one that helps another with a query, for as long as it lives. The
 /// thread that it helps must join it and repeat its panic.
 ///
-/// It keeps the priority of that thread, which waits for it in the end.
+/// It begins with the priority of that thread, which waits for it in the end.
 pub fn begin_helper_thread() {
     IS_HELPER.set(true);
 }

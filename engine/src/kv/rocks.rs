@@ -35,13 +35,13 @@ const SKIPPED_AT_ONCE_MAX: u64 = 4_096;
 
 /// Tables of level 0 that are no backlog: four are compacted together, and more come meanwhile.
 const FLUSHED_TABLES_USUAL: u64 = 6;
-/// Write buffers that the level below level 0 holds. A flushed table spans nearly all keys, so each
+/// Write buffers that the level below level 0 aims at. A flushed table spans nearly all keys, so each
 /// compaction of level 0 writes that whole level again.
 const BASE_LEVEL_BUFFERS: u64 = 2;
 /// RocksDB writes each table of the last level once more after a snapshot is released, to drop what
-/// that may have kept. Snapshots come and go all the time here and keep next to nothing, so this
-/// waits for a day: at once it would double the compactions of an import.
-const LAST_LEVEL_DELAY: &str = "bottommost_file_compaction_delay=86400";
+/// that may have kept. Snapshots of the state come and go all the time, and few keep anything. So
+/// this waits for an hour: at once it would double the compactions of an import.
+const LAST_LEVEL_DELAY: &str = "bottommost_file_compaction_delay=3600";
 /// Flushes and compactions at one time: one for two processors, within these bounds. More would
 /// compete with the log's fsync and with requests.
 const BACKGROUND_JOBS: (usize, usize) = (2, 8);
@@ -99,12 +99,13 @@ impl RocksEnv {
         block.set_cache_index_and_filter_blocks(true);
         block.set_pin_l0_filter_and_index_blocks_in_cache(true);
         block.set_format_version(5);
-        let options = Options::default().get_options_from_string(LAST_LEVEL_DELAY);
-        let mut options = options.expect("RocksDB knows the option");
+        let mut options = Options::default();
         match spec.logging {
             // A log's tables are short-lived, and looked into for what is there: neither pays.
             WalMode::WriteAhead => options.set_compression_type(DBCompressionType::None),
             WalMode::None => {
+                let delayed = options.get_options_from_string(LAST_LEVEL_DELAY);
+                options = delayed.expect("RocksDB knows the option");
                 block.set_block_size(BLOCK_BYTES);
                 block.set_bloom_filter(10.0, false);
                 // Most keys that are looked for are not among those written last: a new id, what an

@@ -1,7 +1,7 @@
 //! Gives freed memory back to the system, which the allocators would keep.
 //!
-//! glibc keeps what RocksDB has freed in the heap that it came from. Cached blocks move from heap to
-//! heap with the threads that read them, so a node would grow by much of its cache for each heap.
+//! glibc keeps what RocksDB has freed in the heap that it came from. Cached blocks move from heap
+//! to heap with the threads that read them, so each heap may keep much of the cache's size.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Bulk commands that the leader holds back: batches of an import, steps of an index's build.
 //!
 //! Entries are applied in order, so a small write or a linearizable read waits for every bulk
-//! command that is in flight before it. While such requests arrive, few bulk commands are in flight,
-//! and small ones pass those that wait. Without other requests nothing is held.
+//! command that is in flight before it. While such requests arrive, few bulk commands are in
+//! flight, and small ones pass those that wait. Otherwise nothing is held.
 //!
 //! Bulk commands also pause while the storage is behind with its compactions. Otherwise RocksDB
 //! would end up stopping all writes, for as long as a large compaction takes.
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::PendingCommand;
 use crate::time::min_latency::MinLatency;
 
-/// A command of this weight is a bulk command.
+/// A command of several documents with this weight is a bulk command.
 const BULK_WEIGHT_MIN: usize = 64 << 10;
 /// What a document weighs beside its bytes.
 const DOCUMENT_WEIGHT: usize = 256;
@@ -29,19 +29,19 @@ const WINDOW_HOLDS_FOR: Duration = Duration::from_secs(1);
 /// No command is held longer: after two seconds its node would send it again.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
-/// The work that a bulk command makes, in bytes; 0 for other commands.
+/// The work that a bulk command makes, in bytes; 0 for other commands. Transactions and writes by
+/// filter are none: commands that pass them would make them fail more often.
 pub(super) fn bulk_weight(task: &PendingCommand) -> usize {
+    let weight = |documents: usize| task.bytes + documents * DOCUMENT_WEIGHT;
     let documents = match &task.command.op {
         Some(Op::Insert(insert) | Op::Upsert(insert)) => insert.documents.len(),
-        Some(Op::Transaction(transaction)) => transaction.operations.len(),
-        Some(Op::Bulk(write)) => write.candidates.len(),
-        Some(Op::BuildIndex(step)) => step.documents.len(),
+        // A small step must not pass its forerunner.
+        Some(Op::BuildIndex(step)) => return 1 + weight(step.documents.len()),
         Some(Op::RestoreStep(step)) => step.documents.len(),
         Some(Op::Expire(step)) => step.documents.len(),
         _ => 0,
     };
-    let weight = task.bytes + documents * DOCUMENT_WEIGHT;
-    if weight >= BULK_WEIGHT_MIN { weight } else { 0 }
+    if documents > 1 && weight(documents) >= BULK_WEIGHT_MIN { weight(documents) } else { 0 }
 }
 
 /// Bulk commands in the order of their arrival, and when the next one may go.
@@ -52,7 +52,7 @@ pub(super) struct BulkQueue {
     window_until: Option<Instant>,
     /// Until then compactions have the machine.
     paused_until: Option<Instant>,
-    /// Of entries without bulk commands.
+    /// Of entries that wait for no bulk command.
     shortest: MinLatency,
     round_trip_weight: usize,
 }
@@ -71,7 +71,7 @@ impl BulkQueue {
         self.held.pop_front()
     }
 
-    /// When the next command may go, while bulk commands of the weight `in_flight` are on their way.
+    /// When the next command may go, behind bulk commands of the weight `in_flight`.
     pub(super) fn due(&self, in_flight: usize) -> Option<Instant> {
         let next = self.held.front()?;
         let window = self.round_trip_weight.max(WINDOW_WEIGHT_MIN);
@@ -85,7 +85,12 @@ impl BulkQueue {
         self.window_until = Some(now + WINDOW_HOLDS_FOR);
     }
 
-    /// Notes that an entry without bulk commands is applied, which was handed over at `began`.
+    /// Forgets how long entries have taken: in another term others follow.
+    pub(super) fn forget_round_trips(&mut self) {
+        (self.shortest, self.round_trip_weight) = (MinLatency::default(), 0);
+    }
+
+    /// Notes that an entry is applied that went at `began`, with no bulk command in or before it.
     pub(super) fn small_entry_done(&mut self, began: Instant) {
         let now = Instant::now();
         let round_trip = self.shortest.note(now, now.duration_since(began).as_secs_f64());

@@ -41,6 +41,8 @@ struct InFlightEntry {
     began: Instant,
     /// The weight of its bulk commands.
     bulk: usize,
+    /// Neither it nor an entry in flight before it has bulk commands.
+    is_unhindered: bool,
     tasks: Vec<(PendingCommand, Outcome)>,
     result: CommitReceiver,
 }
@@ -286,8 +288,9 @@ impl<'a> Epoch<'a> {
             tracing::error!(%fatal, "the log takes no more entries");
             self.end = Some(EpochEnd::TermOver);
         }
+        let is_unhindered = self.bulk_in_flight() == 0;
         let bulk = std::mem::take(&mut self.building_bulk);
-        self.in_flight.push_back(InFlightEntry { seq, began, bulk, tasks, result });
+        self.in_flight.push_back(InFlightEntry { seq, began, bulk, is_unhindered, tasks, result });
         self.parts.metrics.entries_in_flight.set(self.in_flight.len() as i64);
     }
 
@@ -347,8 +350,11 @@ impl<'a> Epoch<'a> {
 
     /// Tells the bulk commands that wait how an entry has fared, and whether reads wait too.
     fn pace_bulk(&self, entry: &InFlightEntry, held: &mut BulkQueue) {
+        if entry.is_unhindered {
+            held.small_entry_done(entry.began);
+        }
         if entry.bulk == 0 {
-            return held.small_entry_done(entry.began);
+            return;
         }
         if self.parts.reads.take_was_asked() {
             held.note_other_request(Instant::now());

@@ -181,6 +181,8 @@ impl IntakeQueue {
 
 #[cfg(test)]
 mod tests {
+    use aerodb_proto::command::Op;
+    use aerodb_proto::{Command, InsertDocuments, NewDocument};
     use tokio::sync::oneshot;
     use tokio::time::advance;
 
@@ -259,10 +261,19 @@ mod tests {
     const BATCH: usize = 500_000;
     const TOOK: Duration = Duration::from_millis(20);
 
-    /// An intake with commands of these sizes, numbered from 0.
+    /// An intake with inserts of these sizes, numbered from 0.
     fn intake_with(sizes: &[usize]) -> (IntakeSender, IntakeQueue) {
+        let documents = vec![NewDocument::default(); 2];
+        let insert = Op::Insert(InsertDocuments { documents, ..InsertDocuments::default() });
+        intake_of(sizes.iter().map(|bytes| (insert.clone(), *bytes)))
+    }
+
+    fn intake_of(commands: impl IntoIterator<Item = (Op, usize)>) -> (IntakeSender, IntakeQueue) {
         let (entrance, intake) = intake(1_000, 1 << 30, metrics());
-        (0..).zip(sizes).for_each(|(number, bytes)| entrance.submit(task(number, *bytes).0));
+        for (number, (op, bytes)) in (0..).zip(commands) {
+            let command = Arc::new(Command { op: Some(op), ..Command::default() });
+            entrance.submit(PendingCommand { command, ..task(number, bytes).0 });
+        }
         (entrance, intake)
     }
 
@@ -286,6 +297,18 @@ mod tests {
         // A node that no longer leads answers those that it holds.
         assert_eq!(intake.recv_any().await.map(|task| task.attempt_id.number), Some(4));
         assert_eq!(intake.bytes.load(Ordering::Relaxed), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn steps_of_a_build_keep_their_order_and_other_large_writes_are_not_held() {
+        let step = |bytes| (Op::BuildIndex(Default::default()), bytes);
+        let others =
+            [Op::Put(Default::default()), Op::Bulk(Default::default())].map(|op| (op, BATCH));
+        let (_entrance, mut intake) =
+            intake_of(others.clone().into_iter().chain([BATCH, BATCH, 9].map(step)).chain(others));
+        assert_eq!(taken(&mut intake), [0, 1, 2, 5, 6]);
+        assert_eq!(taken(&mut intake), [3]);
+        assert_eq!(taken(&mut intake), [4]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -168,6 +168,7 @@ impl ProposerLoop {
         // How long entries took in an earlier term says little: others follow now.
         self.depth =
             PipelineDepth::new(self.parts.entries_in_flight_min, self.parts.entries_in_flight_max);
+        self.tasks.bulk.forget_round_trips();
         loop {
             let decider = Decider::begin(self.parts.engine.clone(), term)?;
             self.tasks.reset_queue_age();

@@ -9,6 +9,7 @@ use proto::command::Op;
 use serde::Deserialize;
 
 use super::{CallerWriter, DocumentReader};
+use crate::state::keep_priority;
 use aerodb_api_http::error::{Code, Problem};
 
 /// Prefix of cursors of parts. Cursors of lists do not have it.
@@ -68,6 +69,8 @@ impl BulkPart {
         let (view, collection) = (reading.view.clone(), reading.collection.clone());
         let bytes_max = state.limits().transaction_bytes_max / BYTES_SHARE;
         let found = state.blocking_of(caller.as_ref(), move |expired| {
+            // As for the search behind it: both are in vain if too much is written meanwhile.
+            keep_priority();
             let page = view.list(&collection, &query, expired)?;
             let mut bytes = 0;
             let fits = |item: &&bytes::Bytes| {

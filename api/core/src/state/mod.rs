@@ -156,7 +156,7 @@ impl ApiState {
                 options.queries_running_max,
                 options.queries_running_max / SHARE,
             ),
-            query_threads: QueryThreads::default(),
+            query_threads: QueryThreads::new(),
             streams: Arc::new(semaphore(options.streams_open_max)),
             background: BackgroundThreads::default(),
             clock: handle.cluster_clock(),

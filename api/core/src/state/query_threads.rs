@@ -63,15 +63,25 @@ pub(super) fn give_way(now: Instant) {
     let turns = QueryTurns { count: before.count.saturating_add(1), ..before };
     if turns.is_lowered() && !before.is_lowered() {
         // Of this thread only. If it fails, the work is done at the normal priority.
-        let _ = rustix::process::setpriority_process(None, NICENESS);
+        let _ = rustix::process::setpriority_process(None, NICENESS.max(niceness()));
     }
     thread::yield_now();
     TURNS.set(QueryTurns { began: Some(Instant::now()), ..turns });
 }
 
-/// The idle threads, the most recent one last. They start with the queries that need them.
-#[derive(Clone, Default)]
-pub(super) struct QueryThreads(Arc<Mutex<Vec<IdleThread>>>);
+/// Of the calling thread. Threads that it starts inherit it.
+fn niceness() -> i32 {
+    rustix::process::getpriority_process(None).unwrap_or(0)
+}
+
+/// The pool. Its threads start with the queries that need them.
+#[derive(Clone)]
+pub(super) struct QueryThreads {
+    /// The most recent one last.
+    idle: Arc<Mutex<Vec<IdleThread>>>,
+    /// Of all threads of the pool.
+    niceness: i32,
+}
 
 struct IdleThread {
     id: ThreadId,
@@ -79,7 +89,13 @@ struct IdleThread {
 }
 
 impl QueryThreads {
-    /// Starts `work`. The receiver gets its result, or its panic.
+    /// A pool with the priority of the calling thread.
+    pub(super) fn new() -> Self {
+        Self { idle: Arc::default(), niceness: niceness() }
+    }
+
+    /// Starts `work`. The receiver gets its result, or its panic. A caller of a lower priority gets a
+    /// thread of that priority, which does not join the pool.
     pub(super) fn spawn<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -90,7 +106,11 @@ impl QueryThreads {
             // The caller may have left.
             Box::new(move || drop(sender.send(done)))
         });
-        let idle = self.0.lock().pop();
+        if niceness() > self.niceness {
+            thread::Builder::new().name("query".into()).spawn(move || job()())?;
+            return Ok(result);
+        }
+        let idle = self.idle.lock().pop();
         match idle {
             Some(idle) => idle.jobs.send(job).map_err(|_| io::Error::other("a thread is gone"))?,
             None => {
@@ -110,7 +130,7 @@ impl QueryThreads {
                 return deliver();
             }
             // Before the result: the caller's next query finds this thread.
-            self.0.lock().push(IdleThread { id, jobs: sender.clone() });
+            self.idle.lock().push(IdleThread { id, jobs: sender.clone() });
             deliver();
             next = self.next_job(id, &jobs);
         }
@@ -118,7 +138,7 @@ impl QueryThreads {
 
     fn next_job(&self, id: ThreadId, jobs: &Receiver<QueryJob>) -> Option<QueryJob> {
         jobs.recv_timeout(IDLE_MAX).ok().or_else(|| {
-            let mut idle = self.0.lock();
+            let mut idle = self.idle.lock();
             if let Some(place) = idle.iter().position(|thread| thread.id == id) {
                 idle.remove(place);
                 return None;
@@ -138,7 +158,7 @@ mod tests {
     fn take_turns(turns: u32) -> (ThreadId, i32) {
         give_way(Instant::now());
         (0..turns).for_each(|_| give_way(Instant::now() + TURN));
-        (thread::current().id(), rustix::process::getpriority_process(None).unwrap())
+        (thread::current().id(), niceness())
     }
 
     fn run(threads: &QueryThreads, turns: u32) -> (ThreadId, i32) {
@@ -147,10 +167,9 @@ mod tests {
 
     #[test]
     fn only_long_queries_lose_their_priority() {
-        let (threads, normal) =
-            (QueryThreads::default(), rustix::process::getpriority_process(None));
+        let threads = QueryThreads::new();
         let short = run(&threads, SHORT_TURNS_MAX);
-        assert_eq!(Ok(short.1), normal);
+        assert_eq!(short.1, niceness());
         assert_eq!(run(&threads, SHORT_TURNS_MAX), short, "short queries share a thread");
         assert_eq!(run(&threads, SHORT_TURNS_MAX + 1), (short.0, NICENESS.max(short.1)));
         let next = run(&threads, 0);
@@ -163,8 +182,21 @@ mod tests {
     }
 
     #[test]
+    fn queries_of_background_threads_leave_the_pool_its_priority() {
+        let (threads, lowest) = (QueryThreads::new(), 19);
+        let in_background = || {
+            rustix::process::setpriority_process(None, lowest).unwrap();
+            run(&threads, 0).1
+        };
+        for _pool_is_empty_or_not in 0..2 {
+            assert_eq!(thread::scope(|scope| scope.spawn(in_background).join().unwrap()), lowest);
+            assert_eq!(run(&threads, 0).1, niceness());
+        }
+    }
+
+    #[test]
     fn panics_of_queries_reach_their_callers() {
-        let threads = QueryThreads::default();
+        let threads = QueryThreads::new();
         let panicked = threads.spawn(|| panic!("on purpose")).unwrap().blocking_recv().unwrap();
         assert_eq!(panicked.map(|()| ()).unwrap_err().downcast_ref(), Some(&"on purpose"));
         assert_eq!(threads.spawn(|| 1).unwrap().blocking_recv().unwrap().ok(), Some(1));

@@ -1,11 +1,21 @@
 //! The processor time of one call, whichever threads it runs on.
 
+use std::cell::Cell;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
+
+/// How long a thread runs calls before it lets other threads go first. Its low priority alone would
+/// let it run for several milliseconds at a time.
+const TURN_NS: u64 = 1_000_000;
+
+thread_local! {
+    /// The thread's processor time when its turn began.
+    static TURN_BEGAN_NS: Cell<u64> = const { Cell::new(0) };
+}
 
 /// The processor time of a call so far. Cheap to clone.
 #[derive(Clone, Default)]
@@ -24,7 +34,12 @@ impl CpuTime {
     pub(crate) async fn of<F: Future>(&self, work: F) -> F::Output {
         let mut work = pin!(work);
         std::future::poll_fn(|context| {
-            self.0.began_ns.store(thread_ns(), Ordering::Relaxed);
+            let began_ns = thread_ns();
+            if began_ns.saturating_sub(TURN_BEGAN_NS.get()) >= TURN_NS {
+                TURN_BEGAN_NS.set(began_ns);
+                std::thread::yield_now();
+            }
+            self.0.began_ns.store(began_ns, Ordering::Relaxed);
             let polled = Pin::as_mut(&mut work).poll(context);
             self.0.before_ns.store(self.now_ns(), Ordering::Relaxed);
             polled

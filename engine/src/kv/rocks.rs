@@ -35,8 +35,8 @@ const SKIPPED_AT_ONCE_MAX: u64 = 4_096;
 
 /// Tables of level 0 that are no backlog: four are compacted together, and more come meanwhile.
 const FLUSHED_TABLES_USUAL: u64 = 6;
-/// Write buffers that the level below level 0 aims at. A flushed table spans nearly all keys, so each
-/// compaction of level 0 writes that whole level again.
+/// Write buffers that the level below level 0 aims at. A flushed table spans nearly all keys, so
+/// each compaction of level 0 writes that whole level again.
 const BASE_LEVEL_BUFFERS: u64 = 2;
 /// RocksDB writes each table of the last level once more after a snapshot is released, to drop what
 /// that may have kept. Snapshots of the state come and go all the time, and few keep anything. So

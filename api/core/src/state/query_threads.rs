@@ -2,8 +2,11 @@
 //!
 //! A thread can lower its priority, and cannot raise it again. So these are not tokio's blocking
 //! threads: one that has lowered its priority ends with its query.
+//!
+//! Many threads of a low priority still delay others. So only one long query for each processor
+//! runs at a time, and they take turns.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -12,13 +15,15 @@ use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// How long a query runs before it lets others go first, and after that between two such times. The
 /// system alone would let it run for several milliseconds at a time.
 const TURN: Duration = Duration::from_millis(1);
 /// After so many turns a query is long, and its thread lowers its priority.
 const SHORT_TURNS_MAX: u32 = 10;
+/// Turns for which a long query keeps its slot while others wait for one.
+const SLOT_TURNS: u32 = 20;
 /// How much longer than others such a thread waits for a processor, as the system counts it.
 const NICENESS: i32 = 10;
 /// A thread without a query ends after this time.
@@ -29,6 +34,22 @@ type QueryJob = Box<dyn FnOnce() -> Box<dyn FnOnce()> + Send>;
 
 thread_local! {
     static TURNS: Cell<QueryTurns> = Cell::default();
+    /// Set on the threads of the pool. Those that help them wait for no slot.
+    static SLOT: RefCell<Option<LongQuerySlot>> = const { RefCell::new(None) };
+}
+
+/// A thread's place among the long queries that run.
+struct LongQuerySlot {
+    slots: Arc<Semaphore>,
+    held: Option<OwnedSemaphorePermit>,
+}
+
+impl LongQuerySlot {
+    /// Waits for a slot behind all threads that wait already.
+    fn renew(&mut self) {
+        self.held = None;
+        self.held = futures::executor::block_on(self.slots.clone().acquire_owned()).ok();
+    }
 }
 
 /// The turns of the query that a thread runs, or helps with.
@@ -65,6 +86,9 @@ pub(super) fn give_way(now: Instant) {
         // Of this thread only. If it fails, the work is done at the normal priority.
         let _ = rustix::process::setpriority_process(None, NICENESS.max(niceness()));
     }
+    if turns.is_lowered() && (turns.count - SHORT_TURNS_MAX - 1).is_multiple_of(SLOT_TURNS) {
+        SLOT.with_borrow_mut(|slot| slot.as_mut().map(LongQuerySlot::renew));
+    }
     thread::yield_now();
     TURNS.set(QueryTurns { began: Some(Instant::now()), ..turns });
 }
@@ -81,6 +105,7 @@ pub(super) struct QueryThreads {
     idle: Arc<Mutex<Vec<IdleThread>>>,
     /// Of all threads of the pool.
     niceness: i32,
+    long_query_slots: Arc<Semaphore>,
 }
 
 struct IdleThread {
@@ -89,13 +114,15 @@ struct IdleThread {
 }
 
 impl QueryThreads {
-    /// A pool with the priority of the calling thread.
+    /// A pool with the priority of the calling thread, and a slot for each processor.
     pub(super) fn new() -> Self {
-        Self { idle: Arc::default(), niceness: niceness() }
+        let processors = thread::available_parallelism().map_or(1, usize::from);
+        let long_query_slots = Arc::new(Semaphore::new(processors));
+        Self { idle: Arc::default(), niceness: niceness(), long_query_slots }
     }
 
-    /// Starts `work`. The receiver gets its result, or its panic. A caller of a lower priority gets a
-    /// thread of that priority, which does not join the pool.
+    /// Starts `work`. The receiver gets its result, or its panic. A caller of a lower priority gets
+    /// a thread of that priority, which does not join the pool.
     pub(super) fn spawn<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -123,10 +150,12 @@ impl QueryThreads {
 
     fn serve(&self, first: QueryJob) {
         let (id, (sender, jobs)) = (thread::current().id(), mpsc::channel());
+        SLOT.set(Some(LongQuerySlot { slots: self.long_query_slots.clone(), held: None }));
         let mut next = Some(first);
         while let Some(job) = next {
             let deliver = job();
             if TURNS.take().is_lowered() {
+                SLOT.take();
                 return deliver();
             }
             // Before the result: the caller's next query finds this thread.
@@ -152,6 +181,8 @@ impl QueryThreads {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
     use super::*;
 
     /// A query of so many turns. Gives its thread, and the niceness at the end.
@@ -179,6 +210,33 @@ mod tests {
             take_turns(SHORT_TURNS_MAX + 1)
         });
         assert_eq!(kept.unwrap().blocking_recv().unwrap().unwrap(), next);
+    }
+
+    #[test]
+    fn long_queries_take_turns_and_short_ones_do_not_wait() {
+        let threads =
+            QueryThreads { long_query_slots: Arc::new(Semaphore::new(1)), ..QueryThreads::new() };
+        let (long, ends) = (SHORT_TURNS_MAX + 1, Arc::new(AtomicBool::new(false)));
+        let ((holding, holds), (resume, resumed)) = (mpsc::channel(), mpsc::channel());
+        let has_ended = ends.clone();
+        let endless = threads.spawn(move || {
+            take_turns(long);
+            holding.send(()).unwrap();
+            resumed.recv().unwrap();
+            while !has_ended.load(Ordering::Relaxed) {
+                take_turns(1);
+            }
+        });
+        holds.recv().unwrap();
+        assert_eq!(threads.long_query_slots.available_permits(), 0);
+        let mut second = threads.spawn(move || take_turns(long)).unwrap();
+        run(&threads, SHORT_TURNS_MAX);
+        assert!(second.try_recv().is_err(), "the slot is taken");
+        resume.send(()).unwrap();
+        second.blocking_recv().unwrap().unwrap();
+        ends.store(true, Ordering::Relaxed);
+        endless.unwrap().blocking_recv().unwrap().unwrap();
+        assert_eq!(threads.long_query_slots.available_permits(), 1);
     }
 
     #[test]

@@ -256,7 +256,7 @@ mod tests {
     fn panics_of_queries_reach_their_callers() {
         let threads = QueryThreads::new();
         let panicked = threads.spawn(|| panic!("on purpose")).unwrap().blocking_recv().unwrap();
-        assert_eq!(panicked.map(|()| ()).unwrap_err().downcast_ref(), Some(&"on purpose"));
+        assert_eq!(panicked.unwrap_err().downcast_ref(), Some(&"on purpose"));
         assert_eq!(threads.spawn(|| 1).unwrap().blocking_recv().unwrap().ok(), Some(1));
     }
 }

@@ -1,6 +1,6 @@
 //! One caller's work beside that of others.
 
-use aerodb_api_core::caller::Caller;
+use aerodb_api_core::request::authenticate::authorize_request;
 use axum::extract::State;
 use axum::routing::post;
 use parking_lot::Mutex;
@@ -12,7 +12,11 @@ async fn queries_of_a_busy_caller_wait_and_those_of_others_run() {
     let permits = Arc::new(Mutex::new(Vec::new()));
     let held = permits.clone();
     // Stands for a query that runs long.
-    let hold = move |State(state): State<ApiState>, caller: Caller| async move {
+    let hold = move |State(state): State<ApiState>, request: Request<Body>| async move {
+        let (headers, extensions) = (request.headers().clone(), request.extensions().clone());
+        drop(request);
+        let authorized = authorize_request(&state, &headers, &extensions, Default::default());
+        let (_admitted, caller) = authorized.await.unwrap();
         let permit = state.query_permit(Some(&caller)).await.unwrap();
         held.lock().push(permit);
     };

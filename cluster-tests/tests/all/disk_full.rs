@@ -10,7 +10,8 @@ use serde_json::json;
 
 const SOON: Duration = Duration::from_secs(10);
 const LATER: Duration = Duration::from_secs(60);
-const DISK_BYTES: u64 = 64 << 20;
+/// Less than RocksDB reserves for a file of the log (35 MiB): writes into that would find room.
+const DISK_BYTES: u64 = 34 << 20;
 
 /// A small disk in memory, gone when this is dropped.
 pub struct TmpfsDisk(PathBuf);

@@ -103,11 +103,13 @@ async fn uploads_leave_room_for_documents() {
     let make = || async { client.post("/storage/v1/bucket", &json!({ "id": "full" })).await?.ok() };
     cluster.wait_until(LATER, "a bucket", make).await.unwrap();
     client.post("/admin/collections", &json!({ "name": "notes" })).await.unwrap().ok().unwrap();
+    // Equal chunks of a file would be stored once.
+    let content = [vec![b'a'; 4 << 20], vec![b'b'; 4 << 20]].concat();
     let mut stored = 0;
     let refused = loop {
         let path = format!("/storage/v1/object/full/{stored}");
         let upload =
-            client.request(Method::POST, &path).bytes("application/octet-stream", vec![7; 8 << 20]);
+            client.request(Method::POST, &path).bytes("application/octet-stream", content.clone());
         let answer = upload.send().await.unwrap();
         if answer.status != 200 {
             break answer;

@@ -30,7 +30,7 @@ export function anyNode(urls, options = {}) {
   const { fetch: send = globalThis.fetch, WebSocket = globalThis.WebSocket, attemptMs = ATTEMPT_MS, totalMs = TOTAL_MS } = options
   // A proxy may have a node below a path.
   const nodes = urls.map((url) => new URL(url).href.replace(/\/+$/, ""))
-  if (nodes.length === 0) throw new TypeError("anyNode needs the URL of at least one node")
+  if (nodes.length === 0) throw new TypeError("anyNode requires the URL of at least one node")
   // The node that answered last.
   let current = 0
 
@@ -125,7 +125,7 @@ class NodeSocket {
   #left = false
 
   constructor(url, protocols, pool) {
-    if (!pool.WebSocket) throw new TypeError("there is no WebSocket here: anyNode(urls, { WebSocket: require(\"ws\") })")
+    if (!pool.WebSocket) throw new TypeError("WebSocket is not available; pass an implementation: anyNode(urls, { WebSocket: require(\"ws\") })")
     const own = new URL(url)
     this.#pool = pool
     this.#url = own

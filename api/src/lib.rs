@@ -1,16 +1,17 @@
-//! The HTTP interface: all routes together.
+//! The HTTP API: the router that combines all services, and the native routes.
 //!
-//! A request passes through:
+//! A request passes through these layers:
 //!
-//! 1. `aerodb_api_http::serve`: the connection
-//! 2. [`ApiService`]: request id, log, metrics, compression, panics, and how a [`Problem`] is shown
-//! 3. `router`: CORS; the most frequent gets go around it (`fast_path`)
-//! 4. `aerodb_api_core::request::authenticate`: the caller, and the bound on requests under way
-//! 5. the handler, in `routes` or in a service's crate: parses, has `aerodb_raft` write or read,
-//!    and renders
+//! 1. `aerodb_api_http::serve` handles the connection.
+//! 2. [`ApiService`] adds request IDs, logging, metrics, compression and panic recovery, and
+//!    renders each [`Problem`].
+//! 3. `router` handles CORS and routing. The most common GET requests bypass it (`fast_path`).
+//! 4. `aerodb_api_core::request::authenticate` identifies the caller and limits concurrency.
+//! 5. The handler, in `routes` or in a service crate, parses the request, reads or writes through
+//!    `aerodb_raft`, and renders the response.
 //!
-//! Only crates under `api/` name axum (A10). Storage is read through a `StateView` and written
-//! through the log.
+//! Only crates under `api/` depend on axum (invariant A10). Storage is read through a `StateView`
+//! and written through the Raft log.
 
 // This crate stands outside of what replicas decide: request ids, durations and ids of new
 // documents are drawn here.

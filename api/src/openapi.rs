@@ -23,9 +23,9 @@ use aerodb_api_http::response::shapes::{
 /// Adds to every answer the headers that every answer has.
 fn mark_answers(document: &mut OpenApi) {
     const ALWAYS: [(&str, &str); 3] = [
-        ("X-Request-Id", "The request's id: the client's own, or a new one"),
-        ("Aerodb-Node", "The node that answered"),
-        ("Aerodb-Revision", "The revision written, or the one read at"),
+        ("X-Request-Id", "The request ID supplied by the client, or a generated ID"),
+        ("Aerodb-Node", "The ID of the node that handled the request"),
+        ("Aerodb-Revision", "The revision that the request wrote or read"),
     ];
     for item in document.paths.paths.values_mut() {
         if let Some(head) = &mut item.head {
@@ -48,7 +48,8 @@ fn mark_answers(document: &mut OpenApi) {
                     response.headers.entry(name.to_owned()).or_insert_with(|| header(description));
                 }
                 if status.starts_with('5') {
-                    let when = header("Seconds after which to try again; with every 503");
+                    let when =
+                        header("Seconds to wait before retrying. Sent with every 503 response");
                     response.headers.insert("Retry-After".to_owned(), when);
                 }
             }
@@ -69,9 +70,10 @@ fn describe_as_of(operation: &mut Operation) {
 
 /// The description of the API, before the routes.
 pub(crate) fn base(version: &str) -> OpenApi {
-    let description = "Every node answers every request. Errors are `application/problem+json` with a `code` of the list \
-                       in the schema `ErrorCode`. Every answer carries `X-Request-Id`, `Aerodb-Node` and \
-                       `Aerodb-Revision` (the revision written, or the one read at).";
+    let description = "Any node can handle any request. Errors are returned as \
+                       `application/problem+json`, with a `code` from the `ErrorCode` schema. \
+                       Every response includes the headers `X-Request-Id`, `Aerodb-Node` and \
+                       `Aerodb-Revision` (the revision that the request wrote or read).";
     let license = LicenseBuilder::new().name("Apache-2.0").identifier(Some("Apache-2.0")).build();
     let info = InfoBuilder::new()
         .title("AeroDB")
@@ -162,11 +164,11 @@ fn outline_of(document: &Value) -> Value {
     })
 }
 
-/// The description of this API (OpenAPI 3.1).
+/// Returns the OpenAPI 3.1 description of this API.
 #[utoipa::path(
     get, path = "/openapi.json", tag = "operations", operation_id = "readDescription", security(()),
-    params(("outline" = Option<bool>, Query, description = "Only the names of operations, parameters and fields")),
-    responses((status = 200, description = "This document", body = Object))
+    params(("outline" = Option<bool>, Query, description = "Return only the names of operations, parameters and fields")),
+    responses((status = 200, description = "The OpenAPI document", body = Object))
 )]
 pub(crate) async fn show(Extension(document): Extension<OpenApiDocument>, uri: Uri) -> Response {
     let is_outline = uri.query().unwrap_or_default().split('&').any(|pair| pair == "outline=true");

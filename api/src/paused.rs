@@ -25,7 +25,7 @@ pub(crate) fn paused(front: NodeInfo) -> ApiService {
 }
 
 async fn refuse() -> Problem {
-    Problem::new(Code::NodePaused, "this node is paused: ask another one")
+    Problem::new(Code::NodePaused, "this node is paused; send the request to another node")
 }
 
 #[cfg(test)]

@@ -232,7 +232,10 @@ fn open() -> OpenApiRouter<ApiState> {
 }
 
 async fn no_route() -> Problem {
-    Problem::new(Code::RouteNotFound, "the path names nothing here: see /openapi.json")
+    Problem::new(
+        Code::RouteNotFound,
+        "no route matches this path; see /openapi.json for the available routes",
+    )
 }
 
 fn panicked(panic: Box<dyn Any + Send + 'static>) -> axum::response::Response {

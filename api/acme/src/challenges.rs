@@ -75,7 +75,7 @@ impl ConnectionService for ChallengeResponder {
             return match self.look_up(token).await {
                 Ok(Some(answer)) => text(StatusCode::OK, answer),
                 Ok(None) => {
-                    text(StatusCode::NOT_FOUND, "this cluster knows no such challenge\n".to_owned())
+                    text(StatusCode::NOT_FOUND, "unknown ACME challenge token\n".to_owned())
                 }
                 Err(_) => not_now(),
             };
@@ -94,7 +94,8 @@ impl ConnectionService for ChallengeResponder {
 
 impl ChallengeResponder {
     async fn look_up(&self, token: &str) -> Result<Option<String>, Problem> {
-        let cluster = self.0.cluster.get().ok_or_else(|| Problem::internal("it starts"))?;
+        let cluster =
+            self.0.cluster.get().ok_or_else(|| Problem::internal("the node is starting"))?;
         if let Some(answer) = find(&*cluster.local()?, token)? {
             return Ok(Some(answer));
         }
@@ -132,7 +133,7 @@ fn text(status: StatusCode, body: String) -> Response {
 }
 
 fn not_now() -> Response {
-    let body = "this node does not know its cluster's state now: try again\n".to_owned();
+    let body = "this node cannot read the cluster state; retry later\n".to_owned();
     let mut response = text(StatusCode::SERVICE_UNAVAILABLE, body);
     response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
     response

@@ -145,7 +145,8 @@ impl<'a> AcmeClient<'a> {
             }
             let Some(mut challenge) = authorization.challenge(ChallengeType::Http01) else {
                 return Err(OrderFailure::new(format!(
-                    "the ACME server {} takes no proof over HTTP (HTTP-01): name another with acme_directory",
+                    "the ACME server {} does not offer the HTTP-01 challenge; set acme_directory \
+                     to a server that does",
                     self.options.directory
                 )));
             };
@@ -192,7 +193,7 @@ async fn refusal(order: &mut Order) -> AcmeError {
             return AcmeError::Api(problem);
         }
     }
-    AcmeError::Str("the order is not valid any more")
+    AcmeError::Str("the order is no longer valid")
 }
 
 #[cfg(test)]

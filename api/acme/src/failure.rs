@@ -26,7 +26,10 @@ impl OrderFailure {
 
     /// The cluster could not write what the order needs.
     pub(crate) fn of_cluster(problem: &Problem) -> Self {
-        Self::new(format!("the cluster could not keep the order: {}", problem.detail()))
+        Self::new(format!(
+            "cannot store the certificate order in the cluster: {}",
+            problem.detail()
+        ))
     }
 
     /// What the library reports.
@@ -38,14 +41,14 @@ impl OrderFailure {
                 is_rate_limited: kind(problem) == "rateLimited",
             },
             AcmeError::Json(error) => Self::new(format!(
-                "{directory} does not answer as an ACME server ({error}): check acme_directory"
+                "{directory} did not return a valid ACME response ({error}); check acme_directory"
             )),
-            AcmeError::Timeout(_) => {
-                Self::new(format!("the ACME server {directory} did not finish the order in time"))
-            }
+            AcmeError::Timeout(_) => Self::new(format!(
+                "timed out waiting for the ACME server {directory} to complete the order"
+            )),
             error => Self::new(format!(
-                "the ACME server {directory} cannot be used ({}): let this node reach it, and name its CA with acme_ca \
-                 if that is a private one",
+                "request to the ACME server {directory} failed ({}); check that this node can \
+                 reach it, and set acme_ca if it uses a private CA",
                 root_cause(error)
             )),
         }
@@ -69,19 +72,24 @@ fn refusal(problem: &AcmeProblem, domains: &str, directory: &str) -> String {
     let detail = if details.is_empty() { kind.to_owned() } else { details.join("; ") };
     match kind {
         "connection" | "dns" | "incorrectResponse" | "tls" | "unauthorized" => format!(
-            "the ACME server asked for {domains} at port 80 and was not answered by this cluster ({detail}): let DNS lead \
-             the domain to the nodes, and open their port 80"
+            "the ACME server could not validate {domains} on port 80 ({detail}); point the \
+             domain's DNS records at the nodes and open port 80"
         ),
         "rateLimited" => format!(
-            "the ACME server takes no more orders for {domains} for now ({detail}): the cluster tries again by itself"
+            "the ACME server rate-limited orders for {domains} ({detail}); the cluster will retry \
+             automatically"
         ),
         "invalidContact" | "unsupportedContact" => {
-            format!("the ACME server refuses the address in https_email ({detail}): name another")
+            format!(
+                "the ACME server rejected the email address in https_email ({detail}); use a \
+                 different address"
+            )
         }
         "caa" | "rejectedIdentifier" | "unsupportedIdentifier" => format!(
-            "the ACME server gives no certificate for {domains} ({detail}): check https_domain, and the domain's CAA records"
+            "the ACME server refused to issue a certificate for {domains} ({detail}); check \
+             https_domain and the domain's CAA records"
         ),
-        _ => format!("the ACME server {directory} refuses the order ({detail})"),
+        _ => format!("the ACME server {directory} rejected the order ({detail})"),
     }
 }
 
@@ -107,10 +115,10 @@ mod tests {
             let message = refusal(&problem, "db.example", "https://ca.example/dir");
             assert!(message.contains("THE DETAIL") && message.contains(says), "{message}");
         };
-        check("connection", "open their port 80");
-        check("dns", "let DNS lead the domain to the nodes");
-        check("unauthorized", "db.example at port 80");
-        check("rateLimited", "tries again by itself");
+        check("connection", "open port 80");
+        check("dns", "point the domain's DNS records at the nodes");
+        check("unauthorized", "db.example on port 80");
+        check("rateLimited", "will retry automatically");
         check("invalidContact", "https_email");
         check("rejectedIdentifier", "https_domain");
         check("serverInternal", "https://ca.example/dir");

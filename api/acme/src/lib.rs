@@ -1,15 +1,15 @@
-//! The certificate that clients are shown, ordered by the cluster itself (ACME, RFC 8555).
+//! Obtains and renews the cluster's HTTPS certificate through ACME (RFC 8555).
 //!
-//! All nodes have one certificate. It is in the replicated state with its key and the account at
-//! the ACME server ([`record`]). One node orders at a time: it holds a lease there, and another one
-//! goes on when that is over ([`orders`]). The ACME server asks for a proof at port 80 of the
-//! domain, where any node answers from the replicated state ([`challenges`]).
+//! All nodes share one certificate, stored in the replicated state with its private key and the
+//! ACME account ([`record`]). One node at a time orders a certificate, under a lease; another node
+//! takes over when the lease expires ([`orders`]). Any node can respond to the HTTP-01 challenge on
+//! port 80 from the replicated state ([`challenges`]).
 //!
 //! ```ignore
 //! let acme = AcmeService::new(options, &registry)?;
-//! tokio::spawn(acme.clone().serve(port_80, stop, drain)); // also while the node starts
-//! acme.start(state);                                      // once it serves
-//! acme.certificate();                                     // the current one, and each that follows
+//! tokio::spawn(acme.clone().serve(port_80, stop, drain)); // can run during node startup
+//! acme.start(state);                                      // once the node serves requests
+//! acme.certificate();                                     // the certificate and its renewals
 //! ```
 
 // This crate stands outside of what replicas decide: it reads the clock.
@@ -72,7 +72,7 @@ impl AcmeService {
     pub fn new(options: AcmeOptions, registry: &Registry) -> Result<Self, prometheus::Error> {
         let failures = IntGauge::new(
             "aerodb_certificate_order_failures",
-            "Orders of the certificate for clients that failed since the last good one.",
+            "Number of failed HTTPS certificate orders since the last successful order.",
         )?;
         registry.register(Box::new(failures.clone()))?;
         let (cluster, certificate) = (OnceLock::new(), watch::Sender::new(None));

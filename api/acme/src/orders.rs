@@ -50,10 +50,12 @@ impl OrderObstacle {
     fn text(self) -> &'static str {
         match self {
             Self::Restored => {
-                "this cluster was restored from a backup, and orders no certificate until `aerodb cluster release`"
+                "certificate orders are suspended because this cluster was restored from a \
+                 backup; run `aerodb cluster release` to resume them"
             }
             Self::OlderNodes => {
-                "no certificate is ordered before all nodes run this version: upgrade the others"
+                "certificates cannot be ordered until all nodes run this version; upgrade the \
+                 other nodes"
             }
         }
     }
@@ -83,7 +85,7 @@ impl OrderWorker {
             if let Err(problem) = self.look().await {
                 tracing::debug!(
                     detail = problem.detail(),
-                    "the certificate's record cannot be used"
+                    "cannot use the stored certificate record"
                 );
             }
             sleep(LOOK_INTERVAL).await;
@@ -147,7 +149,7 @@ impl OrderWorker {
         self.error.clone_from(&record.error);
         if let Some(error) = record.error.as_ref().filter(|_| record.node != self.cluster.node_id())
         {
-            tracing::warn!(node = record.node, "another node got no certificate: {error}");
+            tracing::warn!(node = record.node, "certificate order failed on another node: {error}");
         }
     }
 
@@ -157,12 +159,14 @@ impl OrderWorker {
         tracing::info!(domains, directory = options.directory, "ordering a certificate");
         let ordered = timeout(ORDER_TIME_MAX, obtain(&self.cluster, options, &mut record)).await;
         let ordered = ordered.unwrap_or_else(|_| {
-            Err(OrderFailure::new("the order took too long: let this node reach the ACME server"))
+            Err(OrderFailure::new(
+                "the certificate order timed out; check that this node can reach the ACME server",
+            ))
         });
         let (now_ms, lease_end_ms) = (self.cluster.now_ms(), record.next_order_ms);
         let record = match ordered {
             Ok(certificate) => {
-                tracing::info!(domains, "the certificate was issued");
+                tracing::info!(domains, "certificate issued");
                 record.renewed(certificate, now_ms)
             }
             Err(failure) => {
@@ -172,7 +176,7 @@ impl OrderWorker {
                     domains,
                     failures = record.failures,
                     next_in_s,
-                    "no certificate: {}",
+                    "certificate order failed: {}",
                     failure.message
                 );
                 record

@@ -5,23 +5,23 @@ use std::io;
 /// The result of reading or writing a backup.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why a backup cannot be read or written. `place` names the part: "the part state/000012.sst".
+/// Why a backup cannot be read or written. `place` names the part: "part state/000012.sst".
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file is something else.
-    #[error("this is not a backup of AeroDB")]
+    #[error("not an AeroDB backup file")]
     NotABackup,
     /// A newer program wrote it.
-    #[error("a newer version of AeroDB wrote this backup: {0}")]
+    #[error("the backup was written by a newer version of AeroDB: {0}")]
     Newer(String),
     /// It ends too early.
-    #[error("the backup is cut short: it ends in {place}")]
+    #[error("the backup is truncated: unexpected end of file in {place}")]
     CutShort {
         /// Where it ends.
         place: String,
     },
     /// Its bytes are not those that were written.
-    #[error("the backup is damaged: {what} in {place}")]
+    #[error("the backup is corrupt: {what} in {place}")]
     Damaged {
         /// Where.
         place: String,
@@ -29,13 +29,13 @@ pub enum Error {
         what: String,
     },
     /// The node that sent it gave up.
-    #[error("the node stopped the backup: {0}")]
+    #[error("the node aborted the backup: {0}")]
     Stopped(String),
     /// It is encrypted, and there is no key, or another one.
     #[error("{0}")]
     Key(String),
     /// It cannot be read.
-    #[error("the backup cannot be read: {0}")]
+    #[error("cannot read the backup: {0}")]
     Read(io::Error),
     /// The output cannot be written.
     #[error(transparent)]

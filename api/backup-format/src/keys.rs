@@ -66,10 +66,10 @@ fn recipient(text: &str) -> Result<Box<dyn Recipient + Send + Sync>> {
     }
     match text.parse::<age::pq::Recipient>() {
         Ok(key) => Ok(Box::new(key)),
-        Err(_) if text.contains("SECRET") => Err(Error::Key(
-            "that is the secret key: give the public one, which begins with age1".to_owned(),
-        )),
-        Err(why) => Err(Error::Key(format!("that is not a public key of age ({why})"))),
+        Err(_) if text.contains("SECRET") => {
+            Err(Error::Key("expected an age public key (age1...), but got a secret key".to_owned()))
+        }
+        Err(why) => Err(Error::Key(format!("invalid age public key: {why}"))),
     }
 }
 
@@ -82,12 +82,12 @@ impl Identities {
     /// # Errors
     /// When it is none.
     pub fn read(file: impl Read) -> Result<Self> {
-        let wrong = |why: String| Error::Key(format!("the key file cannot be used: {why}"));
+        let wrong = |why: String| Error::Key(format!("invalid key file: {why}"));
         let parsed = age::IdentityFile::from_buffer(BufReader::new(file))
             .map_err(|error| wrong(error.to_string()))?;
         let identities = parsed.into_identities().map_err(|error| wrong(error.to_string()))?;
         match identities.is_empty() {
-            true => Err(wrong("it holds no AGE-SECRET-KEY".to_owned())),
+            true => Err(wrong("no AGE-SECRET-KEY line found".to_owned())),
             false => Ok(Self(identities)),
         }
     }
@@ -107,9 +107,9 @@ impl Identities {
         opened.map_err(|error| match error {
             age::DecryptError::Io(error) => Error::unwrapped(error, Error::Read),
             age::DecryptError::NoMatchingKeys => {
-                Error::Key("the backup was encrypted for another key".to_owned())
+                Error::Key("the backup was encrypted with a different key".to_owned())
             }
-            other => Error::Key(format!("the backup cannot be decrypted: {other}")),
+            other => Error::Key(format!("cannot decrypt the backup: {other}")),
         })
     }
 }

@@ -1,25 +1,26 @@
-//! The format of backup files. One file is a stream of records, written and read in order and in
+//! The backup file format. A file is a stream of records that is written and read sequentially, in
 //! bounded memory:
 //!
 //! ```text
 //! "AEROBAK" version:u8
-//! record*             kind:u8 length:u32 crc32c:u32 body; little-endian, the CRC over kind, length and body
+//! record*             kind:u8 length:u32 crc32c:u32 body
+//!                     (little-endian; the CRC covers kind, length and body)
 //!
-//! Header              which state it is (BackupHeader)
-//! ( Part              a file of the state (BackupPart)
-//!   Content*          its bytes, compressed, then encrypted
-//!   PartEnd )*        its hash
-//! Directory*          where each part is
+//! Header              identifies the backed-up state (BackupHeader)
+//! ( Part              one file of the state (BackupPart)
+//!   Content*          the file's bytes, compressed and then encrypted
+//!   PartEnd )*        the file's hash
+//! Directory*          the offset of each part
 //! Summary
-//! End                 the offset of Summary; the last bytes of the file
+//! End                 the offset of Summary; always the last bytes of the file
 //! ```
 //!
-//! A part stands for itself: it is compressed, encrypted and checked alone. So an interrupted
-//! backup goes on behind its last whole part, and a store of objects, or a backup of what has
-//! changed, can keep the same parts one by one.
+//! Each part is compressed, encrypted and checksummed independently. An interrupted backup can
+//! therefore resume after its last complete part, and object stores and incremental backups can
+//! store parts individually.
 //!
-//! With encryption the content of each part is a file of its own in the format of age. Header,
-//! names and lengths stay readable, and so do the checksums: damage is found without the key.
+//! In an encrypted backup, the content of each part is a separate age file. The header, names,
+//! lengths and checksums are not encrypted, so corruption can be detected without the key.
 
 mod error;
 mod keys;

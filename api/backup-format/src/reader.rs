@@ -47,12 +47,15 @@ impl<R: Read> ArchiveReader<R> {
             return Err(Error::NotABackup);
         }
         if version != known {
-            return Err(Error::Newer(format!("its format has the version {}", version[0])));
+            return Err(Error::Newer(format!("unsupported format version {}", version[0])));
         }
-        let place = || "its header".to_owned();
+        let place = || "the header".to_owned();
         let (ArchiveRecord::Header(header), bytes) = ArchiveRecord::read(&mut input, &place)?
         else {
-            return Err(Error::Damaged { place: place(), what: "another record".to_owned() });
+            return Err(Error::Damaged {
+                place: place(),
+                what: "unexpected record type".to_owned(),
+            });
         };
         let offset = MAGIC.len() as u64 + bytes;
         Ok(Self {
@@ -110,7 +113,7 @@ impl<R: Read> ArchiveReader<R> {
             ArchiveRecord::End(_) | ArchiveRecord::Wait | ArchiveRecord::Stopped(_) => true,
         };
         if !fits {
-            return Err(self.damaged("a record out of its order"));
+            return Err(self.damaged("out-of-order record"));
         }
         let begins = self.offset;
         self.offset += bytes;
@@ -154,7 +157,7 @@ impl<R: Read> ArchiveReader<R> {
                 ArchiveRecord::Wait => {}
                 ArchiveRecord::Stopped(why) => return Err(Error::Stopped(why)),
                 _ if self.parts() == self.header.parts => return Ok(None),
-                _ => return Err(self.damaged("parts that are missing")),
+                _ => return Err(self.damaged("missing parts")),
             }
         }
     }
@@ -167,7 +170,7 @@ impl<R: Read> ArchiveReader<R> {
         loop {
             match self.record()? {
                 ArchiveRecord::End(_) => {
-                    return self.summary.take().ok_or_else(|| self.damaged("no summary"));
+                    return self.summary.take().ok_or_else(|| self.damaged("missing summary"));
                 }
                 ArchiveRecord::Stopped(why) => return Err(Error::Stopped(why)),
                 _ => {}
@@ -193,20 +196,20 @@ impl<R: Read> ArchiveReader<R> {
             (true, Some(keys)) => expand(keys.open(&mut content)?, part, output)?,
             (true, None) => {
                 return Err(Error::Key(
-                    "the backup is encrypted: name the file with its key".to_owned(),
+                    "the backup is encrypted; specify the key file to decrypt it".to_owned(),
                 ));
             }
         };
         let end = content.end()?;
         let wrong = |what: &str| Error::Damaged {
-            place: format!("the part {}", part.name),
+            place: format!("part {}", part.name),
             what: what.to_owned(),
         };
         if bytes != part.content_bytes {
-            return Err(wrong("another length than it says"));
+            return Err(wrong("length mismatch"));
         }
         if !sealed && *end.content_hash != *hash.as_bytes() {
-            return Err(wrong("a hash that does not hold"));
+            return Err(wrong("hash mismatch"));
         }
         Ok(())
     }
@@ -226,12 +229,12 @@ impl<R: Read> ArchiveReader<R> {
             }
         }
         if self.parts() != self.header.parts {
-            return Err(self.damaged("parts that are missing"));
+            return Err(self.damaged("missing parts"));
         }
         if listed != self.entries {
-            return Err(self.damaged("a directory of other parts"));
+            return Err(self.damaged("part list mismatch"));
         }
-        self.summary.take().ok_or_else(|| self.damaged("no summary"))
+        self.summary.take().ok_or_else(|| self.damaged("missing summary"))
     }
 }
 
@@ -242,8 +245,9 @@ impl<R: Read + Seek> ArchiveReader<R> {
     /// # Errors
     /// When there is no end: the file is cut short or something else follows.
     pub fn summary(&mut self) -> Result<BackupSummary> {
-        let cut = || Error::CutShort { place: "its middle, or was never finished".to_owned() };
-        let place = || "its end".to_owned();
+        let cut =
+            || Error::CutShort { place: "the body (the backup may not have finished)".to_owned() };
+        let place = || "the trailer".to_owned();
         let length = self.input.seek(SeekFrom::End(0)).map_err(Error::Read)?;
         let end =
             length.checked_sub(END_BYTES).filter(|end| *end >= self.offset).ok_or_else(cut)?;
@@ -255,7 +259,10 @@ impl<R: Read + Seek> ArchiveReader<R> {
         self.input.seek(SeekFrom::Start(summary)).map_err(Error::Read)?;
         let (ArchiveRecord::Summary(found), _) = ArchiveRecord::read(&mut self.input, &place)?
         else {
-            return Err(Error::Damaged { place: place(), what: "another record".to_owned() });
+            return Err(Error::Damaged {
+                place: place(),
+                what: "unexpected record type".to_owned(),
+            });
         };
         self.input.seek(SeekFrom::Start(self.offset)).map_err(Error::Read)?;
         Ok(found)
@@ -268,7 +275,7 @@ impl<R: Read + Seek> ArchiveReader<R> {
     /// As [`ArchiveReader::summary`], and when the directory is damaged.
     pub fn directory(&mut self) -> Result<Vec<BackupEntry>> {
         let begin = self.summary()?.directory_offset;
-        let place = || "its directory".to_owned();
+        let place = || "the directory".to_owned();
         self.input.seek(SeekFrom::Start(begin)).map_err(Error::Read)?;
         let mut entries = Vec::new();
         while let (ArchiveRecord::Directory(some), _) =
@@ -279,9 +286,7 @@ impl<R: Read + Seek> ArchiveReader<R> {
         self.input.seek(SeekFrom::Start(self.offset)).map_err(Error::Read)?;
         match entries.len() as u64 == self.header.parts {
             true => Ok(entries),
-            false => {
-                Err(Error::Damaged { place: place(), what: "parts that are missing".to_owned() })
-            }
+            false => Err(Error::Damaged { place: place(), what: "missing parts".to_owned() }),
         }
     }
 
@@ -306,7 +311,7 @@ impl<R: Read + Seek> ArchiveReader<R> {
                 .map_err(|error| Error::unwrapped(error, Error::Read))?;
             let open_this = keys.that_open(&head);
             if !open_this.contains(&true) {
-                return Err(Error::Key("the backup was encrypted for another key".to_owned()));
+                return Err(Error::Key("the backup was encrypted with a different key".to_owned()));
             }
             let open_all = open_all.get_or_insert_with(|| open_this.clone());
             for (all, this) in open_all.iter_mut().zip(open_this) {
@@ -314,7 +319,8 @@ impl<R: Read + Seek> ArchiveReader<R> {
             }
             if !open_all.contains(&true) {
                 return Err(Error::Key(format!(
-                    "its parts need different keys: from part {} on it was encrypted for another one",
+                    "the backup requires more than one key: parts from {} onward were encrypted \
+                     with a different key",
                     number + 1
                 )));
             }
@@ -338,8 +344,8 @@ impl<R: Read + Seek> ArchiveReader<R> {
 /// Where in the file the reader is, in words.
 fn place(current: Option<&(BackupPart, u64)>, parts: u64, all: u64) -> String {
     match current {
-        Some((part, _)) => format!("the part {}", part.name),
-        None if parts >= all => "its directory".to_owned(),
+        Some((part, _)) => format!("part {}", part.name),
+        None if parts >= all => "the directory".to_owned(),
         None => format!("part {} of {all}", parts + 1),
     }
 }
@@ -376,7 +382,7 @@ fn copy(
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => {
-                let place = format!("the part {}", part.name);
+                let place = format!("part {}", part.name);
                 return Err(Error::unwrapped(error, |error| Error::Damaged {
                     place,
                     what: error.to_string(),

@@ -93,12 +93,12 @@ impl ArchiveRecord {
         let (length, crc) = (word(&head[1..5]), word(&head[5..]));
         let damaged = |what: &str| Error::Damaged { place: place(), what: what.to_owned() };
         if length as usize > BODY_BYTES_MAX {
-            return Err(damaged("a length that cannot be"));
+            return Err(damaged("invalid record length"));
         }
         let mut body = vec![0; length as usize];
         fill(input, &mut body, place)?;
         if checksum(&head, &body) != crc {
-            return Err(damaged("a checksum that does not hold"));
+            return Err(damaged("checksum mismatch"));
         }
         let bytes = HEAD_BYTES as u64 + u64::from(length);
         Ok((Self::decode(head[0], body, place)?, bytes))
@@ -106,8 +106,7 @@ impl ArchiveRecord {
 
     fn decode(kind: u8, body: Vec<u8>, place: &dyn Fn() -> String) -> Result<Self> {
         let wrong = |what: String| Error::Damaged { place: place(), what };
-        let malformed =
-            |error: prost::DecodeError| wrong(format!("a record that cannot be read ({error})"));
+        let malformed = |error: prost::DecodeError| wrong(format!("malformed record ({error})"));
         Ok(match kind {
             1 => Self::Header(Message::decode(&*body).map_err(malformed)?),
             2 => Self::Part(Message::decode(&*body).map_err(malformed)?),
@@ -116,13 +115,13 @@ impl ArchiveRecord {
             5 => Self::Directory(Message::decode(&*body).map_err(malformed)?),
             6 => Self::Summary(Message::decode(&*body).map_err(malformed)?),
             7 => Self::End(u64::from_le_bytes(
-                body.try_into().map_err(|_| wrong("an end that is none".to_owned()))?,
+                body.try_into().map_err(|_| wrong("malformed end record".to_owned()))?,
             )),
             8 => Self::Wait,
             9 => Self::Stopped(String::from_utf8_lossy(&body).into_owned()),
             // Its checksum holds: it is meant.
             other => {
-                return Err(Error::Newer(format!("it has records of the unknown kind {other}")));
+                return Err(Error::Newer(format!("unknown record kind {other}")));
             }
         })
     }

@@ -95,7 +95,7 @@ fn backup_with_parts_for_different_keys_is_found() {
     };
     let whole = write(Some(recipients(&[&one_public])));
     assert_eq!((check(&whole, &[&one]), check(&whole, &[&other, &one])), <_>::default());
-    assert!(check(&whole, &[&other]).contains("another key"));
+    assert!(check(&whole, &[&other]).contains("a different key"));
     let both = write(Some(recipients(&[&one_public, &other_public])));
     assert_eq!((check(&both, &[&one]), check(&both, &[&other])), <_>::default());
 
@@ -110,7 +110,7 @@ fn backup_with_parts_for_different_keys_is_found() {
     }
     let mixed = writer.finish("d1".to_owned()).unwrap();
     assert_eq!(read(&mixed, Some(&keys(&[&one, &other]))).unwrap(), all());
-    assert!(check(&mixed, &[&one, &other]).contains("from part 2 on"));
+    assert!(check(&mixed, &[&one, &other]).contains("parts from 2 onward"));
 }
 
 /// One changed bit and one lost end are found wherever they are, by reading as by checking, and
@@ -140,7 +140,7 @@ fn backup_damage_is_found_everywhere_and_named() {
         read(&changed, None).unwrap_err(),
         check(&whole[..middle]).unwrap_err(),
     ] {
-        assert!(error.to_string().contains("the part state/000007.sst"), "{error}");
+        assert!(error.to_string().contains("in part state/000007.sst"), "{error}");
     }
     assert!(matches!(check(b"PK\x03\x04 some zip archive"), Err(Error::NotABackup)));
 }

@@ -113,7 +113,7 @@ impl<W: Write> ArchiveWriter<W> {
         if left > 0 {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("{name} is {left} bytes too short"),
+                format!("{name} is {left} bytes shorter than expected"),
             ));
         }
         compressor

@@ -12,13 +12,13 @@ pub enum Error {
     #[error("{0}")]
     Settings(String),
     /// The target does not answer, or refuses.
-    #[error("the target cannot be used: {0}")]
+    #[error("the backup destination is unavailable: {0}")]
     Target(String),
     /// The node that makes a backup cannot do its own part.
     #[error("{0}")]
     Node(String),
     /// A folder's disk keeps some room free: it may be the disk of a node.
-    #[error("the disk of the target is full but for its last {free_mib} MiB")]
+    #[error("the backup destination is almost full: only {free_mib} MiB of disk space is left")]
     Full {
         /// What is left.
         free_mib: u64,
@@ -44,7 +44,7 @@ impl Error {
 
     /// The object `name` has another content than it should: `what`.
     pub(crate) fn damaged(name: &str, what: &str) -> Self {
-        let (place, what) = ("its content".to_owned(), what.to_owned());
+        let (place, what) = ("the content".to_owned(), what.to_owned());
         Self::Object { name: name.to_owned(), why: format::Error::Damaged { place, what } }
     }
 

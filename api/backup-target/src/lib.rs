@@ -1,22 +1,23 @@
-//! Backups as objects in a folder, in Amazon S3, Google Cloud Storage or Azure: what a cluster
-//! writes by itself, and what a restore reads.
+//! Stores backups as objects in a directory, Amazon S3, Google Cloud Storage or Azure Blob Storage.
+//! Scheduled backups write this layout, and restores read it.
 //!
 //! ```text
-//! aerodb-backups/CLUSTER/place            a word that all nodes find there
-//! aerodb-backups/CLUSTER/backups/…        a manifest for each backup, written last
-//! aerodb-backups/CLUSTER/KEYS/ranges/…    the state, cut by ranges of keys and named by checksum
-//! aerodb-backups/CLUSTER/KEYS/log/…       entries of the log, every ten seconds
-//! aerodb-backups/CLUSTER/KEYS/files/…     what users have stored
-//! aerodb-backups/CLUSTER/KEYS/lists/…     names of such files
+//! aerodb-backups/CLUSTER/place            a marker that shows all nodes use the same destination
+//! aerodb-backups/CLUSTER/backups/…        one manifest per backup, written last
+//! aerodb-backups/CLUSTER/KEYS/ranges/…    the state, split by key range and named by checksum
+//! aerodb-backups/CLUSTER/KEYS/log/…       log segments, archived every ten seconds
+//! aerodb-backups/CLUSTER/KEYS/files/…     the content of uploaded files
+//! aerodb-backups/CLUSTER/KEYS/lists/…     lists of those files
 //! ```
 //!
-//! A backup is the ranges of some moment and the log from there on. So changes are sent once, and a
-//! restore can stop at any of them. Once they outweigh a part of the ranges, the next backup cuts
-//! the state anew, and sends the ranges that are not there yet. Two nodes may write the same log at
-//! once: segments may overlap, and no lock is needed.
+//! A backup consists of the key ranges at one point in time and the log from that point on. Each
+//! change is uploaded once, and a restore can stop at any change (point-in-time recovery). When the
+//! log exceeds a fraction of the size of the ranges, the next backup splits the state again and
+//! uploads the ranges that the destination lacks. Log segments may overlap, so two nodes can
+//! archive the same log concurrently without a lock.
 //!
-//! Each object is a small backup file of its own ([`aerodb_backup_format`]), with checksums that
-//! hold without a key. `KEYS` names the public keys that the objects are encrypted for.
+//! Each object is a small, self-contained backup file ([`aerodb_backup_format`]) whose checksums
+//! can be verified without a key. `KEYS` identifies the public keys that encrypt the objects.
 
 mod error;
 mod log;

@@ -124,7 +124,7 @@ pub fn read_entries(name: &str, content: Vec<u8>) -> Result<Vec<LogEntry>> {
     while !rest.is_empty() {
         let length = rest.try_get_u32_le().unwrap_or(u32::MAX) as usize;
         if length > rest.len() {
-            return Err(Error::damaged(name, "an entry that is cut short"));
+            return Err(Error::damaged(name, "truncated log entry"));
         }
         let entry = LogEntry::decode(rest.split_to(length));
         entries.push(entry.map_err(|error| Error::damaged(name, &error.to_string()))?);

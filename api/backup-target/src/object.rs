@@ -165,6 +165,6 @@ fn read<'o>(name: &str, object: &'o [u8]) -> Result<ArchiveReader<&'o [u8]>> {
     let reader = ArchiveReader::open(object).map_err(Error::object(name))?;
     match reader.header().id == name {
         true => Ok(reader),
-        false => Err(Error::damaged(name, "another object")),
+        false => Err(Error::damaged(name, "object name mismatch")),
     }
 }

@@ -58,10 +58,13 @@ impl BackupTarget {
         match settings {
             TargetSettings::Folder(path) => {
                 let wrong = |why: String| {
-                    Error::Settings(format!("{} cannot be used: {why}", path.display()))
+                    Error::Settings(format!(
+                        "cannot use backup destination {}: {why}",
+                        path.display()
+                    ))
                 };
                 if !path.is_dir() {
-                    return Err(wrong("there is no such folder".to_owned()));
+                    return Err(wrong("the directory does not exist".to_owned()));
                 }
                 let store = LocalFileSystem::new_with_prefix(path)
                     .map_err(|error| wrong(store_error_text(&error)))?;
@@ -92,7 +95,7 @@ impl BackupTarget {
                 // Another node has made it.
                 true => Ok(()),
                 false => Err(Error::Settings(format!(
-                    "{} cannot be used: there is no such folder, and it cannot be made: {error}",
+                    "cannot create backup directory {}: {error}",
                     path.display()
                 ))),
             }),
@@ -174,7 +177,8 @@ impl BackupPlace {
         match self.get(PLACE).await {
             Ok(found) if found == word.as_bytes() => Ok(()),
             Ok(_) | Err(Error::Missing(_)) => Err(Error::Settings(
-                "this is not the target that was set: every node must reach the same one"
+                "this node sees a different backup destination than the one that was configured; \
+                 all nodes must have access to the same destination"
                     .to_owned(),
             )),
             Err(error) => Err(error),
@@ -298,7 +302,7 @@ async fn folders(store: &dyn ObjectStore, root: &str) -> Result<Vec<String>> {
 /// What comes of `work`, unless it takes too long.
 async fn in_time<T>(work: impl Future<Output = T>) -> Result<T> {
     let done = tokio::time::timeout(ANSWER_TIME_MAX, work).await;
-    done.map_err(|_| Error::Target("it does not answer".to_owned()))
+    done.map_err(|_| Error::Target("the request timed out".to_owned()))
 }
 
 /// Does what waits for a disk, which may be another machine's, where that holds up no one.

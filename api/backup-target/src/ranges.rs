@@ -112,7 +112,7 @@ impl RangePairs {
         }
         let pair = split_pair(rest);
         let (key, value) =
-            pair.ok_or_else(|| Error::damaged("a range of keys", "a pair that is cut short"))?;
+            pair.ok_or_else(|| Error::damaged("key range", "truncated key-value pair"))?;
         self.at += 8 + key.len() + value.len();
         Ok(Some((key, value)))
     }
@@ -177,5 +177,5 @@ pub fn read_names(name: &str, content: &[u8]) -> Result<Vec<ListedFile>> {
     };
     let text = std::str::from_utf8(content).ok();
     let files = text.and_then(|text| text.lines().map(file).collect());
-    files.ok_or_else(|| Error::damaged(name, "no names of files"))
+    files.ok_or_else(|| Error::damaged(name, "invalid file list"))
 }

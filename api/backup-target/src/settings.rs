@@ -65,8 +65,9 @@ impl TargetSettings {
             names.iter().find_map(|name| variable(name).filter(|value| !value.is_empty()))
         };
         let required = |name: &str| {
-            optional(&[name])
-                .ok_or_else(|| Error::Settings(format!("{text} needs a key: set {name}")))
+            optional(&[name]).ok_or_else(|| {
+                Error::Settings(format!("missing credentials for {text}: set {name}"))
+            })
         };
         Ok(Self::Store(match scheme {
             "s3" => ObjectStoreSettings::S3 {
@@ -94,7 +95,8 @@ impl TargetSettings {
             },
             _ => {
                 let detail = format!(
-                    "{text} is no target: name a folder, or s3://, gs:// or az:// with a bucket"
+                    "invalid backup destination {text}: expected a directory, or an s3://, gs:// \
+                     or az:// URL with a bucket"
                 );
                 return Err(Error::Settings(detail));
             }

@@ -114,7 +114,9 @@ fn damaged_objects_are_found() {
         check_object("a", &object).unwrap();
         assert_eq!(open_object("a", &object, Some(&keys(&one))).unwrap(), b"content");
         assert_eq!(open_object("a", &object, Some(&keys(&other))).is_err(), sealer.encrypts());
-        assert!(check_object("b", &object).unwrap_err().to_string().contains("another object"));
+        assert!(
+            check_object("b", &object).unwrap_err().to_string().contains("object name mismatch")
+        );
         for at in 0..object.len() {
             let mut changed = object.clone();
             changed[at] ^= 1;
@@ -185,7 +187,9 @@ fn target_is_read_from_text_and_environment() {
     };
     let elsewhere = TargetSettings::parse("s3://bucket", &elsewhere).unwrap();
     assert!(!elsewhere.same_place(&parse("s3://bucket").unwrap()));
-    for (text, says) in [("az://c", "set AZURE_STORAGE_ACCOUNT"), ("ftp://x", "name a folder")] {
+    for (text, says) in
+        [("az://c", "set AZURE_STORAGE_ACCOUNT"), ("ftp://x", "expected a directory")]
+    {
         assert!(parse(text).err().unwrap().contains(says), "{text}");
     }
     let unknown = json!({ "type": "folder", "path": "/b", "x": 1 });

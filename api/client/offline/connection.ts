@@ -20,7 +20,7 @@ export function connection(client: OfflineClient): { url: string; fetch: typeof 
   const { supabaseUrl, fetch } = client as unknown as ClientParts;
   if (!supabaseUrl || !fetch)
     throw new TypeError(
-      'offline(supabase, ..) needs a client that createClient of supabase-js has made',
+      'offline(supabase, ..) requires a client created by createClient() from supabase-js',
     );
   return { url: String(supabaseUrl).replace(/\/+$/, ''), fetch };
 }

@@ -43,7 +43,7 @@ test('an app starts and writes without a network, and agrees afterwards', async 
     async () => expect(await todos.status()).toEqual(expect.objectContaining(isOffline)),
     20_000,
   );
-  await expect(todos.clear()).rejects.toThrow('2 changes are not sent yet');
+  await expect(todos.clear()).rejects.toThrow('2 changes are not synced');
 
   hasNetwork = true;
   const both = [{ task: 'Milk', done: true }, { task: 'Tea' }];
@@ -100,15 +100,15 @@ test('refusals and failures are in the console until the app watches them', asyn
   const unheard = await offline(ann(server), 'unheard');
   await unheard.insert({ task: 'Tea' });
   const told = (text: string) => expect(warn).toHaveBeenCalledWith(expect.stringContaining(text));
-  await vi.waitFor(() => told('in "unheard" was refused: forbidden'), 20_000);
+  await vi.waitFor(() => told('in "unheard" was rejected: forbidden'), 20_000);
   expect(warn).toHaveBeenCalledTimes(1);
 
   const missing = { code: 'collection_not_found', detail: 'there is no such collection' };
   const client = { ...ann(server), fetch: async () => Response.json(missing, { status: 404 }) };
   const misspelt = await offline(client, 'misspelt');
   await misspelt.insert({ task: 'Tea' });
-  await vi.waitFor(() => told('"misspelt" is not exchanged (failed): there is no'), 20_000);
-  await expect(misspelt.clear()).rejects.toThrow('1 change is not sent yet');
+  await vi.waitFor(() => told('"misspelt" is not syncing (failed): there is no'), 20_000);
+  await expect(misspelt.clear()).rejects.toThrow('1 change is not synced');
   await Promise.all([heard.clear(), unheard.clear(), misspelt.clear({ force: true })]);
   warn.mockRestore();
 }, 60_000);

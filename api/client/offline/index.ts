@@ -148,8 +148,8 @@ class Copy<T extends OfflineDocument> implements OfflineCollection<T> {
       for (const { number, kind, id, reason } of problems) {
         if (this.hasProblemWatch || kind !== 'refused' || told.has(number)) continue;
         told.add(number);
-        const change = `a change of "${id}" in "${collection}" was refused`;
-        console.warn(`offline: ${change}: ${reason?.detail} (watchProblems() shows this)`);
+        const change = `a change to "${id}" in "${collection}" was rejected`;
+        console.warn(`offline: ${change}: ${reason?.detail} (handle this with watchProblems())`);
       }
     };
     let last: string | undefined;
@@ -158,8 +158,8 @@ class Copy<T extends OfflineDocument> implements OfflineCollection<T> {
       const isFailure = state === 'failed' || state === 'signed-out';
       if (this.hasStatusWatch || !isFailure || message === last) return;
       last = message;
-      const exchange = `"${collection}" is not exchanged (${state})`;
-      console.warn(`offline: ${exchange}: ${message} (watchStatus() shows this)`);
+      const exchange = `"${collection}" is not syncing (${state})`;
+      console.warn(`offline: ${exchange}: ${message} (handle this with watchStatus())`);
     };
     this.live(() => this.problems(), tellProblems);
     this.live(() => this.status(), tellStatus);

@@ -87,7 +87,7 @@ export function server(
     try {
       return JSON.parse(text);
     } catch {
-      throw new UnreachableError('what answered is no node, but perhaps a sign-in to the network');
+      throw new UnreachableError('the response is not from AeroDB; check for a captive portal');
     }
   };
   return {
@@ -104,7 +104,7 @@ async function answered(
   body: string,
 ): Promise<{ status: number; text: string }> {
   const silence = new AbortController();
-  const end = () => silence.abort(new Error('the node does not answer'));
+  const end = () => silence.abort(new Error('the request timed out'));
   let timer = setTimeout(end, SILENCE_MS + body.length / SENT_CHARS_PER_MS);
   try {
     const headers = { 'Content-Type': 'application/json' };
@@ -132,5 +132,5 @@ function reason(status: number, text: string): Reason {
     const { code, detail, errors } = JSON.parse(text) as Partial<Reason>;
     if (code && detail) return { status, code, detail, errors };
   } catch {}
-  return { status, code: UNKNOWN_CODE, detail: `the server answered with status ${status}` };
+  return { status, code: UNKNOWN_CODE, detail: `the server returned status ${status}` };
 }

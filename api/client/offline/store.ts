@@ -176,7 +176,7 @@ export class Store extends Dexie {
       const unsent = await this.unsent().count();
       const changes = unsent === 1 ? '1 change is' : `${unsent} changes are`;
       if (unsent > 0 && !force)
-        throw new Error(`${changes} not sent yet: sync() first, or clear({ force: true })`);
+        throw new Error(`${changes} not synced; call sync() first, or clear({ force: true })`);
       for (const table of this.tables) await table.clear();
     });
   }
@@ -196,8 +196,8 @@ export class Store extends Dexie {
         operations.push(operation);
         const shown = (await this.documents.get(id)) ?? null;
         if (operation.kind === 'insert' && shown)
-          throw new Error(`there is a document "${id}" already`);
-        if (operation.kind === 'update' && !shown) throw new Error(`there is no document "${id}"`);
+          throw new Error(`document "${id}" already exists`);
+        if (operation.kind === 'update' && !shown) throw new Error(`document "${id}" not found`);
         if (!(await this.bases.get(id))) await this.bases.put({ id, document: shown });
         await this.show(id, appliedAll(shown, [operation]));
       }

@@ -51,7 +51,7 @@ export class Exchange {
       }
       if ((await this.store.unsent().count()) === 0) return;
     }
-    throw new Error('others change the same documents all the time: not all changes are sent yet');
+    throw new Error('sync is incomplete because of repeated write conflicts; retry later');
   }
 
   /** What a change rests on: if that is the same after a pull, it would be refused again. */

@@ -17,7 +17,7 @@ async fn backup_schedule_is_tried_and_changed_without_its_target() {
     let body = json!({ "target": target(&folder.path().join("missing/too")) }).to_string();
     let refused = api.ask("PUT", &trial, Some(KEY), &body).await;
     let detail = refused.refused(400, "invalid_parameter")["detail"].to_string();
-    assert!(detail.contains("there is no such folder"), "{detail}");
+    assert!(detail.contains("cannot create backup directory"), "{detail}");
     let none = json!({ "target": target(folder.path()), "keep": { "last": 0 } }).to_string();
     api.ask("PUT", &trial, Some(KEY), &none).await.refused(400, "invalid_parameter");
     let file = folder.path().join("file");

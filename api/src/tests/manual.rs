@@ -17,14 +17,15 @@ fn root() -> PathBuf {
 fn errors_page() -> String {
     let mut page = String::from(
         "# Error codes\n\n\
-         Errors are `application/problem+json` (RFC 9457). Decide by `code`: a code never changes its\n\
-         meaning. `detail` says what is wrong in this case, `errors` where in the request, and `request_id`\n\
-         finds the cause in the node's log. 503 carries `Retry-After`.\n\n\
+         Errors are returned as `application/problem+json` (RFC 9457). Handle them by `code`, which\n\
+         is stable across releases. `detail` describes the problem, `errors` identifies the invalid\n\
+         parts of the request, and `request_id` identifies the request in the node's logs. Every\n\
+         503 response includes a `Retry-After` header.\n\n\
          ```\n\
          {\"code\":\"not_found\",\"status\":404,\"title\":\"Document not found\",\"detail\":\"…\",\"request_id\":\"…\"}\n\
          ```\n\n\
-         This page is generated from the list in the code.\n\n\
-         | code | status | meaning |\n|---|--:|---|\n",
+         This page is generated from the source code.\n\n\
+         | Code | Status | Description |\n|---|--:|---|\n",
     );
     for code in Code::ALL {
         let meaning = code.meaning().replace('|', "\\|");

@@ -76,10 +76,10 @@ async fn changed_settings_take_effect_without_a_restart() {
 async fn refused_changes_of_settings_say_what_to_do_and_change_nothing() {
     let api = start().await;
     for (changes, place, says) in [
-        (json!({ "drain_ms_max": 5 }), "/drain_ms_max", "AERODB_LIMITS, and restart the node"),
+        (json!({ "drain_ms_max": 5 }), "/drain_ms_max", "AERODB_LIMITS and restart the node"),
         (json!({ "query_ms_max": "soon" }), "/query_ms_max", "whole number"),
         (json!({ "query_ms_max": 5, "slow_request_ms": [5] }), "/slow_request_ms", "a number"),
-        (json!({ "query_ms_max": 5, "speed": 5 }), "/speed", "no such setting"),
+        (json!({ "query_ms_max": 5, "speed": 5 }), "/speed", "unknown setting"),
         (json!({ "body_bytes_max": 5 }), "/body_bytes_max", "4096"),
     ] {
         let refused = api.ask("PATCH", PATH, Some(KEY), &changes.to_string()).await;
@@ -91,6 +91,6 @@ async fn refused_changes_of_settings_say_what_to_do_and_change_nothing() {
     let unchanged = unchanged["settings"].as_array().unwrap();
     assert!(unchanged.iter().all(|setting| setting["source"] == "default"), "{unchanged:?}");
     let unknown = api.get("/admin/nodes/9/settings").await.refused(404, "node_not_found");
-    assert!(unknown["detail"].as_str().unwrap().ends_with("it has 1"), "{unknown}");
+    assert!(unknown["detail"].as_str().unwrap().ends_with("the members are 1"), "{unknown}");
     api.end().await;
 }

@@ -13,45 +13,44 @@ use super::settings::{ValidationMode, new_schema};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
-/// A collection to be made.
+/// The definition of a new collection.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewCollection {
-    /// 1 to 64 letters, digits, `_` and `-`, beginning with a letter.
+    /// 1 to 64 letters, digits, `_` or `-`, starting with a letter.
     name: String,
-    /// How long earlier versions and changes are kept.
+    /// Retention limits for document history and change events.
     #[serde(default)]
     history: Option<HistoryChange>,
-    /// False: a query that would have to look at every document is refused. True unless said
-    /// otherwise.
+    /// Whether to allow queries that require a full collection scan. Defaults to true.
     #[serde(default)]
     full_scans: Option<bool>,
-    /// What of its documents the audit log tells; `none` unless said otherwise.
+    /// Which document operations are recorded in the audit log. Defaults to `none`.
     #[serde(default)]
     pub(super) audit: Option<AuditSetting>,
-    /// JSON Schema 2020-12 of the documents' own fields.
+    /// A JSON Schema (2020-12) for the documents, excluding system fields.
     #[serde(default)]
     #[schema(value_type = Option<Object>)]
     schema: Option<Box<RawValue>>,
-    /// `strict` unless said otherwise.
+    /// How the schema is enforced. Defaults to `strict`.
     #[serde(default)]
     validation: Option<ValidationMode>,
-    /// Fields that hold ids of other documents.
+    /// References (foreign keys): fields that contain the IDs of other documents.
     #[serde(default)]
     #[schema(value_type = Option<Vec<NewReference>>)]
     references: Option<Box<RawValue>>,
-    /// `text` unless said otherwise. Never changes.
+    /// The type of the document IDs. Defaults to `text`. Immutable.
     #[serde(default)]
     ids: IdType,
-    /// What rows of `/rest/v1` call the id, such as `user_id`. Never changes.
+    /// The name of the ID column in `/rest/v1`, such as `user_id`. Immutable.
     #[serde(default)]
     pub(super) id_name: Option<String>,
-    /// Fields that a document gets if it does not bring them, such as `{"owner":"$auth.uid"}`.
+    /// Default values for fields that a new document omits, such as `{"owner":"$auth.uid"}`.
     #[serde(default)]
     #[schema(value_type = Option<Object>)]
     pub(super) defaults: Option<Box<RawValue>>,
-    /// Writes that would grow the documents beyond this many bytes of JSON are rejected. Null: no
-    /// quota.
+    /// The maximum total size of the documents, in bytes of JSON. Writes that would exceed it are
+    /// rejected. Null means no quota.
     #[serde(default)]
     pub(super) quota_bytes: Option<u64>,
 }
@@ -108,7 +107,8 @@ pub(super) fn new_collection(body: &[u8], state: &ApiState) -> Result<NewCollect
     match new.id_name.as_deref().is_none_or(is_id_name) {
         true => Ok(new),
         false => {
-            let what = "1 to 64 letters, digits and `_`, beginning with a letter; other than `id`";
+            let what = "expected 1 to 64 letters, digits or `_`, starting with a letter; `id` is \
+                        not allowed";
             Err(Problem::parameter("/id_name", what))
         }
     }
@@ -129,9 +129,10 @@ fn is_id_name(name: &str) -> bool {
 pub(super) fn check_object(body: &[u8], state: &ApiState) -> Result<(), Problem> {
     match aerodb_engine::prepare::body(body, state.limits())? {
         Value::Object(_) => Ok(()),
-        _ => {
-            Err(Problem::new(Code::InvalidParameter, "a collection is described by a JSON object"))
-        }
+        _ => Err(Problem::new(
+            Code::InvalidParameter,
+            "the collection definition must be a JSON object",
+        )),
     }
 }
 

@@ -15,40 +15,40 @@ use aerodb_api_http::error::Problem;
 #[derive(Serialize, ToSchema)]
 #[schema(as = Collection)]
 pub(crate) struct CollectionDescription {
-    /// Never used again for another collection, not even of the same name.
+    /// A unique ID that is never reused, even for a collection with the same name.
     id: u32,
     name: String,
-    /// RFC 3339.
+    /// The creation time, in RFC 3339 format.
     created_at: String,
     created_revision: u64,
     history: HistorySettings,
     ids: IdType,
-    /// What rows of `/rest/v1` call the id; absent: `id`.
+    /// The name of the ID column in `/rest/v1`. If absent, the column is `id`.
     #[serde(skip_serializing_if = "Option::is_none")]
     id_name: Option<String>,
-    /// Whether queries may look at every document.
+    /// Whether queries that require a full collection scan are allowed.
     full_scans: bool,
-    /// Writes may not grow the documents beyond this many bytes of JSON; absent: no quota.
+    /// The maximum total size of the documents, in bytes of JSON. Absent if there is no quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     quota_bytes: Option<u64>,
-    /// What of its documents the audit log tells.
+    /// Which document operations are recorded in the audit log.
     audit: AuditSetting,
-    /// JSON Schema of the documents; absent: any JSON object.
+    /// The JSON Schema for the documents. If absent, any JSON object is accepted.
     #[schema(value_type = Option<Object>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     schema: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     validation: Option<ValidationMode>,
-    /// A new schema that is not in force yet, or could not come into force.
+    /// A schema change that is pending or has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     schema_change: Option<SchemaChange>,
-    /// Result of a schema in `warn` mode for the documents that existed when it was set.
+    /// The result of validating existing documents against a schema in `warn` mode.
     #[serde(skip_serializing_if = "Option::is_none")]
     schema_check: Option<SchemaCheck>,
-    /// Fields that hold ids of other documents.
+    /// References (foreign keys): fields that contain the IDs of other documents.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     references: Vec<references::ReferenceDescription>,
-    /// Fields that new documents get if they do not bring them.
+    /// Default values for fields that a new document omits.
     #[schema(value_type = Option<Object>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     defaults: Option<Box<RawValue>>,
@@ -57,25 +57,25 @@ pub(crate) struct CollectionDescription {
     builds: Vec<BuildProgress>,
 }
 
-/// An index, or that of a reference, that is being built.
+/// The build progress of an index, including an index that backs a reference.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Build)]
 struct BuildProgress {
-    /// Its name.
+    /// The index name.
     index: String,
-    /// The part of the documents that it has been through, from 0 to 1.
+    /// The fraction of documents processed by the build, from 0 to 1.
     progress: f64,
 }
 
-/// What of a collection's documents the audit log tells.
+/// Which document operations are recorded in the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum AuditSetting {
-    /// Nothing.
+    /// Document operations are not recorded.
     None,
-    /// Who writes which documents.
+    /// Writes are recorded.
     Writes,
-    /// Also who reads them.
+    /// Reads and writes are recorded.
     ReadsAndWrites,
 }
 
@@ -99,28 +99,29 @@ impl From<AuditSetting> for proto::AuditScope {
     }
 }
 
-/// The ids of a collection's documents.
+/// The type of a collection's document IDs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = Ids)]
 pub(super) enum IdType {
-    /// Texts: those that inserts bring, else UUIDs.
+    /// String IDs. A UUID is generated if an insert does not supply an ID.
     #[default]
     Text,
-    /// Numbers in the order of the inserts, stored as 16 digits. `/rest/v1` has them as numbers.
+    /// Auto-incrementing integers, stored as 16-digit strings. `/rest/v1` returns them as numbers.
     Integer,
 }
 
-/// How a collection keeps its history: earlier versions, and the events of its feed. Data beyond
-/// one of these limits is deleted.
+/// Retention limits for a collection's earlier document versions and change events. History that
+/// exceeds any limit is deleted.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct HistorySettings {
-    /// Seconds; 3600 unless said otherwise.
+    /// The retention period in seconds. Defaults to 3600.
     retention_seconds: u64,
-    /// Revisions back from the cluster's latest; null without such a bound.
+    /// The maximum number of revisions to retain, counted back from the cluster's latest revision.
+    /// Null means no limit.
     revisions_max: Option<u64>,
-    /// Bytes of earlier versions, events and former entries of indexes, before they are compressed;
-    /// null without such a bound.
+    /// The maximum uncompressed size of earlier versions, change events and old index entries, in
+    /// bytes. Null means no limit.
     bytes_max: Option<u64>,
 }
 

@@ -6,18 +6,19 @@ use utoipa::ToSchema;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// Change of a collection's history settings; absent members stay unchanged.
+/// An update to a collection's history settings. Omitted fields are unchanged.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HistoryChange {
-    /// Seconds.
+    /// The retention period in seconds.
     pub(super) retention_seconds: Option<u64>,
-    /// Revisions back from the cluster's latest; null for no such bound.
+    /// The maximum number of revisions to retain, counted back from the cluster's latest revision.
+    /// Null means no limit.
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<u64>)]
     revisions_max: Option<Option<u64>>,
-    /// Bytes of earlier versions, events and former entries of indexes, before they are compressed;
-    /// null for no such bound.
+    /// The maximum uncompressed size of earlier versions, change events and old index entries, in
+    /// bytes. Null means no limit.
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<u64>)]
     bytes_max: Option<Option<u64>>,
@@ -45,14 +46,14 @@ pub(super) fn check_history(
     if history.retention_seconds.is_some_and(|seconds| !(1..=max).contains(&seconds)) {
         return Err(Problem::parameter(
             "/history/retention_seconds",
-            format!("a whole number from 1 to {max}"),
+            format!("expected an integer from 1 to {max}"),
         ));
     }
     for (name, bound) in
         [("revisions_max", history.revisions_max), ("bytes_max", history.bytes_max)]
     {
         if bound == Some(Some(0)) {
-            let what = "a whole number of at least 1, or null for no such bound";
+            let what = "expected a positive integer, or null for no limit";
             return Err(Problem::parameter(&format!("/history/{name}"), what));
         }
     }

@@ -28,32 +28,33 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 
-/// An index to be made.
+/// The definition of a new index.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub(crate) struct NewIndex {
-    /// 1 to 64 letters, digits, `_` and `-`, beginning with a letter.
+    /// 1 to 64 letters, digits, `_` or `-`, starting with a letter.
     name: String,
-    /// 1 to 8 fields; a text such as `age.desc` is taken too.
+    /// 1 to 8 fields. Each can also be a string, such as `age.desc`.
     fields: Option<Vec<IndexFieldSpec>>,
-    /// In the place of `fields`: it has the words of these texts, for `$text`.
+    /// Creates a full-text index for `$text`. Use instead of `fields`.
     text: Option<TextIndexSpec>,
-    /// In the place of `fields`: it has the places of this field, for `$near` and `$within`.
+    /// Creates a geospatial index on this field for `$near` and `$within`. Use instead of `fields`.
     place: Option<String>,
-    /// In the place of `fields`: it has the vectors of a field, for `$near`.
+    /// Creates a vector index for `$near`. Use instead of `fields`.
     vector: Option<VectorIndexSpec>,
-    /// No two documents may have the same values; null and missing ones are not compared.
+    /// Whether the indexed values must be unique. Null and missing values are exempt.
     unique: Option<bool>,
-    /// Only documents that match are in it.
+    /// Creates a partial index that contains only the documents that match this filter.
     #[schema(value_type = Option<Object>)]
     filter: Option<()>,
-    /// With one field, which holds a time in ISO 8601, such as `2026-01-02T03:04:05Z`: documents go
-    /// this many seconds after it. A time without an offset is in UTC. A document with anything
-    /// else in the field stays.
+    /// Creates a TTL index: documents expire this many seconds after the timestamp in the indexed
+    /// field. Requires a single field that contains an ISO 8601 timestamp, such as
+    /// `2026-01-02T03:04:05Z`. Timestamps without an offset are in UTC. Documents with any other
+    /// value never expire.
     ttl_seconds: Option<u64>,
 }
 
-/// A field of an index.
+/// An indexed field.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Field)]
 struct IndexFieldSpec {
@@ -62,12 +63,12 @@ struct IndexFieldSpec {
     order: &'static str,
 }
 
-/// The field whose vectors an index has.
+/// The configuration of a vector index.
 #[derive(Serialize, ToSchema)]
 #[schema(as = VectorIndex)]
 pub(super) struct VectorIndexSpec {
     path: String,
-    /// Numbers of each vector, 1 to 4,096.
+    /// The number of dimensions, from 1 to 4,096.
     dimensions: u32,
     /// `cosine`, `product` or `euclidean`.
     #[schema(value_type = Option<String>)]
@@ -81,26 +82,26 @@ impl From<proto::VectorIndex> for VectorIndexSpec {
     }
 }
 
-/// The texts whose words an index has.
+/// The configuration of a full-text index.
 #[derive(Serialize, ToSchema)]
 #[schema(as = TextIndex)]
 pub(super) struct TextIndexSpec {
-    /// 1 to 8 fields; a text such as `title` is taken too.
+    /// 1 to 8 fields. Each can also be a string, such as `title`.
     fields: Vec<TextFieldSpec>,
-    /// Such as `english`; `simple` for words without stems.
+    /// The language used for stemming, such as `english`. `simple` disables stemming.
     #[schema(value_type = Option<String>)]
     language: String,
-    /// Words that it does not have; by default those of the language.
+    /// Words to exclude from the index. Defaults to the language's stop words.
     #[schema(value_type = Option<Vec<String>>)]
     stop_words: Vec<String>,
 }
 
-/// A field of a text index.
+/// A field of a full-text index.
 #[derive(Serialize, ToSchema)]
 #[schema(as = TextField)]
 struct TextFieldSpec {
     path: String,
-    /// So many times each word of it counts, 1 to 100.
+    /// The weight of the field's terms in relevance ranking, from 1 to 100.
     #[schema(value_type = Option<u32>)]
     weight: u32,
 }
@@ -119,67 +120,70 @@ impl From<proto::TextIndex> for TextIndexSpec {
 #[schema(as = Index)]
 pub(super) struct IndexDescription {
     name: String,
-    /// None for an index of words, places or vectors.
+    /// The indexed fields. Empty for full-text, geospatial and vector indexes.
     fields: Vec<IndexFieldSpec>,
-    /// The texts whose words it has.
+    /// The configuration, if this is a full-text index.
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<TextIndexSpec>,
-    /// The field whose places it has.
+    /// The indexed field, if this is a geospatial index.
     #[serde(skip_serializing_if = "Option::is_none")]
     place: Option<String>,
-    /// The field whose vectors it has.
+    /// The configuration, if this is a vector index.
     #[serde(skip_serializing_if = "Option::is_none")]
     vector: Option<VectorIndexSpec>,
     unique: bool,
     #[schema(value_type = Option<Object>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     filter: Option<Box<RawValue>>,
-    /// Documents go this many seconds after the time in its field.
+    /// Documents expire this many seconds after the timestamp in the indexed field.
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl_seconds: Option<u64>,
-    /// The reference that it is; it goes with that.
+    /// The reference that this index backs. Removing the reference drops the index.
     #[serde(skip_serializing_if = "Option::is_none")]
     reference: Option<IndexReference>,
-    /// Vectors that it had when groups of similar ones were found last; none were: 0.
+    /// The number of vectors in the index when its IVF lists were last trained, or 0 if they have
+    /// never been trained.
     #[serde(skip_serializing_if = "Option::is_none")]
     trained_documents: Option<u64>,
     /// `building`, `ready` or `failed`.
     state: &'static str,
-    /// Entries that it has.
+    /// The number of index entries.
     entries: u64,
-    /// In `stats`: different values in its first field, exact up to a few hundred, beyond that an
-    /// estimate.
+    /// The number of distinct values of the first field. Exact up to a few hundred, and estimated
+    /// above that. Returned only by `stats`.
     #[serde(skip_serializing_if = "Option::is_none")]
     distinct_values: Option<u64>,
-    /// Bytes that they take on this node, about.
+    /// The approximate size of the index on this node, in bytes.
     bytes: u64,
-    /// Queries that this node answered through it since it started.
+    /// The number of queries that have used the index on this node since the node started.
     uses: u64,
-    /// Documents that its build has been through, while it is being built.
+    /// The number of documents processed so far. Present only during the build.
     #[serde(skip_serializing_if = "Option::is_none")]
     built_documents: Option<u64>,
-    /// Which part that is of all documents, from 0 to 1.
+    /// The fraction of documents processed by the build, from 0 to 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     progress: Option<f64>,
-    /// Why it failed. It is no longer updated: drop it, and create it again once the cause is gone.
+    /// The reason for the failure. A failed index is not maintained; fix the cause, then drop and
+    /// recreate the index.
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<String>,
     created_revision: u64,
-    /// The index that takes its place, where the schema has changed which fields are a `date-time`.
-    /// Until all of the collection's are ready, those fields are compared as before.
+    /// The index that is being built to replace this one after a schema change altered which fields
+    /// are `date-time`. Those fields keep their previous comparison rules until all of the
+    /// collection's replacement indexes are ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     replacement: Option<IndexReplacement>,
 }
 
-/// An index that takes the place of another one once it is ready.
+/// An index that replaces another index when its build completes.
 #[derive(Serialize, ToSchema)]
 struct IndexReplacement {
     /// `building`, `ready` or `failed`.
     state: &'static str,
-    /// Which part of all documents its build has been through, from 0 to 1.
+    /// The fraction of documents processed by the build, from 0 to 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     progress: Option<f64>,
-    /// Why it failed. Once the cause is gone, set the schema again.
+    /// The reason for the failure. Fix the cause and set the schema again.
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<String>,
 }
@@ -199,7 +203,7 @@ impl From<IndexInfo> for IndexReplacement {
 #[schema(as = Indexes)]
 pub(crate) struct IndexList {
     items: Vec<IndexDescription>,
-    /// Always null: the list is whole.
+    /// Always null, because this list is not paginated.
     next_cursor: Option<String>,
     revision: u64,
 }
@@ -251,8 +255,10 @@ impl IndexDescription {
     }
 }
 
-/// Creates an index. It is built while reads and writes go on, and serves queries once its state is
-/// `ready`; a unique index holds for new writes at once.
+/// Creates an index.
+///
+/// The index is built in the background without blocking reads or writes. Queries use it once its
+/// state is `ready`. A unique constraint applies to new writes immediately.
 #[utoipa::path(
     post, path = "/admin/collections/{collection}/indexes", tag = "admin", operation_id = "createIndex",
     request_body = NewIndex,
@@ -260,7 +266,7 @@ impl IndexDescription {
         CollectionPath,
         IdempotencyParam,
     ),
-    responses((status = 201, body = IndexDescription, description = "Ready"), (status = 202, body = IndexDescription, description = "Being built"), ProblemResponses)
+    responses((status = 201, body = IndexDescription, description = "Ready"), (status = 202, body = IndexDescription, description = "The index is being built"), ProblemResponses)
 )]
 pub(super) async fn create(
     State(state): State<ApiState>,
@@ -273,7 +279,7 @@ pub(super) async fn create(
     if body_form(&parts.headers)? != BodyFormat::Json {
         return Err(Problem::new(
             Code::UnsupportedMediaType,
-            "an index is described in application/json",
+            "Content-Type must be application/json",
         ));
     }
     let body =
@@ -281,7 +287,7 @@ pub(super) async fn create(
             .await?;
     let index = prepare::index(&body.bytes, state.limits())?;
     if index.text.is_some() || index.place.is_some() || index.vector.is_some() {
-        super::check_known(&state, proto::FEATURE_LEVEL_7, "An index for searches").await?;
+        super::check_known(&state, proto::FEATURE_LEVEL_7, "A search index").await?;
     }
     let name = index.name.clone();
     let key = idempotency::scoped(&parts.headers, &parts.method, parts.uri.path(), &body.bytes)?;
@@ -292,7 +298,8 @@ pub(super) async fn create(
     let made = built(&state, &collection, &name, outcome.revision).await?;
     if let Some(failure) = &made.failure {
         let detail = format!(
-            "the index cannot be: {failure}. It is not kept: drop it, and make it anew once the cause is gone"
+            "the index build failed: {failure}. The index is not maintained; fix the cause, then \
+             drop and recreate it"
         );
         return Err(Problem::new(Code::IndexFailed, detail).at_revision(outcome.revision));
     }
@@ -325,7 +332,7 @@ async fn built(
     };
     match wait_until_done(state, revision, look).await? {
         Some(info) => info.try_into(),
-        None => Err(Problem::new(Code::IndexNotFound, "the index is gone again")),
+        None => Err(Problem::new(Code::IndexNotFound, "the index was dropped during the request")),
     }
 }
 
@@ -352,7 +359,7 @@ pub(super) async fn list(
     Ok(reading.at.add_to(serialized(StatusCode::OK, &indexes)?))
 }
 
-/// Describes an index: its state, and how far its build has come.
+/// Returns an index, including its state and build progress.
 #[utoipa::path(
     get, path = "/admin/collections/{collection}/indexes/{index}", tag = "admin", operation_id = "describeIndex",
     params(
@@ -371,13 +378,17 @@ pub(super) async fn describe(
         state.read_collection(&caller, only_freshness(&request)?, &path.collection).await?;
     let found = reading.view.indexes(&reading.collection)?;
     let Some(info) = found.into_iter().find(|info| info.definition.name == path.index) else {
-        let detail = format!("{:?} has no index called {:?}", path.collection, path.index);
+        let detail =
+            format!("collection {:?} has no index named {:?}", path.collection, path.index);
         return Err(Problem::new(Code::IndexNotFound, detail).at(reading.at));
     };
     Ok(reading.at.add_to(serialized(StatusCode::OK, &IndexDescription::try_from(info)?)?))
 }
 
-/// Drops an index, at once. That of a reference goes with the reference alone.
+/// Drops an index.
+///
+/// The change takes effect immediately. To drop an index that backs a reference, remove the
+/// reference.
 #[utoipa::path(
     delete, path = "/admin/collections/{collection}/indexes/{index}", tag = "admin", operation_id = "dropIndex",
     params(

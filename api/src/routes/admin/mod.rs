@@ -64,33 +64,33 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(digest))
 }
 
-/// All collections, by name.
+/// All collections, sorted by name.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Collections)]
 pub(crate) struct CollectionList {
     items: Vec<CollectionDescription>,
-    /// Always null: the list is whole.
+    /// Always null, because this list is not paginated.
     next_cursor: Option<String>,
     revision: u64,
 }
 
-/// Figures of a collection.
+/// Collection statistics.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Stats)]
 pub(crate) struct CollectionFigures {
     documents: u64,
-    /// Bytes of the latest versions, as JSON.
+    /// The total size of the current document versions, in bytes of JSON.
     bytes: u64,
-    /// Bytes of earlier versions, events and former entries of indexes that are kept, before they
-    /// are compressed.
+    /// The uncompressed size of retained earlier versions, change events and old index entries, in
+    /// bytes.
     history_bytes: u64,
-    /// Its indexes, with their size and use.
+    /// The collection's indexes, with their size and usage.
     indexes: Vec<indexes::IndexDescription>,
     revision: u64,
 }
 
-/// Digest of this node's state: equal on two nodes exactly if both have the same state at the same
-/// log entry.
+/// A digest of this node's state. Two nodes have the same digest if and only if they have the same
+/// state at the same log entry.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct StateDigest {
     applied_index: u64,
@@ -114,7 +114,7 @@ async fn create(
     if body_form(&parts.headers)? != BodyFormat::Json {
         return Err(Problem::new(
             Code::UnsupportedMediaType,
-            "a collection is described in application/json",
+            "Content-Type must be application/json",
         ));
     }
     let body =
@@ -125,10 +125,10 @@ async fn create(
         check_known(&state, proto::FEATURE_LEVEL_6, "Defaults").await?;
     }
     if new.audit.is_some_and(|audit| audit != AuditSetting::None) {
-        check_known(&state, proto::FEATURE_LEVEL_7, "Auditing documents").await?;
+        check_known(&state, proto::FEATURE_LEVEL_7, "Document auditing").await?;
     }
     if new.id_name.is_some() {
-        check_known(&state, proto::FEATURE_LEVEL_7, "An id under another name").await?;
+        check_known(&state, proto::FEATURE_LEVEL_7, "A custom ID column name").await?;
     }
     if new.quota_bytes.is_some() {
         check_known(&state, proto::FEATURE_LEVEL_8, "A size quota").await?;
@@ -144,7 +144,7 @@ async fn create(
         &outcome.result
     else {
         return Err(Problem::internal(format!(
-            "creating a collection came back with {:?}",
+            "unexpected result from creating a collection: {:?}",
             outcome.result
         )));
     };
@@ -201,7 +201,7 @@ fn only_freshness(request: &Request) -> Result<Freshness, Problem> {
     Ok(Freshness { mode, as_of: None })
 }
 
-/// Describes a collection: its settings, and what is being built or checked.
+/// Returns a collection's settings and any builds or validations in progress.
 #[utoipa::path(
     get, path = "/admin/collections/{collection}", tag = "admin", operation_id = "describeCollection",
     params(
@@ -221,8 +221,7 @@ async fn describe(
     Ok(reading.at.add_to(serialized(StatusCode::OK, &described)?))
 }
 
-/// Tells how many documents a collection has, how many bytes they take, and the size and use of
-/// each index.
+/// Returns a collection's document count, size and index statistics.
 #[utoipa::path(
     get, path = "/admin/collections/{collection}/stats", tag = "admin", operation_id = "readCollectionStats",
     params(
@@ -260,7 +259,7 @@ async fn stats(
     Ok(reading.at.add_to(serialized(StatusCode::OK, &stats)?))
 }
 
-/// Drops a collection with all its documents.
+/// Drops a collection and all of its documents.
 #[utoipa::path(
     delete, path = "/admin/collections/{collection}", tag = "admin", operation_id = "dropCollection",
     params(
@@ -289,8 +288,9 @@ async fn drop_collection(
     Ok(ReadRevision::revision(outcome.revision).add_to(answer))
 }
 
-/// Digests the whole state of this node, as it has it: compare nodes by it. Reads everything; not
-/// for every minute.
+/// Computes a digest of this node's state.
+///
+/// Use digests to compare replicas. This operation reads all data, so avoid calling it frequently.
 #[utoipa::path(
     get, path = "/admin/digest", tag = "admin", operation_id = "readDigest",
     responses((status = 200, body = StateDigest), ProblemResponses)

@@ -35,30 +35,32 @@ use aerodb_api_http::response::{ReadRevision, serialized};
 /// Attempts of a change that conflicts with others.
 const ATTEMPTS: usize = 5;
 
-/// A policy: what callers with these roles may do to which documents.
+/// A row-level security policy, which controls the documents that callers with the given roles can
+/// access.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Policy)]
 pub(crate) struct PolicyDescription {
     name: String,
     operation: PolicyAction,
-    /// `anon` for callers who have not signed in, `authenticated` for all users, or roles of users.
+    /// The roles that the policy applies to: `anon` for unauthenticated callers, `authenticated`
+    /// for all signed-in users, or custom roles.
     roles: Vec<String>,
-    /// A filter for documents as they are found. A value such as `"$auth.uid"` stands for the
-    /// caller's.
+    /// A filter that existing documents must match. Variables such as `"$auth.uid"` are replaced
+    /// with the caller's values.
     #[schema(value_type = Object)]
     using: Box<RawValue>,
-    /// The same for documents as they are written; without it `using` counts for both.
+    /// A filter that written documents must match. Defaults to `using`.
     #[schema(value_type = Option<Object>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     check: Option<Box<RawValue>>,
     kind: PolicyKind,
     enabled: bool,
-    /// Warnings about the policy, in the answer to its author.
+    /// Warnings about the policy, returned when it is created or updated.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<PolicyWarning>,
 }
 
-/// Operations of a policy.
+/// The operations that a policy applies to.
 #[derive(Clone, Copy, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = PolicyFor)]
@@ -74,9 +76,9 @@ pub(crate) enum PolicyAction {
 #[derive(Clone, Copy, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum PolicyKind {
-    /// One that holds is enough.
+    /// At least one permissive policy must match (OR).
     Permissive,
-    /// It must hold beside all others.
+    /// Every restrictive policy must match (AND).
     Restrictive,
 }
 
@@ -84,27 +86,29 @@ pub(crate) enum PolicyKind {
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub(crate) struct NewPolicy {
-    /// 1 to 64 bytes, without `/`.
+    /// 1 to 64 bytes. Must not contain `/`.
     name: String,
     operation: PolicyAction,
-    /// Without it all users; a restrictive policy then binds anonymous callers as well.
+    /// Defaults to all signed-in users. A restrictive policy without roles also applies to
+    /// anonymous callers.
     roles: Option<Vec<String>>,
-    /// Required but for inserts, which may have `check` alone; `{}` for all documents.
+    /// Required, except in insert policies, which can have only `check`. Use `{}` to match all
+    /// documents.
     #[schema(value_type = Option<Object>)]
     using: Option<()>,
     #[schema(value_type = Option<Object>)]
     check: Option<()>,
-    /// `permissive` unless said otherwise.
+    /// Defaults to `permissive`.
     kind: Option<PolicyKind>,
     enabled: Option<bool>,
 }
 
-/// The policies of a collection, in the order in which they were created.
+/// The policies of a collection, in creation order.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Policies)]
 pub(crate) struct PolicyList {
     items: Vec<PolicyDescription>,
-    /// Always null: the list is whole.
+    /// Always null, because this list is not paginated.
     next_cursor: Option<String>,
     revision: u64,
 }
@@ -118,7 +122,9 @@ impl PolicyDescription {
             PolicyOperation::Delete => PolicyAction::Delete,
             PolicyOperation::All => PolicyAction::All,
             PolicyOperation::Unknown => {
-                return Err(Problem::internal("a policy of a newer version"));
+                return Err(Problem::internal(
+                    "the policy was written by a newer version of AeroDB",
+                ));
             }
         };
         Ok(Self {
@@ -153,7 +159,7 @@ impl PolicyDescription {
 /// Lists the policies of a collection.
 #[utoipa::path(
     get, path = "/admin/collections/{collection}/policies", tag = "admin", operation_id = "listPolicies",
-    params(("collection" = String, Path, description = "The collection's name; `_objects` for files, `_messages` for persistent topics"), FreshnessParams),
+    params(("collection" = String, Path, description = "The collection name. Use `_objects` for files and `_messages` for persistent topics"), FreshnessParams),
     responses((status = 200, body = PolicyList), ProblemResponses)
 )]
 pub(super) async fn list(
@@ -173,10 +179,10 @@ pub(super) async fn list(
     Ok(ReadRevision { revision: view.revision(), age }.add_to(answer))
 }
 
-/// Describes a policy.
+/// Returns a policy.
 #[utoipa::path(
     get, path = "/admin/collections/{collection}/policies/{policy}", tag = "admin", operation_id = "describePolicy",
-    params(("collection" = String, Path, description = "The collection's name"), ("policy" = String, Path, description = "The policy's name"), FreshnessParams),
+    params(("collection" = String, Path, description = "The collection name"), ("policy" = String, Path, description = "The policy name"), FreshnessParams),
     responses((status = 200, body = PolicyDescription), ProblemResponses)
 )]
 pub(super) async fn describe(
@@ -192,14 +198,17 @@ pub(super) async fn describe(
         .add_to(serialized(StatusCode::OK, &PolicyDescription::of(&found)?)?))
 }
 
-/// Creates a policy. It counts from the revision of the answer on, at every node.
+/// Creates a row-level security policy.
 ///
-/// Callers without a key, and users who are no admins, may do to documents what policies say, and
-/// nothing without one. Permissive policies are combined with OR, restrictive ones with AND.
+/// The policy applies on all nodes from the revision in the response.
+///
+/// Anonymous callers and non-admin users can access only the documents that policies allow, and
+/// have no access by default. Permissive policies are combined with OR, and restrictive policies
+/// with AND.
 #[utoipa::path(
     post, path = "/admin/collections/{collection}/policies", tag = "admin", operation_id = "createPolicy",
     request_body = NewPolicy,
-    params(("collection" = String, Path, description = "The collection's name; `_objects` for files, `_messages` for persistent topics"), IdempotencyParam),
+    params(("collection" = String, Path, description = "The collection name. Use `_objects` for files and `_messages` for persistent topics"), IdempotencyParam),
     responses((status = 201, body = PolicyDescription), ProblemResponses)
 )]
 pub(super) async fn create(
@@ -223,11 +232,11 @@ pub(super) async fn create(
     Ok(ReadRevision::revision(changed).add_to(answer))
 }
 
-/// Replaces a policy, or creates it.
+/// Creates or replaces a policy.
 #[utoipa::path(
     put, path = "/admin/collections/{collection}/policies/{policy}", tag = "admin", operation_id = "putPolicy",
     request_body = NewPolicy,
-    params(("collection" = String, Path, description = "The collection's name"), ("policy" = String, Path, description = "The policy's name"), IdempotencyParam),
+    params(("collection" = String, Path, description = "The collection name"), ("policy" = String, Path, description = "The policy name"), IdempotencyParam),
     responses((status = 200, body = PolicyDescription), ProblemResponses)
 )]
 pub(super) async fn put(
@@ -247,11 +256,11 @@ pub(super) async fn put(
         .add_to(serialized(StatusCode::OK, &PolicyDescription::written(&policy, &name, &state)?)?))
 }
 
-/// Changes some members of a policy, such as `{"enabled":false}`.
+/// Updates the given fields of a policy, such as `{"enabled":false}`.
 #[utoipa::path(
     patch, path = "/admin/collections/{collection}/policies/{policy}", tag = "admin", operation_id = "changePolicy",
     request_body = Object,
-    params(("collection" = String, Path, description = "The collection's name"), ("policy" = String, Path, description = "The policy's name"), IdempotencyParam),
+    params(("collection" = String, Path, description = "The collection name"), ("policy" = String, Path, description = "The policy name"), IdempotencyParam),
     responses((status = 200, body = PolicyDescription), ProblemResponses)
 )]
 pub(super) async fn patch(
@@ -289,13 +298,13 @@ pub(super) async fn patch(
             }
         }
     }
-    Err(Problem::internal("a loop without an end has ended"))
+    Err(Problem::internal("the policy update retry loop ended unexpectedly"))
 }
 
 /// Drops a policy.
 #[utoipa::path(
     delete, path = "/admin/collections/{collection}/policies/{policy}", tag = "admin", operation_id = "dropPolicy",
-    params(("collection" = String, Path, description = "The collection's name"), ("policy" = String, Path, description = "The policy's name"), IdempotencyParam),
+    params(("collection" = String, Path, description = "The collection name"), ("policy" = String, Path, description = "The policy name"), IdempotencyParam),
     responses((status = 204, description = "Gone"), ProblemResponses)
 )]
 pub(super) async fn delete(
@@ -335,7 +344,7 @@ async fn read(state: &ApiState, request: Request) -> Result<(Parts, BufferedBody
     if body_form(&parts.headers)? != BodyFormat::Json {
         return Err(Problem::new(
             Code::UnsupportedMediaType,
-            "a policy is described in application/json",
+            "Content-Type must be application/json",
         ));
     }
     let body = body::read_body(state, &parts.headers, body, state.options().request_body_bytes_max)
@@ -386,7 +395,9 @@ async fn change(
         .await?;
     match outcome.result {
         Some(outcome::Result::Collection(_)) => Ok(outcome.revision),
-        other => Err(Problem::internal(format!("changing policies came back with {other:?}"))),
+        other => {
+            Err(Problem::internal(format!("unexpected result from updating policies: {other:?}")))
+        }
     }
 }
 
@@ -401,7 +412,7 @@ fn named(mut members: Vec<(String, Value)>, name: &str) -> Result<Vec<u8>, Probl
         Some(_) => {
             return Err(Problem::parameter(
                 "/name",
-                "the path names another policy: a name never changes",
+                "must match the policy name in the path; policies cannot be renamed",
             ));
         }
         None => members.push(("name".to_owned(), Value::from(name))),
@@ -410,11 +421,14 @@ fn named(mut members: Vec<(String, Value)>, name: &str) -> Result<Vec<u8>, Probl
 }
 
 fn no_object() -> Problem {
-    Problem::new(Code::InvalidPolicy, "a policy is a JSON object")
+    Problem::new(Code::InvalidPolicy, "the policy must be a JSON object")
 }
 
 fn unknown(collection: &str, policy: &str) -> Problem {
-    Problem::new(Code::PolicyNotFound, format!("{collection:?} has no policy called {policy:?}"))
+    Problem::new(
+        Code::PolicyNotFound,
+        format!("collection {collection:?} has no policy named {policy:?}"),
+    )
 }
 
 /// Percent-encodes what a path does not hold.

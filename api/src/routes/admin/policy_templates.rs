@@ -11,7 +11,9 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 
 const TEMPLATES: &str = include_str!("policy_templates.json");
 
-/// Lists templates: each has `policies`, and may have `defaults` for the collection.
+/// Lists the policy templates.
+///
+/// Each template contains `policies` and, optionally, `defaults` for the collection.
 #[utoipa::path(
     get, path = "/admin/policies/templates", tag = "admin", operation_id = "listPolicyTemplates",
     responses((status = 200, description = "`items`: `name`, `title`, `description`, `policies`, `defaults`", body = Object), ProblemResponses)

@@ -37,31 +37,32 @@ use aerodb_api_http::response::{ReadRevision, serialized};
 /// Documents that a filter tries at once.
 const DOCUMENTS_MAX: usize = 100;
 
-/// An operation that is tried. Nothing is written.
+/// An operation to test against policies. Nothing is written.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewTrial {
     collection: String,
-    /// `"anon"`, the id or the address of a user, or the claims of an access token:
+    /// The caller to test as: `"anon"`, a user ID or email address, or access token claims such as
     /// `{"sub":"ann","role":"editor"}`.
     #[schema(value_type = Object)]
     caller: Box<RawValue>,
     operation: TrialOperation,
-    /// The document with this id.
+    /// Tests the stored document with this ID.
     id: Option<String>,
-    /// This document, which need not be stored; of an insert the new one.
+    /// Tests this document, which does not have to be stored. For an insert, this is the new
+    /// document.
     #[schema(value_type = Option<Object>)]
     document: Option<Box<RawValue>>,
-    /// The first 100 documents that match.
+    /// Tests the first 100 documents that match this filter.
     #[schema(value_type = Option<Object>)]
     filter: Option<Box<RawValue>>,
     /// For an update: a merge patch or update operators.
     #[schema(value_type = Option<Object>)]
     change: Option<Box<RawValue>>,
-    /// Policies to try; without them those that are in force.
+    /// The policies to test. Defaults to the collection's current policies.
     #[schema(value_type = Option<Vec<Object>>)]
     policies: Option<Vec<Box<RawValue>>>,
-    /// Documents that stand for those of other collections where policies look there.
+    /// Documents to use instead of the contents of other collections in policy lookups.
     #[schema(value_type = Option<Object>)]
     others: Option<BTreeMap<String, Vec<Box<RawValue>>>>,
 }
@@ -80,9 +81,9 @@ pub(crate) enum TrialOperation {
 /// The result of the test.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct TrialResult {
-    /// Whether it is allowed, for all documents.
+    /// Whether the operation is allowed for every tested document.
     allowed: bool,
-    /// Each document that was tried.
+    /// The result for each tested document.
     items: Vec<TrialItem>,
     /// Warnings about the given policies.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -95,14 +96,14 @@ struct TrialItem {
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<String>,
     allowed: bool,
-    /// `allowed`, `closed` (no policy opens the operation to the caller's role), `hidden` (the
+    /// `allowed`, `closed` (no policy grants the operation to the caller's role), `hidden` (the
     /// caller cannot read the document) or `refused`.
     outcome: &'static str,
-    /// The status that a request for it gets.
+    /// The HTTP status that the request would return.
     status: u16,
-    /// The reason in a sentence.
+    /// A human-readable explanation of the outcome.
     reason: String,
-    /// The policy that allows it, or those that stand against it.
+    /// The policy that allows the operation, or the policies that deny it.
     deciding: Vec<PolicyFinding>,
 }
 
@@ -113,11 +114,11 @@ struct PolicyFinding {
     /// `permissive` or `restrictive`.
     kind: &'static str,
     holds: bool,
-    /// The first condition that does not hold, with the caller's values.
+    /// The first condition that failed, with the caller's values substituted.
     #[schema(value_type = Option<Object>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     clause: Option<Box<RawValue>>,
-    /// Why it holds for no document at all.
+    /// The reason that the policy cannot match any document.
     #[serde(skip_serializing_if = "Option::is_none")]
     unmet: Option<String>,
 }
@@ -171,8 +172,10 @@ impl TrialItem {
     }
 }
 
-/// Says what a caller may do to a document, and which clause of a policy decides. Nothing is
-/// written.
+/// Tests an operation against row-level security policies.
+///
+/// Reports whether a caller can perform the operation on a document, and which policy clause
+/// determines the result. Nothing is written.
 #[utoipa::path(
     post, path = "/admin/policies/test", tag = "admin", operation_id = "testPolicies", request_body = NewTrial,
     responses((status = 200, body = TrialResult), ProblemResponses)
@@ -189,7 +192,7 @@ pub(super) async fn test(
             .await?;
     let wanted: NewTrial = serde_json::from_slice(&body.bytes).map_err(|error| {
         let shape = r#"such as {"collection":"notes","caller":{"sub":"ann"},"operation":"select","id":"a"}"#;
-        Problem::new(Code::InvalidParameter, format!("a trial is an object, {shape}: {error}"))
+        Problem::new(Code::InvalidParameter, format!("expected a JSON object {shape}: {error}"))
     })?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let (at, limits, now_ms) =
@@ -304,7 +307,7 @@ fn documents(
         }
         _ => Err(Problem::new(
             Code::InvalidParameter,
-            "say what is tried: `id`, `document` or `filter`, one of them",
+            "specify exactly one of `id`, `document` or `filter`",
         )),
     }
 }

@@ -22,14 +22,14 @@ const OWN_METADATA: &str = "$auth.claims.user_metadata";
 /// Warnings `writable_field` about each side of one policy, at most.
 const ESCALATIONS_MAX: usize = 3;
 
-/// Something doubtful.
+/// A potential security or performance problem in a policy.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[schema(as = PolicyWarning)]
 pub(crate) struct PolicyWarning {
     /// `everybody_writes`, `no_index`, `may_be_array`, `own_metadata`, `writable_field`,
     /// `no_variable` or `no_user`.
     pub(super) code: &'static str,
-    /// The meaning, and how to correct it.
+    /// A description of the problem and how to fix it.
     pub(super) message: String,
 }
 
@@ -105,7 +105,7 @@ impl PolicyChecker<'_> {
         name: &str,
     ) -> Result<Vec<PolicyWarning>, Problem> {
         let parsed = ParsedPolicy::parse(policy)
-            .ok_or_else(|| Problem::internal("the filters of a policy cannot be parsed"))?;
+            .ok_or_else(|| Problem::internal("cannot parse the policy's filters"))?;
         let escalations = self.escalations(&parsed, name).into_iter();
         let mut warnings = own_warnings(&parsed, name, self.collections, self.view)?;
         warnings
@@ -171,26 +171,28 @@ fn own_warnings(
     let what = match operation {
         PolicyOperation::All => "write",
         PolicyOperation::Insert => "insert",
-        PolicyOperation::Update => "change",
+        PolicyOperation::Update => "update",
         _ => "delete",
     };
     if opens && writes && has_role("anon") && !has_variable(decides) {
-        let which = if is_empty(decides) { "documents" } else { "such documents" };
-        warn("everybody_writes", format!("everybody may {what} {which}, without signing in"));
+        let which = if is_empty(decides) { "documents" } else { "matching documents" };
+        warn("everybody_writes", format!("anyone can {what} {which} without signing in"));
     } else if opens && writes && has_role("authenticated") && is_empty(decides) {
         warn(
             "everybody_writes",
-            format!("every user may {what} all documents, also those of others"),
+            format!("any signed-in user can {what} all documents, including those of other users"),
         );
     }
     if mentions(using, OWN_METADATA) || mentions(check, OWN_METADATA) {
-        let message = "it trusts `user_metadata`, which users edit themselves: use `app_metadata`, which only admins edit";
+        let message = "the policy trusts `user_metadata`, which users can edit; use \
+                       `app_metadata`, which only admins can edit";
         warn("own_metadata", message.to_owned());
     }
     for role in policy.roles.iter().filter(|role| ![ANON, AUTHENTICATED].contains(&role.as_str())) {
         if !may_have_users(role, view)? {
             let message = format!(
-                "no user has the role {role:?} yet: admins set it as `role` with PUT /auth/v1/admin/users/ID"
+                "no user has the role {role:?} yet; to assign it, set `role` with PUT \
+                 /auth/v1/admin/users/ID"
             );
             warn("no_user", message);
         }
@@ -198,7 +200,8 @@ fn own_warnings(
     for text in [using, check].into_iter().flat_map(texts).filter(|text| is_meant_as_variable(text))
     {
         let message = format!(
-            "{text:?} is compared as a text: the caller's id is `$auth.uid`. In a shell, write the filter in single quotes"
+            "{text:?} is compared as a literal string; use `$auth.uid` for the caller's ID. In a \
+             shell, put the filter in single quotes"
         );
         warn("no_variable", message);
     }
@@ -206,8 +209,9 @@ fn own_warnings(
         let fields = compared(check);
         for field in fields.into_iter().filter(|field| may_be_array(name, collection, field)) {
             let message = format!(
-                "{field:?} may hold an array, which matches if one element does: add `\"$not\":{{\"$type\":\"array\"}}` to the \
-                 condition in `check`, or a schema"
+                "{field:?} can contain an array, which matches if any element matches; add \
+                 `\"$not\":{{\"$type\":\"array\"}}` to the condition in `check`, or define a \
+                 schema"
             );
             warn("may_be_array", message);
         }
@@ -217,8 +221,8 @@ fn own_warnings(
     {
         let name = &collection.name;
         let message = format!(
-            "no index of {name:?} begins with {field:?}, so each request looks at every document: \
-             `aerodb index create {name} --field {field}`"
+            "no index on {name:?} starts with {field:?}, so every request scans the whole \
+             collection; run `aerodb index create {name} --field {field}`"
         );
         warn("no_index", message);
     }
@@ -227,7 +231,8 @@ fn own_warnings(
             && let IndexCoverage::Lacks(field) = served(filter, found)
         {
             let message = format!(
-                "no index of {from:?} begins with {field:?}: writes are refused once it has more than 1,000 documents; \
+                "no index on {from:?} starts with {field:?}, so writes will be rejected once that \
+                 collection has more than 1,000 documents; run \
                  `aerodb index create {from} --field {field}`"
             );
             warn("no_index", message);

@@ -32,7 +32,7 @@ const FILE_KIND: &str = "rate_limits";
 /// All rate limit rules.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct RateLimitRules {
-    /// By name.
+    /// The rules, keyed by name.
     rules: BTreeMap<String, RateLimitRule>,
     revision: u64,
 }
@@ -53,7 +53,9 @@ pub(super) async fn list(
     Ok(ReadRevision::revision(list.revision).add_to(serialized(StatusCode::OK, &list)?))
 }
 
-/// Creates or replaces a rate limit rule. A changed rule starts with new counters.
+/// Creates or replaces a rate limit rule.
+///
+/// Changing a rule resets its counters.
 #[utoipa::path(
     put, path = "/admin/rate-limits/{name}", tag = "admin", operation_id = "putRateLimit",
     params(("name" = String, Path, description = "The name of the rule")),
@@ -77,7 +79,7 @@ pub(super) async fn put(
     drop(view);
     if rules.len() >= RULES_MAX && !rules.contains_key(&name) {
         let detail =
-            format!("a cluster has at most {RULES_MAX} rate limit rules: delete one first");
+            format!("a cluster can have at most {RULES_MAX} rate limit rules; delete one first");
         return Err(Problem::new(Code::InvalidParameter, detail));
     }
     let write = SystemWrite::new().put(&RATE_LIMITS, &name, &rule)?;
@@ -90,7 +92,7 @@ pub(super) async fn put(
 #[utoipa::path(
     delete, path = "/admin/rate-limits/{name}", tag = "admin", operation_id = "deleteRateLimit",
     params(("name" = String, Path, description = "The name of the rule")),
-    responses((status = 204, description = "The rule is deleted"), ProblemResponses)
+    responses((status = 204, description = "The rule was deleted"), ProblemResponses)
 )]
 pub(super) async fn delete(
     State(state): State<ApiState>,
@@ -101,7 +103,7 @@ pub(super) async fn delete(
     QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     if !read_rules(&view)?.contains_key(&name) {
-        return Err(Problem::new(Code::NotFound, format!("there is no rate limit rule {name:?}")));
+        return Err(Problem::new(Code::NotFound, format!("rate limit rule {name:?} not found")));
     }
     drop(view);
     let write = SystemWrite::new().delete(&RATE_LIMITS, &name)?;

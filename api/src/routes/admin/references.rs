@@ -12,27 +12,27 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
-/// A field that holds the id of a document of a collection, or several in an array, or null.
+/// A reference (foreign key): a field that contains a document ID, an array of IDs, or null.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub(crate) struct NewReference {
-    /// A path, such as `author_id` or `lines.product_id`.
+    /// The field path, such as `author_id` or `lines.product_id`.
     field: String,
-    /// The collection of these documents; it may be the same one, or `_users`.
+    /// The referenced collection. It can be the same collection or `_users`.
     collection: String,
-    /// `restrict` unless said otherwise.
+    /// Defaults to `restrict`.
     on_delete: Option<OnDelete>,
 }
 
-/// Treatment of documents that refer to a deleted one.
+/// The action to take when a referenced document is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum OnDelete {
-    /// It cannot be deleted.
+    /// Rejects the delete.
     Restrict,
-    /// They are deleted with it.
+    /// Also deletes the referencing documents.
     Cascade,
-    /// The field becomes null; an element of an array goes.
+    /// Sets the field to null, or removes the element if the field is an array.
     SetNull,
 }
 
@@ -43,13 +43,13 @@ pub(crate) struct ReferenceDescription {
     field: String,
     collection: String,
     on_delete: OnDelete,
-    /// `building`: it binds what is written, and documents from before are being looked at.
-    /// `ready`: whatever any document refers to is there. `failed`: one refers to what is not; it
-    /// binds nothing.
+    /// `building`: the reference is enforced for new writes while existing documents are validated.
+    /// `ready`: every referenced document exists. `failed`: an existing document violates the
+    /// reference, so it is not enforced.
     state: &'static str,
-    /// The index that it is, for queries too.
+    /// The index that backs the reference. Queries can also use it.
     index: String,
-    /// Why it failed. Mend the document, and set the references again.
+    /// The reason for the failure. Fix the document and set the references again.
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<String>,
 }
@@ -124,7 +124,8 @@ pub(super) fn failed(collection: &proto::Collection) -> Option<Problem> {
     let index = references(collection).find(|index| index.state() == IndexState::Failed)?;
     let field = index.fields.first().map_or("", |field| &field.path);
     let detail = format!(
-        "the reference at {field:?} cannot be: {}. It binds nothing: mend the document, and set the references again",
+        "existing documents violate the reference on {field:?}: {}. The reference is not \
+         enforced; fix the documents and set the references again",
         index.failure
     );
     Some(Problem::new(Code::ReferenceFailed, detail))
@@ -134,7 +135,7 @@ fn references(collection: &proto::Collection) -> impl Iterator<Item = &proto::In
     collection.indexes.iter().filter(|index| index.reference.is_some())
 }
 
-/// State of a reference from its index.
+/// The reference that an index backs.
 #[derive(Serialize, ToSchema)]
 #[schema(as = ReferenceOf)]
 pub(super) struct IndexReference {

@@ -14,18 +14,21 @@ use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 
-/// A revision at a time.
+/// The revision at a point in time.
 #[derive(Serialize, ToSchema)]
 #[schema(as = RevisionAt)]
 pub(crate) struct RevisionLookup {
-    /// The last one at or before the time, to a second; 0 before the first.
+    /// The latest revision at or before the given time, accurate to one second. 0 if the time
+    /// precedes the first revision.
     revision: u64,
 }
 
-/// Finds the revision of a time: with it as `as_of`, reads show documents as they were then.
+/// Returns the revision at a point in time.
+///
+/// Pass the revision as `as_of` to read documents as they were at that time.
 #[utoipa::path(
     get, path = "/admin/revision", tag = "admin", operation_id = "findRevision",
-    params(("at" = String, Query, description = "A time such as `2026-01-02T03:04:05Z`")),
+    params(("at" = String, Query, description = "A timestamp, such as `2026-01-02T03:04:05Z`")),
     responses((status = 200, body = RevisionLookup), ProblemResponses)
 )]
 pub(super) async fn find(
@@ -36,7 +39,9 @@ pub(super) async fn find(
     let mut params = QueryParams::parse(request.uri().query())?;
     let at = params.take("at").and_then(|at| at.parse::<Timestamp>().ok());
     params.finish()?;
-    let at = at.ok_or_else(|| Problem::parameter("at", "a time such as 2026-01-02T03:04:05Z"))?;
+    let at = at.ok_or_else(|| {
+        Problem::parameter("at", "expected a timestamp such as 2026-01-02T03:04:05Z")
+    })?;
     let (view, _) = state.read(&caller, aerodb_raft::ReadConsistency::Linearizable).await?;
     let time_ms = u64::try_from(at.as_millisecond()).unwrap_or(0);
     let revision = view.revision_at(time_ms)?;

@@ -36,11 +36,12 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 
-/// A change of settings; absent members stay unchanged.
+/// An update to a collection's settings. Omitted fields are unchanged.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CollectionChange {
-    /// JSON Schema 2020-12 of the documents' own fields; `null`: none any more.
+    /// A JSON Schema (2020-12) for the documents, excluding system fields. `null` removes the
+    /// schema.
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<Object>)]
     schema: Option<Option<Box<RawValue>>>,
@@ -48,26 +49,26 @@ pub(crate) struct CollectionChange {
     validation: Option<ValidationMode>,
     #[serde(default)]
     history: Option<HistoryChange>,
-    /// False: a query that would have to look at every document is refused.
+    /// Whether queries that require a full collection scan are allowed.
     #[serde(default)]
     full_scans: Option<bool>,
-    /// What of its documents the audit log tells.
+    /// Which document operations are recorded in the audit log.
     #[serde(default)]
     audit: Option<AuditSetting>,
-    /// All references that the collection is to have; those that stay the same stay.
+    /// The complete list of references. Unchanged references are not rebuilt.
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<Vec<NewReference>>)]
     references: Option<Option<Box<RawValue>>>,
-    /// Fields that a new document gets if it does not bring them, such as `{"owner":"$auth.uid"}`;
-    /// `null`: none.
+    /// Default values for fields that a new document omits, such as `{"owner":"$auth.uid"}`. `null`
+    /// removes the defaults.
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<Object>)]
     defaults: Option<Option<Box<RawValue>>>,
-    /// Where ids are integers: the least number of the next new document. Counting never goes back.
+    /// For integer IDs, the minimum ID of the next inserted document. The counter never decreases.
     #[serde(default)]
     next_id: Option<u64>,
-    /// Writes that would grow the documents beyond this many bytes of JSON are rejected; `null`
-    /// removes the quota.
+    /// The maximum total size of the documents, in bytes of JSON. Writes that would exceed it are
+    /// rejected. `null` removes the quota.
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<u64>)]
     quota_bytes: Option<Option<u64>>,
@@ -80,17 +81,17 @@ fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     Option::deserialize(deserializer).map(Some)
 }
 
-/// Treatment of documents that do not fit the schema.
+/// How documents that violate the schema are handled.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = Validation)]
 pub(crate) enum ValidationMode {
-    /// It is refused.
+    /// Invalid documents are rejected.
     Strict,
-    /// It is taken; the answer to a write of documents as JSON says so in `Aerodb-Schema-Warning`
-    /// (NDJSON, bulk writes and transactions do not).
+    /// Invalid documents are accepted. JSON writes report violations in the `Aerodb-Schema-Warning`
+    /// header; NDJSON, bulk writes and transactions do not.
     Warn,
-    /// Nobody looks.
+    /// Documents are not validated.
     Off,
 }
 
@@ -114,31 +115,32 @@ impl From<proto::Validation> for ValidationMode {
     }
 }
 
-/// A new schema, which binds writes beside the old one while documents from before are checked.
+/// A pending schema. While existing documents are validated, writes must satisfy both this schema
+/// and the current one.
 #[derive(Serialize, ToSchema)]
 pub(super) struct SchemaChange {
-    /// `checking`, or `failed`: documents do not fit. A schema that failed binds nothing; change
-    /// them, and set it again.
+    /// `checking`, or `failed` if existing documents violate the schema. A failed schema is not
+    /// enforced; fix the documents and set it again.
     state: &'static str,
     #[schema(value_type = Object)]
     schema: Box<RawValue>,
-    /// Documents that were looked at so far.
+    /// The number of documents validated so far.
     #[serde(skip_serializing_if = "Option::is_none")]
     checked_documents: Option<u64>,
-    /// Documents that do not fit.
+    /// The number of documents that violate the schema.
     offending_documents: u64,
-    /// Some of them.
+    /// A sample of the invalid documents.
     offenders: Vec<InvalidDocument>,
 }
 
-/// A document that does not fit a new schema.
+/// A document that violates a new schema.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Offender)]
 struct InvalidDocument {
     id: String,
-    /// Where in the document, a JSON pointer.
+    /// A JSON Pointer to the invalid value.
     path: String,
-    /// The keyword of the schema that says so.
+    /// The schema keyword that failed.
     keyword: String,
     message: String,
 }
@@ -170,16 +172,17 @@ impl SchemaChange {
     }
 }
 
-/// Result of a schema in `warn` mode. Setting it again checks the documents again.
+/// The result of validating existing documents in `warn` mode. Set the schema again to repeat the
+/// validation.
 #[derive(Serialize, ToSchema)]
 pub(super) struct SchemaCheck {
-    /// `checking`, or `checked`.
+    /// `checking` or `checked`.
     state: &'static str,
-    /// Documents that were looked at so far.
+    /// The number of documents validated so far.
     checked_documents: u64,
-    /// Those that did not fit when they were looked at.
+    /// The number of documents that violated the schema when they were validated.
     offending_documents: u64,
-    /// Some of them.
+    /// A sample of the invalid documents.
     offenders: Vec<InvalidDocument>,
 }
 
@@ -212,10 +215,7 @@ pub(super) fn new_schema(
 ) -> Result<Option<proto::Schema>, Problem> {
     let Some(schema) = schema else {
         return match validation {
-            Some(_) => Err(Problem::parameter(
-                "/validation",
-                "says what a `schema` does, and there is none",
-            )),
+            Some(_) => Err(Problem::parameter("/validation", "requires a `schema`")),
             None => Ok(None),
         };
     };
@@ -224,14 +224,16 @@ pub(super) fn new_schema(
     Ok(Some(proto::Schema { json, validation: validation.into(), ..proto::Schema::default() }))
 }
 
-/// Changes a collection's schema, what becomes of documents that do not fit it, its references, how
-/// long its history is kept, or whether queries may look at every document.
+/// Updates a collection's settings.
 ///
-/// A schema that is `strict` is checked against the documents that are there, while reads and
-/// writes go on; it comes into force once all fit. Until then writes must fit it and the schema
-/// before it. One that only warns is in force at once, and `schema_check` says which documents do
-/// not fit. A new reference binds writes at once, too, while the documents that are there are
-/// looked at.
+/// Settings include the schema, validation mode, references, history retention and whether full
+/// scans are allowed.
+///
+/// Existing documents are validated against a `strict` schema in the background, and the schema
+/// takes effect once all of them pass. Until then, writes must satisfy both the old and the new
+/// schema. A `warn` schema takes effect immediately, and `schema_check` reports the invalid
+/// documents. A new reference is enforced for writes immediately while existing documents are
+/// validated.
 #[utoipa::path(
     patch, path = "/admin/collections/{collection}", tag = "admin", operation_id = "changeCollection",
     request_body = CollectionChange,
@@ -239,7 +241,7 @@ pub(super) fn new_schema(
         CollectionPath,
         IdempotencyParam,
     ),
-    responses((status = 200, body = CollectionDescription, description = "In force"), (status = 202, body = CollectionDescription, description = "Being checked"), ProblemResponses)
+    responses((status = 200, body = CollectionDescription, description = "The change is in effect"), (status = 202, body = CollectionDescription, description = "Existing documents are being validated"), ProblemResponses)
 )]
 pub(super) async fn change(
     State(state): State<ApiState>,
@@ -252,7 +254,7 @@ pub(super) async fn change(
     if body_form(&parts.headers)? != BodyFormat::Json {
         return Err(Problem::new(
             Code::UnsupportedMediaType,
-            "a change of a collection is application/json",
+            "Content-Type must be application/json",
         ));
     }
     let body =
@@ -263,7 +265,7 @@ pub(super) async fn change(
         super::check_known(&state, proto::FEATURE_LEVEL_6, "Defaults").await?;
     }
     if settings.audit.is_some() {
-        super::check_known(&state, proto::FEATURE_LEVEL_7, "Auditing documents").await?;
+        super::check_known(&state, proto::FEATURE_LEVEL_7, "Document auditing").await?;
     }
     if settings.quota_bytes.is_some_and(|bytes| bytes != 0) {
         super::check_known(&state, proto::FEATURE_LEVEL_8, "A size quota").await?;
@@ -305,7 +307,7 @@ pub(super) async fn change(
             ),
             (None, other) => {
                 return Err(Problem::internal(format!(
-                    "changing a collection came back with {other:?}"
+                    "unexpected result from updating a collection: {other:?}"
                 )));
             }
         };
@@ -332,7 +334,7 @@ async fn count_from(
     // It was dropped meanwhile.
     let Some(collection) = view.collection(name) else { return Ok(()) };
     if !collection.integer_ids {
-        return Err(Problem::parameter("/next_id", "is for collections whose ids are integers"));
+        return Err(Problem::parameter("/next_id", "applies only to collections with integer IDs"));
     }
     let write = take_ids_before(&view, collection.id, next)?;
     drop(view);
@@ -358,13 +360,16 @@ fn settings(
         .map_err(|error| Problem::new(Code::InvalidParameter, shape(&error)))?;
     check_history(change.history.as_ref(), state)?;
     if change.next_id.is_some_and(|next| !(1..=NUMBER_MAX).contains(&next)) {
-        return Err(Problem::parameter("/next_id", format!("a number from 1 to {NUMBER_MAX}")));
+        return Err(Problem::parameter(
+            "/next_id",
+            format!("expected an integer from 1 to {NUMBER_MAX}"),
+        ));
     }
     let drop_schema = matches!(change.schema, Some(None));
     if drop_schema && change.validation.is_some() {
         return Err(Problem::parameter(
             "/validation",
-            "says what a `schema` does, and there is to be none",
+            "requires a `schema`, but the collection would have none",
         ));
     }
     let schema = change.schema.flatten();
@@ -405,7 +410,8 @@ fn settings(
 /// Documents that were there do not fit.
 fn failed(next: &proto::Schema, name: &str) -> Problem {
     let detail = format!(
-        "{} documents of {name:?} do not fit the schema, which is not in force: change them, and set it again",
+        "the schema was not applied because {} documents in {name:?} violate it; fix them and set \
+         the schema again",
         next.offending
     );
     let problem =

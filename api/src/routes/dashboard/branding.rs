@@ -34,20 +34,20 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(read, put))
 }
 
-/// How the dashboard shows this cluster.
+/// The cluster's display name and color in the dashboard.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = DashboardLook)]
 pub(crate) struct DashboardBranding {
-    /// Such as `Production`; empty: `AeroDB`.
+    /// The display name, such as `Production`. If empty, the dashboard shows `AeroDB`.
     #[serde(default)]
     name: String,
-    /// `red`, `orange`, `green`, `blue` or `purple`; empty: none.
+    /// `red`, `orange`, `green`, `blue` or `purple`, or empty for no color.
     #[serde(default)]
     color: String,
 }
 
-/// The name and colour of this cluster in the dashboard.
+/// Returns the cluster's display name and color in the dashboard.
 #[utoipa::path(
     get, path = "/admin/settings/dashboard", tag = "admin", operation_id = "readDashboardLook",
     responses((status = 200, body = DashboardBranding), ProblemResponses)
@@ -72,10 +72,10 @@ async fn read(
     Ok(ReadRevision::revision(view.revision()).add_to(serialized(StatusCode::OK, &look)?))
 }
 
-/// Names this cluster and gives it a colour, for everybody who uses its dashboard.
+/// Sets the cluster's display name and color for all dashboard users.
 #[utoipa::path(
     put, path = "/admin/settings/dashboard", tag = "admin", operation_id = "putDashboardLook",
-    request_body = DashboardBranding, responses((status = 204, description = "It is saved"), ProblemResponses)
+    request_body = DashboardBranding, responses((status = 204, description = "The settings were saved"), ProblemResponses)
 )]
 async fn put(
     State(state): State<ApiState>,
@@ -88,11 +88,12 @@ async fn put(
     let look: DashboardBranding = serde_json::from_slice(&body.bytes)
         .map_err(|error| Problem::new(Code::InvalidParameter, error.to_string()))?;
     if look.name.chars().count() > NAME_CHARS_MAX || look.name.chars().any(char::is_control) {
-        let detail = format!("name: up to {NAME_CHARS_MAX} characters, without control characters");
+        let detail =
+            format!("name: expected at most {NAME_CHARS_MAX} characters and no control characters");
         return Err(Problem::new(Code::InvalidParameter, detail));
     }
     if !COLORS.contains(&&*look.color) {
-        let detail = "color: red, orange, green, blue, purple, or an empty text";
+        let detail = "color: expected red, orange, green, blue, purple or an empty string";
         return Err(Problem::new(Code::InvalidParameter, detail));
     }
     write(&state, &caller, SystemWrite::new().put(&SETTINGS, LOOK, &look)?).await

@@ -76,15 +76,14 @@ fn answer(path: &str, headers: &HeaderMap, members: &str) -> Result<Response, Pr
     let found = |path: &str| DashboardAssets::get(&format!("{path}.gz"));
     match found(path).filter(|_| path != INDEX) {
         Some(file) => send(path, &file, None, headers, members),
-        None if path.starts_with(ASSETS) => Err(Problem::new(
-            Code::RouteNotFound,
-            "the dashboard has no such file: load the page again",
-        )),
+        None if path.starts_with(ASSETS) => {
+            Err(Problem::new(Code::RouteNotFound, "dashboard file not found; reload the page"))
+        }
         None => match found(INDEX) {
             Some(file) => send(INDEX, &file, Some(path.matches('/').count()), headers, members),
             None => Err(Problem::new(
                 Code::RouteNotFound,
-                "this program was built without the dashboard: run deploy/dashboard, then build it again",
+                "this binary was built without the dashboard; run deploy/dashboard and rebuild",
             )),
         },
     }

@@ -21,8 +21,10 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(module)).routes(routes!(types))
 }
 
-/// A JavaScript module: `offline(supabase, collection)` keeps a copy of a collection in the
-/// browser, which is read and written without a network.
+/// Returns the JavaScript module for offline sync.
+///
+/// `offline(supabase, collection)` keeps a local copy of a collection in the browser, which the app
+/// can read and write while offline.
 #[utoipa::path(
     get, path = "/offline.js", tag = "offline", operation_id = "readOfflineModule", security(()),
     responses((status = 200, content_type = "text/javascript", body = String))
@@ -30,7 +32,8 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
 async fn module(headers: HeaderMap) -> Result<Response, Problem> {
     let file = DashboardAssets::get(&format!("{MODULE}.gz")).ok_or_else(|| {
         let detail =
-            "this program was built without the module: run deploy/dashboard, then build it again";
+            "this binary was built without the offline sync module; run deploy/dashboard and \
+             rebuild";
         Problem::new(Code::RouteNotFound, detail)
     })?;
     let mut answer = send(MODULE, &file, None, &headers, "")?;
@@ -38,7 +41,7 @@ async fn module(headers: HeaderMap) -> Result<Response, Problem> {
     Ok(answer)
 }
 
-/// The types of `/offline.js` for TypeScript.
+/// Returns the TypeScript declarations for `/offline.js`.
 #[utoipa::path(
     get, path = "/offline.d.ts", tag = "offline", operation_id = "readOfflineTypes", security(()),
     responses((status = 200, content_type = "application/typescript", body = String))

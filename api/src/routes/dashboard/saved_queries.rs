@@ -34,16 +34,18 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(list)).routes(routes!(put, delete))
 }
 
-/// A query to be saved.
+/// A saved dashboard query.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SavedQuery {
-    /// Parameters of the query page.
+    /// The parameters of the dashboard's query page.
     #[schema(value_type = Object)]
     query: Map<String, Value>,
 }
 
-/// Lists the saved queries by name, which is their `id`.
+/// Lists the saved queries, sorted by name.
+///
+/// The `id` of a saved query is its name.
 #[utoipa::path(
     get, path = "/admin/saved-queries", tag = "admin", operation_id = "listSavedQueries",
     responses((status = 200, body = ListPage), ProblemResponses)
@@ -67,8 +69,8 @@ async fn list(
 /// Saves a query under a name.
 #[utoipa::path(
     put, path = "/admin/saved-queries/{name}", tag = "admin", operation_id = "saveQuery", request_body = SavedQuery,
-    params(("name" = String, Path, description = "Name for people")),
-    responses((status = 204, description = "It is saved"), ProblemResponses)
+    params(("name" = String, Path, description = "The display name of the query")),
+    responses((status = 204, description = "The query was saved"), ProblemResponses)
 )]
 async fn put(
     State(state): State<ApiState>,
@@ -86,8 +88,8 @@ async fn put(
 /// Deletes a saved query.
 #[utoipa::path(
     delete, path = "/admin/saved-queries/{name}", tag = "admin", operation_id = "deleteSavedQuery",
-    params(("name" = String, Path, description = "Name for people")),
-    responses((status = 204, description = "It is gone"), ProblemResponses)
+    params(("name" = String, Path, description = "The display name of the query")),
+    responses((status = 204, description = "The query was deleted"), ProblemResponses)
 )]
 async fn delete(
     State(state): State<ApiState>,

@@ -74,17 +74,19 @@ pub(crate) fn open() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(exchange))
 }
 
-/// A code for a link.
+/// A one-time code for a dashboard sign-in link.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SignInCode {
-    /// The link is `/_/#code=` and this, on the node that answered.
+    /// The code. Append it to `/_/#code=` on the node that issued it to form the link.
     code: String,
-    /// That node.
+    /// The ID of the node that issued the code.
     node: u64,
 }
 
-/// Makes a code that signs in to the dashboard with the key of this request: once, on this node,
-/// and within ten minutes.
+/// Creates a one-time dashboard sign-in code.
+///
+/// The code signs in with the API key used for this request. It is valid only on this node and
+/// expires after ten minutes.
 #[utoipa::path(
     post, path = "/admin/sign-in-codes", tag = "admin", operation_id = "createSignInCode",
     responses((status = 201, body = SignInCode), ProblemResponses)
@@ -100,7 +102,7 @@ async fn create(
     serialized(StatusCode::CREATED, &SignInCode { code: codes.put(key.to_owned()), node })
 }
 
-/// A code that is exchanged.
+/// A sign-in code to exchange.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = UsedCode)]
@@ -108,14 +110,14 @@ pub(crate) struct CodeExchange {
     code: String,
 }
 
-/// Result of a sign-in code.
+/// The result of exchanging a sign-in code.
 #[derive(Serialize, ToSchema)]
 #[schema(as = SignedIn)]
 pub(crate) struct SignInResult {
     key: String,
 }
 
-/// Exchanges the code of a link for the key that it stands for.
+/// Exchanges a sign-in code for its API key.
 #[utoipa::path(
     post, path = "/admin/sign-in-codes/exchange", tag = "admin", operation_id = "exchangeSignInCode",
     request_body = CodeExchange, security(()),
@@ -133,7 +135,8 @@ async fn exchange(
     let key = codes.take(&code).ok_or_else(|| {
         Problem::new(
             Code::Unauthorized,
-            "the link was used already or is too old: `aerodb dashboard` prints a new one",
+            "the sign-in link has expired or was already used; run `aerodb dashboard` to get a \
+             new one",
         )
     })?;
     serialized(StatusCode::OK, &SignInResult { key })

@@ -28,36 +28,38 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 
-/// Result for many documents.
+/// The result of a bulk update or delete.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Affected)]
 pub(crate) struct BulkResponse {
-    /// Documents that matched.
+    /// The number of documents that matched the filter.
     matched: u64,
-    /// Documents that were changed or deleted: with those that refer to a deleted one, where that
-    /// changes or deletes them.
+    /// The number of documents updated or deleted, including referencing documents affected by
+    /// `on_delete` actions.
     modified: u64,
     revision: u64,
-    /// With `limit`: where the next part begins; null after the last one.
+    /// With `limit`, the cursor for the next batch. Null after the last batch.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     next_cursor: Option<Option<String>>,
 }
 
-/// Changes all documents that match, by a JSON Merge Patch or update operators: all of them at one
-/// revision, or none.
+/// Updates all documents that match a filter.
 ///
-/// More than 2,000 are changed in parts: `limit` documents at one revision, by id, then those
-/// behind `next_cursor`. Give each part an `Idempotency-Key` of its own, and send it again with the
-/// same where its answer is lost.
+/// The body is a JSON Merge Patch or update operators. The update is atomic and commits at one
+/// revision.
+///
+/// To update more than 2,000 documents, use batches: each request updates up to `limit` documents
+/// in ID order at one revision and returns `next_cursor`. Use a separate `Idempotency-Key` for each
+/// batch, and reuse it if you retry that batch.
 #[utoipa::path(
     patch, path = "/api/{collection}", tag = "data", operation_id = "patchDocuments", security((), ("bearer" = ["user", "scoped"])),
     params(
         CollectionPath,
-        ("filter" = String, Query, description = "Which documents; `{}` for all"),
-        ("max_affected" = Option<u64>, Query, description = "Do nothing if more match"),
-        ("limit" = Option<u64>, Query, description = "Only a part: so many documents at most, 1 to 2000"),
-        ("cursor" = Option<String>, Query, description = "`next_cursor` of the part before, with the same filter"),
+        ("filter" = String, Query, description = "The filter that selects the documents. Use `{}` to match all documents"),
+        ("max_affected" = Option<u64>, Query, description = "Fail without writing if more than this many documents match"),
+        ("limit" = Option<u64>, Query, description = "The batch size, from 1 to 2000 documents"),
+        ("cursor" = Option<String>, Query, description = "The `next_cursor` of the previous batch. The filter must be the same"),
         IdempotencyParam,
     ),
     request_body(content((aerodb_api_http::response::shapes::DocumentShape = "application/merge-patch+json"), (aerodb_api_http::response::shapes::DocumentShape = "application/json"))),
@@ -73,7 +75,10 @@ pub(super) async fn patch(
     check_open(&state, &caller, &name, &[AccessOperation::Update]).await?;
     let which = selection(&state, &parts)?;
     if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(Code::UnsupportedMediaType, "a change is application/json"));
+        return Err(Problem::new(
+            Code::UnsupportedMediaType,
+            "Content-Type must be application/json",
+        ));
     }
     state.acquire_write()?;
     let body =
@@ -82,16 +87,18 @@ pub(super) async fn patch(
     write(&state, &caller, &name, &parts, &body, &which, Action::Patch(patch)).await
 }
 
-/// Deletes all documents that match: all of them at one revision, or none. More than 2,000 go in
-/// parts, as they are changed.
+/// Deletes all documents that match a filter.
+///
+/// The delete is atomic and commits at one revision. To delete more than 2,000 documents, use
+/// batches with `limit` and `cursor`, as for bulk updates.
 #[utoipa::path(
     delete, path = "/api/{collection}", tag = "data", operation_id = "deleteDocuments", security((), ("bearer" = ["user", "scoped"])),
     params(
         CollectionPath,
-        ("filter" = String, Query, description = "Which documents; `{}` for all"),
-        ("max_affected" = Option<u64>, Query, description = "Do nothing if more match"),
-        ("limit" = Option<u64>, Query, description = "Only a part: so many documents at most, 1 to 2000"),
-        ("cursor" = Option<String>, Query, description = "`next_cursor` of the part before, with the same filter"),
+        ("filter" = String, Query, description = "The filter that selects the documents. Use `{}` to match all documents"),
+        ("max_affected" = Option<u64>, Query, description = "Fail without writing if more than this many documents match"),
+        ("limit" = Option<u64>, Query, description = "The batch size, from 1 to 2000 documents"),
+        ("cursor" = Option<String>, Query, description = "The `next_cursor` of the previous batch. The filter must be the same"),
         IdempotencyParam,
     ),
     responses((status = 200, body = BulkResponse), ProblemResponses)
@@ -116,10 +123,7 @@ pub(super) async fn delete(
 fn selection(state: &ApiState, parts: &Parts) -> Result<BulkSelection, Problem> {
     let mut params = QueryParams::parse(parts.uri.query())?;
     let Some(text) = params.take("filter") else {
-        return Err(Problem::parameter(
-            "filter",
-            "it is required here: `{}` stands for all documents",
-        ));
+        return Err(Problem::parameter("filter", "required; use `{}` to match all documents"));
     };
     let value: Value = prepare::body(text.as_bytes(), state.limits()).map_err(|error| {
         Problem::from(prepare::Error { path: "filter".into(), ..error }).prefixed("filter: ")
@@ -128,16 +132,13 @@ fn selection(state: &ApiState, parts: &Parts) -> Result<BulkSelection, Problem> 
     let max_affected = params.take_number("max_affected", 1, u64::MAX)?.unwrap_or(0);
     let part = part(&mut params, state.limits().bulk_documents_max)?;
     if part.is_some() && max_affected > 0 {
-        return Err(Problem::parameter(
-            "max_affected",
-            "`limit` bounds a part already: leave one of them out",
-        ));
+        return Err(Problem::parameter("max_affected", "cannot be combined with `limit`"));
     }
     params.finish()?;
     if !precondition::for_write(&parts.headers)?.is_empty() {
         return Err(Problem::header(
             "If-Match",
-            "many documents have no ETag in common: say it in the filter",
+            "not supported for bulk writes; put the condition in the filter",
         ));
     }
     Ok(BulkSelection { filter, text: value.to_bytes().into(), max_affected, part })
@@ -149,7 +150,7 @@ fn part(params: &mut QueryParams, documents_max: usize) -> Result<Option<BulkPar
         (params.take_number("limit", 1, documents_max as u64)?, params.take("cursor"));
     match (limit, cursor) {
         (None, None) => Ok(None),
-        (None, Some(_)) => Err(Problem::parameter("cursor", "a part needs a `limit` too")),
+        (None, Some(_)) => Err(Problem::parameter("cursor", "requires `limit`")),
         (Some(limit), cursor) => BulkPart::new(limit as usize, cursor.as_deref()).map(Some),
     }
 }
@@ -176,7 +177,7 @@ async fn write(
 /// How more documents are written than one write takes.
 fn in_parts(which: &BulkSelection) -> &'static str {
     match which.part {
-        None => "write them in parts, with `limit=1000` and then `cursor` too",
-        Some(_) => "send a smaller `limit`, with a new Idempotency-Key",
+        None => "write them in batches, using `limit=1000` and `cursor`",
+        Some(_) => "retry with a smaller `limit` and a new Idempotency-Key",
     }
 }

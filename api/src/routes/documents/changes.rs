@@ -21,31 +21,38 @@ use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{endless, typed};
 
-/// The change feed of a collection.
+/// Streams a collection's change feed.
 ///
-/// One line of JSON per change,
-/// `{"revision","position","type":"insert|update|delete","id","document","previous"}`, the images
-/// being null where there are none; the changes of one revision are never split. The stream ends
-/// with `{"type":"bookmark","revision"}`: everything up to there was sent, go on with `since` =
-/// that revision. With `follow=true`, or as Server-Sent Events (`Accept: text/event-stream`), it
-/// goes on with whatever happens next, and bookmarks come in between. With `filter` only changes
-/// are told of documents that match, before or after; `"matches"` says whether the document does
-/// now. While nothing matches for long, bookmarks with `"more":true` say how far it has come. A
-/// stream that cannot go on ends with `{"type":"error","code"}`, one that breaks off without a
-/// bookmark is incomplete: go on from the last revision that was complete. `images` says how much
-/// of the documents comes along: `after` leaves out `previous`, `none` `document` too.
-/// `consistency` says how fresh the beginning must be.
+/// Each change is one line of JSON:
+/// `{"revision","position","type":"insert|update|delete","id","document","previous"}`. `document`
+/// and `previous` are null where they do not apply. The changes of one revision are never split
+/// across responses.
+///
+/// The stream ends with `{"type":"bookmark","revision"}`, which means that all changes up to that
+/// revision were sent. To resume, pass that revision as `since`. With `follow=true` or Server-Sent
+/// Events (`Accept: text/event-stream`), the stream stays open and delivers new changes and
+/// periodic bookmarks.
+///
+/// With `filter`, the feed includes only documents that match before or after the change, and
+/// `"matches"` indicates whether the document matches afterward. During long runs of non-matching
+/// changes, bookmarks with `"more":true` report progress.
+///
+/// A stream that fails ends with `{"type":"error","code"}`. A stream that ends without a bookmark
+/// is incomplete; resume from the last complete revision.
+///
+/// `images` selects the document versions to include: `after` omits `previous`, and `none` also
+/// omits `document`. `consistency` sets the consistency level of the initial read.
 #[utoipa::path(
     get, path = "/api/{collection}/_changes", tag = "data", operation_id = "readChanges", security((), ("bearer" = ["user", "scoped"])),
     params(
         CollectionPath,
-        ("since" = Option<u64>, Query, description = "Changes after this revision; 0 without"),
-        ("filter" = Option<String>, Query, description = "Only changes of documents that match, before or after"),
-        ("images" = Option<String>, Query, description = "`both` (default), `after` or `none`: which images of a document its changes bring"),
-        ("limit" = Option<u32>, Query, description = "End after about as many changes (a revision is never split), with a bookmark"),
-        ("follow" = Option<bool>, Query, description = "Stay open and go on with whatever happens next"),
+        ("since" = Option<u64>, Query, description = "Return changes after this revision. Defaults to 0"),
+        ("filter" = Option<String>, Query, description = "Return only changes to documents that match this filter before or after the change"),
+        ("images" = Option<String>, Query, description = "The document versions to include in each change: `both` (default), `after` or `none`"),
+        ("limit" = Option<u32>, Query, description = "End the stream with a bookmark after approximately this many changes. A revision is never split"),
+        ("follow" = Option<bool>, Query, description = "Keep the stream open and deliver new changes"),
         FreshnessParams,
-        ("Last-Event-ID" = Option<u64>, Header, description = "Takes the place of `since` when an event source reconnects"),
+        ("Last-Event-ID" = Option<u64>, Header, description = "Overrides `since` when an EventSource reconnects"),
     ),
     responses(
         (status = 200, description = "The changes", content((String = "application/x-ndjson"), (String = "text/event-stream"))),
@@ -71,7 +78,10 @@ pub(super) async fn changes(
     let form = accept(headers, &[MediaFormat::NdJson, MediaFormat::EventStream]);
     let follows = follow.unwrap_or(form == MediaFormat::EventStream);
     if follows && limit.is_some() {
-        return Err(Problem::parameter("limit", "a stream that stays open has no limit"));
+        return Err(Problem::parameter(
+            "limit",
+            "cannot be used with a stream that stays open (`follow=true` or Server-Sent Events)",
+        ));
     }
 
     let open = (state.acquire_stream_of(&caller)?, state.metrics().stream());
@@ -105,7 +115,7 @@ fn images(params: &mut QueryParams) -> Result<EventImages, Problem> {
         None | Some("both") => Ok(EventImages::Both),
         Some("after") => Ok(EventImages::After),
         Some("none") => Ok(EventImages::None),
-        Some(_) => Err(Problem::parameter("images", "`both`, `after` or `none`")),
+        Some(_) => Err(Problem::parameter("images", "expected `both`, `after` or `none`")),
     }
 }
 

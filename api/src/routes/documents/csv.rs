@@ -54,7 +54,7 @@ impl ColumnDiscovery {
             }
             if self.names.len() >= self.max {
                 let detail = format!(
-                    "the documents have more than {} fields: name the columns with `select`",
+                    "the documents have more than {} fields; use `select` to choose the columns",
                     self.max
                 );
                 return Err(Problem::new(Code::QueryTooExpensive, detail));

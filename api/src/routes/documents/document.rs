@@ -21,20 +21,22 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response;
 use aerodb_api_http::response::shapes::{DocumentShape, ProblemResponses};
 
-/// Reads one document. Its `ETag` is its revision in quotes.
+/// Returns a document.
+///
+/// The `ETag` header contains the document's revision in quotes.
 #[utoipa::path(
     method(get, head), path = "/api/{collection}/{id}", tag = "data", operation_id = "readDocument", security((), ("bearer" = ["user", "scoped"])),
     params(
         DocumentPath,
-        ("select" = Option<String>, Query, description = "Fields to show, such as `a,b.c`"),
-        ("as_of" = Option<String>, Query, description = "Read at this revision, or at that of the snapshot of this name"),
+        ("select" = Option<String>, Query, description = "The fields to return, such as `a,b.c`"),
+        ("as_of" = Option<String>, Query, description = "The revision or snapshot name to read at"),
         FreshnessParams,
-        ("If-Match" = Option<String>, Header, description = "An ETag: 412 when the document is at another one"),
-        ("If-None-Match" = Option<String>, Header, description = "An ETag that the client has: 304 when it still holds"),
+        ("If-Match" = Option<String>, Header, description = "Return 412 unless the document has this ETag"),
+        ("If-None-Match" = Option<String>, Header, description = "Return 304 if the document still has this ETag"),
     ),
     responses(
-        (status = 200, description = "The document", body = DocumentShape, headers(("ETag" = String, description = "Its revision in quotes"))),
-        (status = 304, description = "The client has it"),
+        (status = 200, description = "The document", body = DocumentShape, headers(("ETag" = String, description = "The document's revision in quotes"))),
+        (status = 304, description = "The document has not been modified"),
         ProblemResponses
     )
 )]

@@ -29,24 +29,23 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 
-/// How a query is found.
+/// The execution plan of a query.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Explanation)]
 pub(crate) struct QueryExplanation {
-    /// The way that is taken.
+    /// The chosen access path.
     plan: PlanNode,
-    /// Whether documents come in the order asked for; else they are sorted.
+    /// Whether the access path returns documents in the requested order. If false, they are sorted
+    /// afterward.
     ordered: bool,
-    /// No document is read: the entries of the index tell all that is asked for.
+    /// Whether this is an index-only scan, which reads no documents.
     index_only: bool,
-    /// The ids that the plan leads to are gathered first, and the documents then fetched in the
-    /// order of ids.
+    /// Whether the matching IDs are collected first and the documents are then fetched in ID order.
     gathered: bool,
-    /// The conditions that bound the way through an index, each as a filter of its own: all of them
-    /// hold there.
+    /// The conditions that bound the index scan, each as a separate filter. All of them apply.
     #[schema(value_type = Vec<Object>)]
     bounds: Vec<Box<RawValue>>,
-    /// Every way that was thought of, and why it was or was not taken.
+    /// Every access path that the planner considered, and why it was chosen or rejected.
     candidates: Vec<PlanNode>,
     /// Conditions that policies add for `caller`.
     #[schema(value_type = Option<Object>)]
@@ -58,19 +57,20 @@ pub(crate) struct QueryExplanation {
     revision: u64,
 }
 
-/// A way to documents.
+/// An access path.
 #[derive(Clone, Serialize, ToSchema)]
 #[schema(as = Way)]
 struct PlanNode {
-    /// `scan` (every document), `ids` (those whose ids the filter bounds), `index`, or of several
-    /// ways `intersection` (what all lead to) or `union` (what any leads to, for `$or`).
+    /// `scan` (full collection scan), `ids` (lookup by the IDs in the filter), `index`,
+    /// `intersection` (documents found by all of several paths) or `union` (documents found by any
+    /// of several paths, for `$or`).
     access: &'static str,
-    /// The index of an `index`.
+    /// The index name, if `access` is `index`.
     index: Option<String>,
-    /// The ways of an `intersection` or a `union`: indexes by name, and `id`.
+    /// The inputs of an `intersection` or `union`: index names, or `id`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ways: Vec<String>,
-    /// Documents or entries that it meets, about.
+    /// The estimated number of documents or index entries to examine.
     rows: u64,
     /// Estimated cost, where skipping one document costs 1; null if the path cannot be used.
     cost: Option<f64>,
@@ -82,13 +82,13 @@ struct PlanNode {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Actual)]
 struct MeasuredCost {
-    /// Documents that were looked at, or with `index_only` the entries in their place.
+    /// The number of documents examined, or of index entries in an index-only scan.
     examined: u64,
-    /// Documents that matched.
+    /// The number of documents that matched the filter.
     matched: u64,
-    /// Documents of the page.
+    /// The number of documents returned in the page.
     returned: u64,
-    /// Bytes of the documents that were looked at.
+    /// The total size of the examined documents, in bytes.
     examined_bytes: u64,
     milliseconds: f64,
 }
@@ -123,17 +123,19 @@ fn names(ways: &[view::AccessPath]) -> Vec<String> {
     ways.iter().flat_map(name).collect()
 }
 
-/// Explains a query: the way that is taken, the others, and why; with `"analyze": true` it is run
-/// too. With `caller` it is explained as that caller would ask it: `"anon"`, the id or address of a
-/// user, or claims; `policies` then counts instead of those that are in force.
+/// Returns the execution plan of a query.
+///
+/// The response shows the chosen access path and the alternatives. Set `"analyze": true` to also
+/// run the query. Set `caller` to `"anon"`, a user ID or email address, or token claims to plan the
+/// query as that caller. With `caller`, `policies` overrides the collection's current policies.
 #[utoipa::path(
     post, path = "/api/{collection}/explain", tag = "data", operation_id = "explainQuery", security(("bearer" = ["scoped"])),
     params(
         CollectionPath,
         FreshnessParams,
-        ("as_of" = Option<String>, Query, description = "Read at this revision, or at that of the snapshot of this name"),
+        ("as_of" = Option<String>, Query, description = "The revision or snapshot name to read at"),
     ),
-    request_body(content = aerodb_api_http::response::shapes::QueryBody, description = "As for a query; `\"analyze\": true` runs it"),
+    request_body(content = aerodb_api_http::response::shapes::QueryBody, description = "A query. Set `\"analyze\": true` to also run it"),
     responses((status = 200, body = QueryExplanation), ProblemResponses)
 )]
 pub(super) async fn explain(
@@ -144,7 +146,10 @@ pub(super) async fn explain(
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(Code::UnsupportedMediaType, "a query is application/json"));
+        return Err(Problem::new(
+            Code::UnsupportedMediaType,
+            "Content-Type must be application/json",
+        ));
     }
     let mut params = QueryParams::parse(parts.uri.query())?;
     let body =
@@ -155,7 +160,7 @@ pub(super) async fn explain(
     if assumed.is_some() && !caller.is_developer() {
         return Err(Problem::new(
             Code::Forbidden,
-            "to ask as somebody else is for admins and the service key",
+            "explaining a query as another caller requires an admin account or the service key",
         ));
     }
     as_of::resolve_in_body(&state, &mut params, &bytes).await?;
@@ -202,7 +207,7 @@ impl AssumedCaller {
         let (caller, policies) = (take("caller"), take("policies"));
         let Some(caller) = caller else {
             return match policies {
-                Some(_) => Err(Problem::parameter("/policies", "they need a `caller`")),
+                Some(_) => Err(Problem::parameter("/policies", "requires `caller`")),
                 None => Ok((body.into(), None)),
             };
         };
@@ -231,7 +236,7 @@ fn explanation(
     milliseconds: f64,
 ) -> Result<QueryExplanation, Problem> {
     let chosen = explained.candidates.iter().find(|candidate| candidate.chosen);
-    let chosen = chosen.ok_or_else(|| Problem::internal("a plan without a way"))?;
+    let chosen = chosen.ok_or_else(|| Problem::internal("the query plan has no access path"))?;
     let actual = explained.actual.map(|actual| MeasuredCost {
         examined: actual.examined,
         matched: actual.matched,

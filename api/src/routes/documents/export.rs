@@ -105,7 +105,7 @@ fn streamed(
                 tracing::warn!(
                     code = problem.code().name(),
                     detail = problem.detail(),
-                    "an export broke off"
+                    "export aborted"
                 );
                 Err(std::io::Error::other(problem.detail().to_owned()))
             }

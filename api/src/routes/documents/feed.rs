@@ -123,7 +123,11 @@ impl ChangeStream {
     fn fail(&mut self, problem: &Problem) -> String {
         self.ended = true;
         if let Some(cause) = problem.cause() {
-            tracing::warn!(code = problem.code().name(), cause, "a change feed ended");
+            tracing::warn!(
+                code = problem.code().name(),
+                cause,
+                "change feed terminated by an error"
+            );
         }
         let mut data = problem.to_json(None);
         data["type"] = "error".into();

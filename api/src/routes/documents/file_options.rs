@@ -57,7 +57,7 @@ fn take_named<T: Copy>(
         Some((_, value)) => Ok(Some(*value)),
         None => {
             let known: Vec<&str> = values.iter().map(|(value, _)| *value).collect();
-            Err(Problem::parameter(name, format!("one of: {}", known.join(", "))))
+            Err(Problem::parameter(name, format!("expected one of: {}", known.join(", "))))
         }
     }
 }

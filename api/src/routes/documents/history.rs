@@ -15,19 +15,22 @@ use aerodb_api_http::error::Problem;
 use aerodb_api_http::response;
 use aerodb_api_http::response::shapes::{HistoryPage, ProblemResponses};
 
-/// The versions of a document that are kept, oldest first, each with the revisions in which it
-/// held: `from` up to, not including, `to`.
+/// Lists the retained versions of a document.
 ///
-/// Where more versions are kept than the page holds, `next_cursor` is set; all pages are read at
-/// the revision of the first one. When versions that are yet to come cease to be kept in between,
-/// the next page is 410: start over. With the newest first, the pages end there instead.
+/// Versions are returned oldest first by default. Each was current from revision `from` (inclusive)
+/// to revision `to` (exclusive).
+///
+/// If there are more versions, the response includes `next_cursor`. All pages are read at the
+/// revision of the first page. If the remaining versions expire between requests, the next page
+/// returns 410 and you must restart from the first page. In descending order, pagination ends at
+/// that point instead.
 #[utoipa::path(
     get, path = "/api/{collection}/{id}/_history", tag = "data", operation_id = "readHistory", security((), ("bearer" = ["user", "scoped"])),
     params(
         DocumentPath,
         ("limit" = Option<u32>, Query, description = "1 to 1000 versions; 100 without"),
-        ("order" = Option<String>, Query, description = "`asc` (default): the oldest version first; `desc`: the newest"),
-        ("cursor" = Option<String>, Query, description = "`next_cursor` of the page before, for the same document and order"),
+        ("order" = Option<String>, Query, description = "`asc` (default) for oldest first, or `desc` for newest first"),
+        ("cursor" = Option<String>, Query, description = "The `next_cursor` of the previous page. The document and order must be the same"),
         FreshnessParams,
     ),
     responses((status = 200, body = HistoryPage), ProblemResponses)
@@ -44,7 +47,7 @@ pub(super) async fn history(
     let newest_first = match params.take("order").as_deref() {
         None | Some("asc") => false,
         Some("desc") => true,
-        Some(_) => return Err(Problem::parameter("order", "`asc` or `desc`")),
+        Some(_) => return Err(Problem::parameter("order", "expected `asc` or `desc`")),
     };
     let query = VersionsQuery {
         id: path.id.clone(),

@@ -77,16 +77,18 @@ pub(super) struct ImportMode {
 #[derive(Serialize, ToSchema)]
 #[schema(as = DryRun)]
 pub(crate) struct DryRunReport {
-    /// Records that could be inserted. Conflicts with existing documents appear only in the import.
+    /// The number of records that can be inserted. A dry run does not detect conflicts with
+    /// existing documents.
     accepted: u64,
-    /// Records that cannot be inserted, and the lines behind the place where a file breaks off.
+    /// The number of records that cannot be inserted, including the lines after an unrecoverable
+    /// read error.
     rejected: u64,
-    /// The line on which the first record may begin; above it are the names of columns.
+    /// The first line that can contain a record. The column headers precede it.
     records_line: u64,
-    /// The first documents.
+    /// A preview of the first documents.
     #[schema(value_type = Vec<Object>)]
     documents: Vec<Box<RawValue>>,
-    /// Why records are rejected, the first 10,000.
+    /// The first 10,000 rejected records, with the reason for each.
     faults: Vec<RejectedRecord>,
     /// Notes about the file that the user should read before the import.
     notes: Vec<String>,
@@ -96,9 +98,9 @@ pub(crate) struct DryRunReport {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Fault)]
 pub(crate) struct RejectedRecord {
-    /// The line that it begins on, from 1.
+    /// The first line of the record, starting at 1.
     line: u64,
-    /// The line that it ends on.
+    /// The last line of the record.
     last_line: u64,
     detail: String,
 }
@@ -142,10 +144,7 @@ pub(super) async fn import(
     let encoding = match charset.as_deref() {
         None => None,
         Some(charset) => Some(TextEncoding::by_name(charset).ok_or_else(|| {
-            Problem::new(
-                Code::UnsupportedMediaType,
-                format!("no text is in the encoding {charset:?}"),
-            )
+            Problem::new(Code::UnsupportedMediaType, format!("unsupported charset {charset:?}"))
         })?),
     };
     let upload = UploadedFile {
@@ -206,7 +205,8 @@ fn send_all(
     loop {
         // A panic must not look like the end of the file.
         let next = catch_unwind(AssertUnwindSafe(|| source.next())).unwrap_or_else(|_| {
-            let why = "a bug in AeroDB: it cannot read on from here".to_owned();
+            let why =
+                "an internal error in AeroDB prevented reading the rest of the file".to_owned();
             Err(RecordReadError { line: read_line, why })
         });
         let (record, last) = match next {
@@ -324,7 +324,7 @@ async fn keep(state: &ApiState, body: Body) -> Result<Arc<File>, Problem> {
     let _open = state.acquire_stream()?;
     let bytes_max = state.options().import_bytes_max;
     let unwritable = |error: io::Error| {
-        Problem::internal(format!("the file cannot be kept on this node: {error}"))
+        Problem::internal(format!("cannot buffer the uploaded file on this node: {error}"))
     };
     let mut file = tokio::fs::File::from_std(tempfile::tempfile().map_err(unwritable)?);
     BodyReservation::current().release_when_read();
@@ -336,8 +336,10 @@ async fn keep(state: &ApiState, body: Body) -> Result<Arc<File>, Problem> {
         let part = part.map_err(|_| body::body_interrupted())?;
         bytes += part.len() as u64;
         if bytes > bytes_max {
-            let detail =
-                format!("a file has at most {bytes_max} bytes here: `aerodb import` takes any");
+            let detail = format!(
+                "the file exceeds the limit of {bytes_max} bytes; use `aerodb import` for \
+                     larger files"
+            );
             return Err(Problem::new(Code::BodyTooLarge, detail));
         }
         file.write_all(&part).await.map_err(unwritable)?;
@@ -376,7 +378,7 @@ impl UploadedFile {
     /// Its records. `table`: what the collection says about a table.
     fn open(&self, table: &TableOptions) -> Result<OpenedFile, Problem> {
         let unreadable = |error: io::Error| {
-            Problem::new(Code::InvalidRecord, format!("this is no text: {error}"))
+            Problem::new(Code::InvalidRecord, format!("cannot read the file as text: {error}"))
         };
         let text = |offset| Utf8Reader::at(self.bytes.clone(), self.encoding, offset);
         if self.is_table {
@@ -411,7 +413,7 @@ impl UploadedFile {
         let last_line = self.count_lines().unwrap_or_default().max(line);
         let why = match last_line == line {
             true => why,
-            false => format!("{why}; lines {line} to {last_line} are left out"),
+            false => format!("{why}; lines {line} to {last_line} were skipped"),
         };
         UnreadRest { line, last_line, why }
     }
@@ -444,7 +446,7 @@ fn with_parameters(advice: String) -> String {
     let named: Vec<&str> = named.map(|(_, parameter)| *parameter).collect();
     match named.is_empty() {
         true => advice,
-        false => format!("{advice} (parameters of the request: {})", named.join(", ")),
+        false => format!("{advice} (request parameters: {})", named.join(", ")),
     }
 }
 
@@ -455,9 +457,9 @@ mod tests {
     #[test]
     fn advice_names_parameters_of_the_request() {
         let advice = with_parameters("not UTF-8: say --encoding".to_owned());
-        assert!(advice.ends_with("(parameters of the request: `charset` in `Content-Type`)"));
+        assert!(advice.ends_with("(request parameters: `charset` in `Content-Type`)"));
         let advice = with_parameters("say --decimal comma or --decimal point".to_owned());
-        assert!(advice.ends_with("(parameters of the request: `?decimal=comma`)"), "{advice}");
+        assert!(advice.ends_with("(request parameters: `?decimal=comma`)"), "{advice}");
         assert_eq!(with_parameters("'x' is not a number".to_owned()), "'x' is not a number");
     }
 }

@@ -53,6 +53,6 @@ impl ReportSender {
 
     /// Ends the response with an error, so that the client does not take it for complete.
     pub(super) async fn abort(&self) {
-        let _ = self.lines.send(Err(io::Error::other("the report was cut off"))).await;
+        let _ = self.lines.send(Err(io::Error::other("the insert report was truncated"))).await;
     }
 }

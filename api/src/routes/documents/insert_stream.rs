@@ -219,7 +219,7 @@ impl InsertContext {
     fn read(&self, line: Bytes) -> Result<(Bytes, InsertBody), Problem> {
         let inserts = prepare::insert(&line, &mut new_id, self.state.limits())?;
         if inserts.many {
-            return Err(Problem::new(Code::NotAnObject, "a line is one object"));
+            return Err(Problem::new(Code::NotAnObject, "each line must be a JSON object"));
         }
         Ok((line, inserts))
     }
@@ -276,7 +276,7 @@ impl InsertContext {
             Some(document) => {
                 Ok(LineResult { id: document.id, revision: written.revision, created })
             }
-            None => Err(Problem::internal("a write of one document came back without it")),
+            None => Err(Problem::internal("a single-document write returned no document")),
         }
     }
 }
@@ -334,7 +334,7 @@ fn failure(number: u64, problem: &Problem) -> serde_json::Value {
             line = number,
             code = problem.code().name(),
             cause,
-            "a line of an insert failed"
+            "failed to insert an NDJSON line"
         );
     }
     let mut report = problem.to_json(None);
@@ -427,7 +427,7 @@ impl NdjsonSplitter {
         self.number += 1;
         let line = self.pending.split().freeze();
         if std::mem::take(&mut self.too_long) {
-            let detail = format!("a line has at most {} bytes", self.line_bytes_max);
+            let detail = format!("the line exceeds the limit of {} bytes", self.line_bytes_max);
             return Some((self.number, Err(Problem::new(Code::DocumentTooLarge, detail))));
         }
         let empty = line.iter().all(u8::is_ascii_whitespace);

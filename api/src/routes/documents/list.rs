@@ -24,37 +24,36 @@ use aerodb_api_http::response::{self, ReadRevision, preview};
 /// The forms of a list, the usual one first.
 const FORMS: [MediaFormat; 3] = [MediaFormat::Json, MediaFormat::NdJson, MediaFormat::Csv];
 
-/// Lists documents: filter, order, page.
+/// Lists documents, with filtering, sorting and pagination.
 ///
-/// Where more documents match than the page holds, `next_cursor` is set; all pages of one walk are
-/// read at one revision. With `Accept: application/x-ndjson` or `text/csv` every match is streamed,
-/// unless `limit` asks for one page; `Aerodb-Next-Cursor` then says where it goes on. A stream that
-/// cannot be finished breaks off without the end of its transfer; over HTTP/1.0 the connection is
-/// reset.
+/// If more documents match than fit in the page, the response includes `next_cursor`. All pages are
+/// read at the same revision. With `Accept: application/x-ndjson` or `text/csv`, all matches are
+/// streamed unless `limit` is set, in which case `Aerodb-Next-Cursor` contains the cursor for the
+/// next page. If a stream fails, the transfer is aborted; over HTTP/1.0, the connection is reset.
 ///
-/// CSV keeps types: quotes tell a text from what it looks like (`"42"`), arrays and objects are
-/// JSON, null is `null`, and an empty cell is a field that is missing. `aerodb import` makes the
-/// same documents of it, but for what `select` took out of arrays.
+/// CSV output preserves types: strings that look like other types are quoted (`"42"`), arrays and
+/// objects are JSON, null is `null`, and a missing field is an empty cell. `aerodb import`
+/// recreates the same documents from it, except for values that `select` extracted from arrays.
 ///
-/// A filter compares `_created_at` and `_updated_at` as instants: `2026-01-02T04:04+01:00` is
-/// `2026-01-02T03:04:00.000Z`. Without an offset a time is in UTC. Fields of your own hold text,
-/// which is compared as such.
+/// Filters compare `_created_at` and `_updated_at` as timestamps, so `2026-01-02T04:04+01:00`
+/// equals `2026-01-02T03:04:00.000Z`. Timestamps without an offset are in UTC. User-defined fields
+/// are compared as strings unless the schema declares them as `date-time`.
 #[utoipa::path(
     get, path = "/api/{collection}", tag = "data", operation_id = "listDocuments", security((), ("bearer" = ["user", "scoped"])),
     params(
         CollectionPath,
         ("filter" = Option<String>, Query, description = r#"JSON such as `{"age":{"$gte":21}}`"#),
-        ("select" = Option<String>, Query, description = "Fields to show, such as `a,b.c`; `id` and `_revision` are always there"),
-        ("excerpts" = Option<String>, Query, description = "Fields such as `title,body`, of which `_excerpts` shows what the filter's `$text` found: HTML with the words in `<mark>`"),
-        ("order" = Option<String>, Query, description = "Such as `age.desc,name`; by id without. `-age`, `age desc` and `age:desc` are understood too"),
+        ("select" = Option<String>, Query, description = "The fields to return, such as `a,b.c`. `id` and `_revision` are always included"),
+        ("excerpts" = Option<String>, Query, description = "The fields to highlight, such as `title,body`. `_excerpts` returns the `$text` matches as HTML, with the matching words in `<mark>`"),
+        ("order" = Option<String>, Query, description = "The sort order, such as `age.desc,name`. Defaults to ID order. `-age`, `age desc` and `age:desc` are also accepted"),
         ("limit" = Option<u32>, Query, description = "1 to 1000 items; 100 without"),
-        ("offset" = Option<u32>, Query, description = "Items to skip on the first page"),
-        ("cursor" = Option<String>, Query, description = "`next_cursor` of the page before, with the same query; at most 1 KiB"),
-        ("count" = Option<String>, Query, description = "How many match: `exact`, which may look at each, or `estimated`, which does not; `none` without"),
-        ("as_of" = Option<String>, Query, description = "Read at this revision, or at that of the snapshot of this name"),
-        ("timeout_ms" = Option<u64>, Query, description = "Give up after this time; without it, and at most, after what the node allows"),
+        ("offset" = Option<u32>, Query, description = "The number of items to skip on the first page"),
+        ("cursor" = Option<String>, Query, description = "The `next_cursor` of the previous page, at most 1 KiB. The query must be the same"),
+        ("count" = Option<String>, Query, description = "How to count matches: `exact` (may examine every match), `estimated` or `none` (default)"),
+        ("as_of" = Option<String>, Query, description = "The revision or snapshot name to read at"),
+        ("timeout_ms" = Option<u64>, Query, description = "The query timeout in milliseconds. The node's limit is both the default and the maximum"),
         FreshnessParams,
-        ("Aerodb-Preview-Bytes" = Option<u64>, Header, description = "Longer values are shortened in a JSON page; `_shortened` names them with their bytes"),
+        ("Aerodb-Preview-Bytes" = Option<u64>, Header, description = "Truncate values longer than this in JSON responses. `_shortened` lists the truncated fields and their sizes in bytes"),
     ),
     responses(ListResponses, ProblemResponses)
 )]
@@ -71,16 +70,19 @@ pub(super) async fn list(
     answer(&state, &caller, &name, list, request.headers()).await
 }
 
-/// The same as a body, for filters that do not fit a URL.
+/// Queries documents.
+///
+/// Equivalent to listing documents, but takes the query in the request body. Use it for filters
+/// that are too long for a URL.
 #[utoipa::path(
     post, path = "/api/{collection}/query", tag = "data", operation_id = "queryDocuments", security((), ("bearer" = ["user", "scoped"])),
     params(
         CollectionPath,
         FreshnessParams,
-        ("as_of" = Option<String>, Query, description = "Read at this revision, or at that of the snapshot of this name"),
-        ("Aerodb-Preview-Bytes" = Option<u64>, Header, description = "Longer values are shortened in a JSON page; `_shortened` names them with their bytes"),
+        ("as_of" = Option<String>, Query, description = "The revision or snapshot name to read at"),
+        ("Aerodb-Preview-Bytes" = Option<u64>, Header, description = "Truncate values longer than this in JSON responses. `_shortened` lists the truncated fields and their sizes in bytes"),
     ),
-    request_body(content = aerodb_api_http::response::shapes::QueryBody, description = "All members are optional"),
+    request_body(content = aerodb_api_http::response::shapes::QueryBody, description = "The query. All fields are optional"),
     responses(ListResponses, ProblemResponses)
 )]
 pub(super) async fn query(
@@ -91,7 +93,10 @@ pub(super) async fn query(
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(Code::UnsupportedMediaType, "a query is application/json"));
+        return Err(Problem::new(
+            Code::UnsupportedMediaType,
+            "Content-Type must be application/json",
+        ));
     }
     let mut params = QueryParams::parse(parts.uri.query())?;
     let body =

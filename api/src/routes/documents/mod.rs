@@ -49,5 +49,6 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
 
 /// `/api/c/` names a document without an id.
 async fn empty_id() -> Problem {
-    Problem::new(Code::InvalidId, "an id has at least one byte").with_mistake("/id", "it is empty")
+    Problem::new(Code::InvalidId, "the document ID must not be empty")
+        .with_mistake("/id", "must not be empty")
 }

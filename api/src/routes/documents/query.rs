@@ -93,14 +93,14 @@ pub(super) fn list_to_explain(
     caller: &str,
 ) -> Result<(ListRequest, bool), Problem> {
     let Value::Object(mut members) = prepare::body(body, limits)? else {
-        return Err(Problem::new(Code::InvalidParameter, "a query is a JSON object"));
+        return Err(Problem::new(Code::InvalidParameter, "the query must be a JSON object"));
     };
     let analyze =
         match members.iter().position(|(name, _)| name == "analyze").map(|at| members.remove(at).1)
         {
             None | Some(Value::Null) => false,
             Some(Value::Bool(analyze)) => analyze,
-            Some(_) => return Err(Problem::parameter("/analyze", "`true` or `false`")),
+            Some(_) => return Err(Problem::parameter("/analyze", "expected `true` or `false`")),
         };
     Ok((list_from_members(members, params, headers, limits, caller)?, analyze))
 }
@@ -115,7 +115,7 @@ pub(super) fn list_from_body(
     caller: &str,
 ) -> Result<ListRequest, Problem> {
     let Value::Object(members) = prepare::body(body, limits)? else {
-        return Err(Problem::new(Code::InvalidParameter, "a query is a JSON object"));
+        return Err(Problem::new(Code::InvalidParameter, "the query must be a JSON object"));
     };
     list_from_members(members, params, headers, limits, caller)
 }
@@ -134,7 +134,8 @@ fn list_from_members(
         let invalid = |message: &str| Problem::parameter(&format!("/{name}"), message);
         let whole =
             |min, max: usize| number(&value).filter(|number| (min..=max as u64).contains(number));
-        let bounds = |min: u64, max: usize| invalid(&format!("a whole number from {min} to {max}"));
+        let bounds =
+            |min: u64, max: usize| invalid(&format!("expected an integer from {min} to {max}"));
         match name.as_str() {
             // Null means absent.
             _ if value.is_null() => {}
@@ -146,7 +147,9 @@ fn list_from_members(
                 };
             }
             "order" => {
-                let text = value.as_str().ok_or_else(|| invalid("a string such as `n.desc,a`"))?;
+                let text = value
+                    .as_str()
+                    .ok_or_else(|| invalid("expected a string such as `n.desc,a`"))?;
                 parts.order = spelling::order(text)?;
             }
             "limit" => {
@@ -158,7 +161,8 @@ fn list_from_members(
                 parts.offset = Some(whole(0, max).ok_or_else(|| bounds(0, max))?);
             }
             "cursor" => {
-                parts.cursor = Some(value.as_str().ok_or_else(|| invalid("a string"))?.to_owned())
+                parts.cursor =
+                    Some(value.as_str().ok_or_else(|| invalid("expected a string"))?.to_owned())
             }
             "count" => {
                 parts.count = value.as_str().and_then(count).ok_or_else(|| invalid(COUNTS))?
@@ -175,16 +179,16 @@ fn list_from_members(
             "as_of" if value.as_str().is_some_and(as_of::is_name) && freshness.as_of.is_some() => {}
             "as_of" => {
                 let revision = number(&value)
-                    .ok_or_else(|| invalid("a revision or the name of a snapshot"))?;
+                    .ok_or_else(|| invalid("expected a revision or a snapshot name"))?;
                 if freshness.as_of.is_some_and(|other| other != revision) {
-                    return Err(invalid("the URL names another revision"));
+                    return Err(invalid("conflicts with `as_of` in the URL"));
                 }
                 freshness.as_of = Some(revision);
             }
             _ => {
                 let shown: String = name.chars().take(64).collect();
                 let advice = spelling::advice(&shown, value.as_str().unwrap_or_default());
-                let detail = format!("a query has no member {shown:?}: {advice}");
+                let detail = format!("unknown query field {shown:?}: {advice}");
                 return Err(Problem::new(Code::UnknownParameter, detail)
                     .with_mistake(format!("/{shown}"), advice));
             }
@@ -193,7 +197,7 @@ fn list_from_members(
     parts.request(freshness, limits, caller)
 }
 
-const COUNTS: &str = "`none`, `estimated` or `exact`";
+const COUNTS: &str = "expected `none`, `estimated` or `exact`";
 
 fn count(text: &str) -> Option<CountMode> {
     match text {
@@ -212,8 +216,8 @@ fn number(value: &Value) -> Option<u64> {
     }
 }
 
-const PATHS: &str =
-    "a field, or an array of 1 to 8 different fields such as `[\"city\",\"address.street\"]`";
+const PATHS: &str = "expected a field or an array of 1 to 8 distinct fields, such as \
+     `[\"city\",\"address.street\"]`";
 
 /// A field, or several.
 fn paths(value: &Value) -> Option<Vec<FieldPath>> {
@@ -230,16 +234,19 @@ fn aggregates(value: &Value) -> Result<Vec<(String, Aggregate)>, Problem> {
         let problem = Problem::new(Code::InvalidGroup, format!("aggregates: {message}"));
         problem.with_mistake(format!("/aggregates{path}"), message)
     };
-    let entries = value.as_object().ok_or_else(|| refused("", "an object of names and figures"))?;
+    let entries = value
+        .as_object()
+        .ok_or_else(|| refused("", "expected an object that maps names to aggregate functions"))?;
     if entries.len() > AGGREGATES_MAX {
-        return Err(refused("", "at most 32 figures"));
+        return Err(refused("", "expected at most 32 aggregates"));
     }
     let one = |(name, figure): &(String, Value)| {
         let place = format!("/{}", name.chars().take(64).collect::<String>());
         let problem = || {
             refused(
                 &place,
-                "one of `count` (a field or `*`), `sum`, `avg`, `min`, `max` with a field",
+                "expected `count` with a field or `*`, or `sum`, `avg`, `min` or `max` with a \
+                 field",
             )
         };
         let Some([(function, of)]) = figure.as_object() else { return Err(problem()) };
@@ -270,10 +277,12 @@ impl QueryParts {
         let aggregates = std::mem::take(&mut self.aggregates);
         let group_by = match (self.group_by.take(), self.distinct.take()) {
             (Some(_), Some(_)) => {
-                return Err(refused("`distinct` is `group_by` without figures: send one of them"));
+                return Err(refused("`distinct` cannot be combined with `group_by`"));
             }
             (None, Some(_)) if !aggregates.is_empty() => {
-                return Err(refused("`distinct` has no figures: use `group_by`"));
+                return Err(refused(
+                    "`distinct` cannot be combined with `aggregates`; use `group_by`",
+                ));
             }
             (Some(paths), None) | (None, Some(paths)) => paths,
             (None, None) if aggregates.is_empty() => return Ok(None),
@@ -281,13 +290,14 @@ impl QueryParts {
         };
         if self.select.is_some() || !self.excerpts.is_empty() {
             return Err(refused(
-                "groups show what they are made by, and their figures: `select` and `excerpts` have no place beside them",
+                "`select` and `excerpts` cannot be used in a grouped query, which returns only \
+                 its grouping fields and aggregates",
             ));
         }
         let shown: Vec<String> = group_by.iter().map(FieldPath::to_string).collect();
         if let Some((name, _)) = aggregates.iter().find(|(name, _)| shown.contains(name)) {
             return Err(refused(&format!(
-                "{name:?} names a field and a figure: call the figure something else"
+                "{name:?} is both a grouping field and an aggregate name; rename the aggregate"
             )));
         }
         Ok(Some(Grouping { group_by, aggregates }))
@@ -302,10 +312,7 @@ impl QueryParts {
         let grouping = self.grouping()?;
         let offset = self.offset.unwrap_or(0) as usize;
         if offset > 0 && self.cursor.is_some() {
-            return Err(Problem::parameter(
-                "offset",
-                "a cursor already says where to go on: leave one of them out",
-            ));
+            return Err(Problem::parameter("offset", "cannot be combined with `cursor`"));
         }
         let query = ListQuery {
             // One that turns nothing away is none: what is known of all documents then holds.

@@ -28,7 +28,7 @@ const REPEATED_BYTES_MAX: usize = 200;
 /// `-age.asc`.
 pub(super) fn order(text: &str) -> Result<SortOrder, Problem> {
     if text.starts_with(['[', '{', '"']) {
-        return Err(no_order("an order is a text such as `age.desc,name`, without quotes"));
+        return Err(no_order("expected an unquoted sort order such as `age.desc,name`"));
     }
     let keys = text.split(',').map(order_key).collect::<Result<Vec<_>, _>>()?;
     // Whether it is over groups is not known yet.
@@ -104,7 +104,8 @@ fn ambiguous(key: &str) -> Option<Problem> {
     let (path, last) = key.rsplit_once(['.', '-']).filter(|(path, _)| !path.is_empty())?;
     let way = way(is_descending(last)?);
     Some(no_order(&format!(
-        "`{key}`: write `{path}.{way}`, or `{key}.asc` for a field of that name"
+        "`{key}` is ambiguous: use `{path}.{way}`, or `{key}.asc` to sort by a field with that \
+         name"
     )))
 }
 
@@ -133,7 +134,7 @@ pub(crate) fn select(text: &str) -> Result<Option<Projection>, Problem> {
         names.iter().find(|name| name.starts_with(['-', '[', '{', '"']) || **name == "*")
     {
         return Err(refused(format!(
-            "`{name}` is no field: a selection names what is shown, such as `a,b.c`"
+            "invalid field `{name}`: expected a list of fields to return, such as `a,b.c`"
         )));
     }
     let select = Projection::parse(&names.join(","))?;
@@ -163,7 +164,9 @@ pub(super) fn filter(value: &Document, at: &str) -> Result<Filter, Problem> {
 /// Finds operators without `$`, as in `{"age":{"gte":21}}`, which would compare age with an object.
 fn bare_operator(filter: &Document) -> Option<String> {
     filter.as_object()?.iter().find_map(|(name, value)| match (name.as_str(), value) {
-        ("$and" | "$or" | "$nor", Document::Array(filters)) => filters.iter().find_map(bare_operator),
+        ("$and" | "$or" | "$nor", Document::Array(filters)) => {
+            filters.iter().find_map(bare_operator)
+        }
         ("$not", filter) => bare_operator(filter),
         (path, Document::Object(tests)) if !tests.is_empty() && !path.starts_with('$') => {
             // Words with a `$` are operators: the filter's own parser has read them.
@@ -173,7 +176,8 @@ fn bare_operator(filter: &Document) -> Option<String> {
             let word = &tests[0].0;
             let right = operator(word).unwrap_or("$eq");
             Some(format!(
-                "`{word}` of `{path}`: write `{right}`, or `{{\"$eq\":{{\"{word}\":..}}}}` for such an object"
+                "`{word}` in `{path}` is not an operator: use `{right}`, or \
+                 `{{\"$eq\":{{\"{word}\":..}}}}` to match a literal object"
             ))
         }
         _ => None,
@@ -187,10 +191,13 @@ fn foreign(path: &FieldPath) -> Option<String> {
         return None;
     }
     let right = match name {
-        "_id" => "a document's id is `id`".to_owned(),
-        _ => format!("names with `_` are those of the system: {}", SYSTEM_FIELDS.join(", ")),
+        "_id" => "use `id` for the document ID".to_owned(),
+        _ => format!(
+            "names that start with `_` are reserved for the system fields {}",
+            SYSTEM_FIELDS.join(", ")
+        ),
     };
-    Some(format!("no document has a field `{name}`: {right}"))
+    Some(format!("unknown field `{name}`: {right}"))
 }
 
 /// The right form of a parameter that a list does not have.
@@ -203,34 +210,37 @@ pub(super) fn advice(name: &str, value: &str) -> String {
         name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
     match plain.as_str() {
         "order" | "sort" | "orderby" | "sortby" | "ordering" | "sorting" => match order(value) {
-            Ok(order) if !order.is_by_id() => format!("write `order={order}`"),
-            _ => "write `order=age.desc`".to_owned(),
+            Ok(order) if !order.is_by_id() => format!("use `order={order}`"),
+            _ => "use `order=age.desc`".to_owned(),
         },
-        "direction" | "dir" | "sortdir" | "sortdirection" | "sortorder" | "desc" | "descending" | "reverse" => {
-            "the direction stands in `order`: `order=age.desc`".to_owned()
-        }
-        "limit" | "perpage" | "pagesize" | "size" | "top" | "take" | "first" | "pagelimit" | "max" | "maxresults" => {
-            format!("write `limit={}`", if value.is_empty() { "50" } else { value })
+        "direction" | "dir" | "sortdir" | "sortdirection" | "sortorder" | "desc" | "descending"
+        | "reverse" => "specify the direction in `order`, as in `order=age.desc`".to_owned(),
+        "limit" | "perpage" | "pagesize" | "size" | "top" | "take" | "first" | "pagelimit"
+        | "max" | "maxresults" => {
+            format!("use `limit={}`", if value.is_empty() { "50" } else { value })
         }
         "offset" | "skip" | "start" | "startat" | "startindex" | "pageoffset" => {
-            format!("write `offset={}`", if value.is_empty() { "50" } else { value })
+            format!("use `offset={}`", if value.is_empty() { "50" } else { value })
         }
-        "page" | "pagenumber" | "pageno" | "after" | "startafter" | "pagetoken" | "nextcursor" | "pagecursor"
-        | "bookmark" | "continuation" | "cursor" => {
-            "the next page is `cursor=..` with the `next_cursor` of the page before; `offset` passes over documents"
+        "page" | "pagenumber" | "pageno" | "after" | "startafter" | "pagetoken" | "nextcursor"
+        | "pagecursor" | "bookmark" | "continuation" | "cursor" => {
+            "use `cursor=..` with the `next_cursor` of the previous page, or `offset` to skip \
+             documents"
                 .to_owned()
         }
-        "select" | "fields" | "field" | "columns" | "projection" | "project" | "attributes" | "include" | "only" => {
-            format!("write `select={}`", if value.is_empty() { "a,b.c" } else { value })
+        "select" | "fields" | "field" | "columns" | "projection" | "project" | "attributes"
+        | "include" | "only" => {
+            format!("use `select={}`", if value.is_empty() { "a,b.c" } else { value })
         }
-        "filter" | "where" | "q" | "query" | "search" | "filters" | "selector" | "find" | "match" => {
-            r#"conditions are JSON: `filter={"age":{"$gte":21}}`"#.to_owned()
+        "filter" | "where" | "q" | "query" | "search" | "filters" | "selector" | "find"
+        | "match" => r#"conditions are JSON: `filter={"age":{"$gte":21}}`"#.to_owned(),
+        "total" | "includecount" | "includetotal" | "withcount" | "counttotal" => {
+            "use `count=exact`".to_owned()
         }
-        "total" | "includecount" | "includetotal" | "withcount" | "counttotal" => "write `count=exact`".to_owned(),
         "groupby" | "distinct" | "aggregates" | "aggregate" | "group" => {
-            "groups are asked for with `POST /api/{collection}/query`".to_owned()
+            "use `POST /api/{collection}/query` for grouping and aggregation".to_owned()
         }
-        _ => format!("a condition on a field is `filter={}`", condition(name, value)),
+        _ => format!("to filter by a field, use `filter={}`", condition(name, value)),
     }
 }
 

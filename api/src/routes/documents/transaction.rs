@@ -24,44 +24,45 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::{DocumentShape, ProblemResponses};
 use aerodb_api_http::response::{ReadRevision, serialized};
 
-/// Operations that all happen, at one revision, or none of them.
+/// A list of operations that commit atomically at one revision.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub(crate) struct Transaction {
-    /// 1 to 1,000, done in this order; each finds what those before it left.
+    /// 1 to 1,000 operations, executed in order. Each sees the effects of the preceding operations.
     operations: Vec<TransactionOperation>,
-    /// The revision at which the caller read what the operations rest on: if a document that they
-    /// name has changed since, nothing is done and the answer is 409 `conflict`.
+    /// The revision of the reads that this transaction depends on. If any document named in the
+    /// operations has changed since that revision, the transaction fails with 409 `conflict`.
     read_revision: Option<u64>,
 }
 
-/// One operation.
+/// An operation in a transaction.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 #[schema(as = Operation)]
 pub(crate) struct TransactionOperation {
     op: OperationKind,
     collection: String,
-    /// Left out, an insert takes the document's own or makes one.
+    /// The document ID. If omitted, an insert uses the document's `id` field or generates an ID.
     id: Option<String>,
-    /// For `insert` and `put`.
+    /// The document, for `insert` and `put`.
     document: Option<DocumentShape>,
     /// For `patch`: a JSON Merge Patch, or update operators.
     #[schema(value_type = Option<Object>)]
     patch: Option<()>,
-    /// For `patch`: a document that is not there is made of nothing by it.
+    /// For `patch`: if the document does not exist, create it by applying the patch to an empty
+    /// document.
     upsert: Option<bool>,
-    /// Only if the document was at this revision before the transaction.
+    /// A precondition: the document must have been at this revision before the transaction.
     if_revision: Option<u64>,
     if_exists: Option<bool>,
     if_absent: Option<bool>,
-    /// Only if the document matches this filter.
+    /// A precondition: the document must match this filter.
     #[serde(rename = "if")]
     #[schema(value_type = Option<Object>)]
     matches: Option<()>,
 }
 
-/// Kind of an operation.
+/// The type of an operation.
 #[derive(Clone, Copy, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = Kind)]
@@ -77,9 +78,9 @@ enum OperationKind {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Transacted)]
 pub(crate) struct TransactionResponse {
-    /// The revision of all that was written; of what was read if nothing was.
+    /// The commit revision, or the read revision if nothing was written.
     revision: u64,
-    /// In the order of the operations.
+    /// The results, in the same order as the operations.
     results: Vec<OperationResult>,
 }
 
@@ -99,11 +100,14 @@ struct OperationResult {
     document: Option<Box<RawValue>>,
 }
 
-/// Does several operations, all or none, at one revision.
+/// Executes a transaction.
 ///
-/// To write what follows from what was read, send the revision of the reads as `read_revision` (or
-/// `if_revision` with the documents): a transaction whose documents have changed since is refused
-/// as a whole with 409 `conflict`, which names the document; read and decide again.
+/// All operations commit atomically at one revision.
+///
+/// For a read-modify-write, pass the revision of your reads as `read_revision`, or set
+/// `if_revision` on individual operations. If a document has changed since then, the whole
+/// transaction fails with 409 `conflict`, and the error identifies the document. Read it again and
+/// retry.
 #[utoipa::path(
     post, path = "/transactions", tag = "data", operation_id = "transact", security((), ("bearer" = ["user", "scoped"])), request_body = Transaction,
     params(IdempotencyParam),
@@ -117,7 +121,10 @@ pub(super) async fn transact(
     let (parts, body) = request.into_parts();
     QueryParams::parse(parts.uri.query())?.finish()?;
     if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(Code::UnsupportedMediaType, "a transaction is application/json"));
+        return Err(Problem::new(
+            Code::UnsupportedMediaType,
+            "Content-Type must be application/json",
+        ));
     }
     state.acquire_write()?;
     let body =

@@ -30,30 +30,34 @@ use aerodb_api_http::response::{self, ReadRevision};
 /// stored.
 const BODY_SLACK: usize = 2;
 
-/// Inserts one document, an array of documents (all or none), or NDJSON (each line for itself, with
-/// a report per line; read the report while sending, for the report is not kept without bound).
+/// Inserts documents.
 ///
-/// Documents without an `id` get one. With `upsert=true` those whose `id` is there take that
-/// document's place, as by `PUT`; of several with one `id` the last one stays.
+/// The body is one document, an array of documents (inserted atomically) or NDJSON. NDJSON lines
+/// are inserted independently, and the response reports the result of each line. Read the response
+/// while sending, because the server buffers only a limited part of it.
+///
+/// An `id` is generated for each document that has none. With `upsert=true`, a document replaces
+/// the existing document with the same `id`, as with `PUT`. If several documents in the request
+/// have the same `id`, the last one wins.
 #[utoipa::path(
     post, path = "/api/{collection}", tag = "data", operation_id = "insertDocuments", security((), ("bearer" = ["user", "scoped"])),
     params(
         CollectionPath,
-        ("upsert" = Option<bool>, Query, description = "`true`: documents whose ids are there are replaced"),
-        ("dry_run" = Option<bool>, Query, description = "`true`: nothing is written; the answer says what would become of a file, also in a collection that is not there yet"),
-        ("separator" = Option<String>, Query, description = "Of CSV: `comma`, `semicolon`, `tab` or `pipe`; detected without it"),
-        ("skip_lines" = Option<u64>, Query, description = "Of CSV: lines above the names of the columns; detected without it"),
-        ("decimal" = Option<String>, Query, description = "Of CSV: `point` or `comma`; detected without it"),
-        ("dates" = Option<String>, Query, description = "Of CSV: `day-first` or `month-first` has dates such as 31.12.2024 stored as 2024-12-31"),
-        ("id_field" = Option<String>, Query, description = "Of files: the field that becomes the id"),
+        ("upsert" = Option<bool>, Query, description = "If `true`, replace existing documents that have the same ID"),
+        ("dry_run" = Option<bool>, Query, description = "If `true`, preview the import of a file without writing anything. The collection does not have to exist"),
+        ("separator" = Option<String>, Query, description = "The CSV separator: `comma`, `semicolon`, `tab` or `pipe`. Detected by default"),
+        ("skip_lines" = Option<u64>, Query, description = "The number of CSV lines to skip before the header row. Detected by default"),
+        ("decimal" = Option<String>, Query, description = "The CSV decimal separator: `point` or `comma`. Detected by default"),
+        ("dates" = Option<String>, Query, description = "The CSV date format: `day-first` or `month-first`. If set, dates such as 31.12.2024 are stored as 2024-12-31"),
+        ("id_field" = Option<String>, Query, description = "For file imports, the field to use as the document ID"),
         IdempotencyParam,
-        ("Prefer" = Option<String>, Header, description = "`return=minimal`: without what was written, and without ids that are made here, of many documents; a repeated request with the same key learns no more"),
+        ("Prefer" = Option<String>, Header, description = "`return=minimal` omits the written documents and, for multi-document inserts, the generated IDs. A retry with the same idempotency key also omits them"),
     ),
     request_body(content((DocumentShape = "application/json"), (String = "application/x-ndjson"), (String = "text/csv"))),
     responses(
-        (status = 201, body = InsertShape, description = "The document, or `{\"items\":[..]}` for an array; nothing if no more is wanted"),
-        (status = 200, content((InsertShape = "application/json"), (String = "application/x-ndjson")), description = "With `upsert`: the same, where any was replaced. For NDJSON: a report per line (`status` is 201, or 200 where a document was replaced), then a summary"),
-        (status = 204, description = "With `upsert`: some were replaced, and nothing else is wanted"),
+        (status = 201, body = InsertShape, description = "The inserted document, or `{\"items\":[..]}` for an array. Empty with `return=minimal`"),
+        (status = 200, content((InsertShape = "application/json"), (String = "application/x-ndjson")), description = "With `upsert`, the written documents, if any was replaced. For NDJSON, one result per line (`status` is 201 if inserted or 200 if replaced), followed by a summary"),
+        (status = 204, description = "With `upsert` and `return=minimal`, at least one document was replaced"),
         ProblemResponses
     )
 )]
@@ -75,17 +79,11 @@ pub(super) async fn insert(
     let is_import = is_file || file.id_field.is_some();
     params.finish()?;
     if parts.headers.contains_key(header::IF_MATCH) {
-        return Err(Problem::header(
-            "If-Match",
-            "an insert has no document to match: use it with `PUT` or `PATCH`",
-        ));
+        return Err(Problem::header("If-Match", "not supported for inserts; use `PUT` or `PATCH`"));
     }
     // `If-None-Match: *` is what an insert does anyway.
     if !precondition::for_write(&parts.headers)?.is_empty() && upsert {
-        return Err(Problem::header(
-            "If-None-Match",
-            "`upsert=true` replaces what is there: leave one of the two out",
-        ));
+        return Err(Problem::header("If-None-Match", "cannot be combined with `upsert=true`"));
     }
     check_open(&state, &caller, &collection, &[AccessOperation::Insert]).await?;
     if is_import {
@@ -105,7 +103,8 @@ pub(super) async fn insert(
             return insert_stream::insert(state, caller, collection, &parts, body, upsert).await;
         }
         BodyFormat::JsonPatch => {
-            let detail = "a JSON Patch changes a document: `PATCH /api/{collection}/{id}`";
+            let detail = "a JSON Patch cannot be used to insert documents; use `PATCH \
+                          /api/{collection}/{id}`";
             return Err(Problem::new(Code::UnsupportedMediaType, detail));
         }
     }
@@ -127,18 +126,18 @@ fn upsert(parts: &Parts) -> Result<bool, Problem> {
     Ok(upsert.unwrap_or(false))
 }
 
-/// Replaces a document, or creates it.
+/// Creates or replaces a document.
 #[utoipa::path(
     put, path = "/api/{collection}/{id}", tag = "data", operation_id = "putDocument", security((), ("bearer" = ["user", "scoped"])),
     params(
         DocumentPath,
-        ("If-Match" = Option<String>, Header, description = "Only if the document is at this ETag, or `*`: only if it exists"),
-        ("If-None-Match" = Option<String>, Header, description = "`*`: only if it does not exist"),
+        ("If-Match" = Option<String>, Header, description = "Write only if the document has this ETag or, with `*`, only if it exists"),
+        ("If-None-Match" = Option<String>, Header, description = "With `*`, write only if the document does not exist"),
         IdempotencyParam,
-        ("Prefer" = Option<String>, Header, description = "`return=minimal`: without what was written"),
+        ("Prefer" = Option<String>, Header, description = "`return=minimal` omits the document from the response"),
     ),
     request_body = DocumentShape,
-    responses((status = 200, body = DocumentShape, description = "Replaced"), (status = 204, description = "Replaced, and nothing else is wanted"), (status = 201, body = DocumentShape, description = "Created"), ProblemResponses)
+    responses((status = 200, body = DocumentShape, description = "Replaced"), (status = 204, description = "The document was replaced (`return=minimal`)"), (status = 201, body = DocumentShape, description = "Created"), ProblemResponses)
 )]
 pub(super) async fn put(
     State(state): State<ApiState>,
@@ -149,7 +148,10 @@ pub(super) async fn put(
     let (parts, body) = request.into_parts();
     QueryParams::parse(parts.uri.query())?.finish()?;
     if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(Code::UnsupportedMediaType, "one document is application/json"));
+        return Err(Problem::new(
+            Code::UnsupportedMediaType,
+            "Content-Type must be application/json",
+        ));
     }
     check_open(
         &state,
@@ -167,22 +169,25 @@ pub(super) async fn put(
     documents_answer(&state, &parts, StatusCode::OK, written)
 }
 
-/// Changes a document by a JSON Merge Patch (RFC 7396), or by update operators: `$set`, `$unset`,
-/// `$inc`, `$min`, `$max`, `$push`, `$pull`, `$addToSet`, each with an object of paths; or, as
-/// `application/json-patch+json`, by a JSON Patch (RFC 6902), all of it or nothing.
+/// Updates a document.
 ///
-/// With `upsert=true` a document that is not there is made: of `{}`, by the same change.
+/// The body is a JSON Merge Patch (RFC 7396) or an object of update operators: `$set`, `$unset`,
+/// `$inc`, `$min`, `$max`, `$push`, `$pull` and `$addToSet`, each of which takes an object keyed by
+/// field path. With `application/json-patch+json`, the body is a JSON Patch (RFC 6902), which is
+/// applied atomically.
+///
+/// With `upsert=true`, a missing document is created by applying the update to `{}`.
 #[utoipa::path(
     patch, path = "/api/{collection}/{id}", tag = "data", operation_id = "patchDocument", security((), ("bearer" = ["user", "scoped"])),
     params(
         DocumentPath,
-        ("upsert" = Option<bool>, Query, description = "`true`: a document that is not there is made"),
-        ("If-Match" = Option<String>, Header, description = "Only if the document is at this ETag"),
+        ("upsert" = Option<bool>, Query, description = "If `true`, create the document if it does not exist"),
+        ("If-Match" = Option<String>, Header, description = "Update only if the document has this ETag"),
         IdempotencyParam,
-        ("Prefer" = Option<String>, Header, description = "`return=minimal`: without what was written"),
+        ("Prefer" = Option<String>, Header, description = "`return=minimal` omits the document from the response"),
     ),
     request_body(content((DocumentShape = "application/merge-patch+json"), (DocumentShape = "application/json"), (Vec<aerodb_api_http::response::shapes::PatchOperation> = "application/json-patch+json"))),
-    responses((status = 200, body = DocumentShape), (status = 204, description = "Changed, and nothing else is wanted"), (status = 201, body = DocumentShape, description = "Created, with `upsert`"), ProblemResponses)
+    responses((status = 200, body = DocumentShape), (status = 204, description = "The document was updated (`return=minimal`)"), (status = 201, body = DocumentShape, description = "The document was created (`upsert`)"), ProblemResponses)
 )]
 pub(super) async fn patch(
     State(state): State<ApiState>,
@@ -196,7 +201,7 @@ pub(super) async fn patch(
     if form == BodyFormat::NdJson {
         return Err(Problem::new(
             Code::UnsupportedMediaType,
-            "a change of one document is application/json",
+            "Content-Type must be application/json",
         ));
     }
     check_open(
@@ -232,7 +237,8 @@ fn no_patch(error: prepare::Error) -> Problem {
     let problem = Problem::from(error);
     match problem.code() {
         Code::NotAnObject => {
-            let detail = "a change is a JSON object; a JSON Patch needs `Content-Type: application/json-patch+json`";
+            let detail = "the update must be a JSON object; to send a JSON Patch, set \
+                 `Content-Type: application/json-patch+json`";
             Problem::new(Code::NotAnObject, detail).with_mistake("", detail)
         }
         _ => problem,
@@ -244,10 +250,10 @@ fn no_patch(error: prepare::Error) -> Problem {
     delete, path = "/api/{collection}/{id}", tag = "data", operation_id = "deleteDocument", security((), ("bearer" = ["user", "scoped"])),
     params(
         DocumentPath,
-        ("If-Match" = Option<String>, Header, description = "Only if the document is at this ETag"),
+        ("If-Match" = Option<String>, Header, description = "Delete only if the document has this ETag"),
         IdempotencyParam,
     ),
-    responses((status = 204, description = "Gone; `Aerodb-Revision` says since when"), ProblemResponses)
+    responses((status = 204, description = "The document was deleted at the revision in `Aerodb-Revision`"), ProblemResponses)
 )]
 pub(super) async fn delete(
     State(state): State<ApiState>,
@@ -303,7 +309,7 @@ fn documents_answer(
         (false, [document]) => Some(document),
         _ => {
             return Err(Problem::internal(
-                "a write of one document came back with another number of them",
+                "a single-document write returned an unexpected number of documents",
             ));
         }
     };
@@ -331,8 +337,12 @@ fn documents_answer(
 /// Says in a header what a schema that only warns has against the documents.
 fn mark_warnings(answer: &mut Response, violations: &[proto::Violation]) {
     let Some(first) = violations.first() else { return };
-    let text =
-        format!("{} documents do not fit; {}: {}", violations.len(), first.path, first.message);
+    let text = format!(
+        "{} documents violate the schema; {}: {}",
+        violations.len(),
+        first.path,
+        first.message
+    );
     // A header is ASCII.
     let text: String =
         text.chars().map(|c| if (' '..='~').contains(&c) { c } else { '?' }).collect();

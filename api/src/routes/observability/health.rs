@@ -11,12 +11,12 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::serialized;
 
-/// How a node is.
+/// The health of a node.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Health {
     /// `ok` or `failing`.
     status: &'static str,
-    /// Why it is failing; empty when it is not.
+    /// The reason for the failure. Empty if the node is healthy.
     reason: String,
 }
 
@@ -33,20 +33,24 @@ pub(crate) fn answer(ok: bool, reason: &str) -> Result<Response, Problem> {
     Ok(response)
 }
 
-/// Whether the process works at all; if not, restart it.
+/// Checks liveness.
+///
+/// Restart the process if this check fails.
 #[utoipa::path(
     get, path = "/health/live", tag = "operations", operation_id = "healthLive", security(()),
-    responses((status = 200, body = Health, description = "It works"), (status = 503, body = Health, description = "It does not"))
+    responses((status = 200, body = Health, description = "The process is healthy"), (status = 503, body = Health, description = "The process is unhealthy"))
 )]
 pub(crate) async fn live(State(state): State<ApiState>) -> Result<Response, Problem> {
     let readiness = state.handle().readiness();
     answer(readiness.live, &readiness.reason)
 }
 
-/// Whether the node can serve requests now; if not, send them elsewhere.
+/// Checks readiness.
+///
+/// Route requests to other nodes while this check fails.
 #[utoipa::path(
     get, path = "/health/ready", tag = "operations", operation_id = "healthReady", security(()),
-    responses((status = 200, body = Health, description = "It can"), (status = 503, body = Health, description = "It cannot"))
+    responses((status = 200, body = Health, description = "The node is ready to serve requests"), (status = 503, body = Health, description = "The node is not ready"))
 )]
 pub(crate) async fn ready(State(state): State<ApiState>) -> Result<Response, Problem> {
     if state.shutdown().is_cancelled() {
@@ -56,10 +60,10 @@ pub(crate) async fn ready(State(state): State<ApiState>) -> Result<Response, Pro
     answer(readiness.ready, &readiness.reason)
 }
 
-/// Whether the node has finished starting; until then, have patience.
+/// Checks whether the node has finished starting.
 #[utoipa::path(
     get, path = "/health/startup", tag = "operations", operation_id = "healthStartup", security(()),
-    responses((status = 200, body = Health, description = "It has"), (status = 503, body = Health, description = "Not yet"))
+    responses((status = 200, body = Health, description = "The node has started"), (status = 503, body = Health, description = "The node is still starting"))
 )]
 pub(crate) async fn startup(State(state): State<ApiState>) -> Result<Response, Problem> {
     let readiness = state.handle().readiness();

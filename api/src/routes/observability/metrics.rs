@@ -10,7 +10,7 @@ use aerodb_api_http::error::Problem;
 use aerodb_api_http::panics;
 use aerodb_api_http::response::typed;
 
-/// The metrics of this node, in the text format of Prometheus.
+/// Returns this node's metrics in the Prometheus text format.
 #[utoipa::path(
     get, path = "/metrics", tag = "operations", operation_id = "readMetrics", security(()),
     responses((status = 200, description = "Prometheus text format", content_type = "text/plain", body = String))

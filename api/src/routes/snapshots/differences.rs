@@ -24,33 +24,33 @@ use aerodb_api_http::response::{ReadRevision, serialized};
 const DOCUMENTS_DEFAULT: u64 = 100;
 const DOCUMENTS_MAX: u64 = 1_000;
 
-/// What has changed since a snapshot.
+/// The changes since a snapshot.
 #[derive(Serialize, ToSchema)]
 pub(super) struct SnapshotDifferences {
     collections: Vec<CollectionDifferences>,
 }
 
-/// What has changed in a collection.
+/// The changes in one collection.
 #[derive(Serialize, ToSchema)]
 struct CollectionDifferences {
     name: String,
-    /// Whether there is a collection now, or in the other snapshot.
+    /// Whether the collection exists now, or in the snapshot being compared.
     exists: bool,
-    /// Documents that were not there before.
+    /// The number of documents added.
     added: u64,
-    /// Documents with other fields.
+    /// The number of documents modified.
     changed: u64,
-    /// Documents that are there no more.
+    /// The number of documents deleted.
     deleted: u64,
-    /// Settings that are others: `schema`, `indexes`, `policies`, `defaults`.
+    /// The settings that differ: `schema`, `indexes`, `policies` or `defaults`.
     settings: Vec<&'static str>,
-    /// Of one collection: the documents, by id.
+    /// The changed documents, sorted by ID. Returned only when `collection` is specified.
     documents: Vec<ChangedDocument>,
-    /// The id behind which the next page begins.
+    /// The document ID to pass as `after` to get the next page.
     next: Option<String>,
 }
 
-/// A document that differs.
+/// A document that was added, modified or deleted.
 #[derive(Serialize, ToSchema)]
 struct ChangedDocument {
     id: String,
@@ -69,15 +69,17 @@ impl From<DocumentDifference> for ChangedDocument {
     }
 }
 
-/// Counts what has changed since a snapshot, up to now or to another one. Of one collection it
-/// lists the documents.
+/// Compares a snapshot with the current state or another snapshot.
+///
+/// Returns change counts for each collection. If `collection` is specified, also lists the changed
+/// documents.
 #[utoipa::path(
     get, path = "/admin/snapshots/{snapshot}/differences", tag = "snapshots", operation_id = "compareSnapshots",
     params(
-        ("snapshot" = String, Path, description = "The snapshot's name"),
-        ("with" = Option<String>, Query, description = "A later snapshot; without it, what is there now"),
-        ("collection" = Option<String>, Query, description = "Only this one, with its documents"),
-        ("after" = Option<String>, Query, description = "`next` of the page before"),
+        ("snapshot" = String, Path, description = "The snapshot name"),
+        ("with" = Option<String>, Query, description = "A later snapshot to compare with. Defaults to the current state"),
+        ("collection" = Option<String>, Query, description = "Compare only this collection, and list its changed documents"),
+        ("after" = Option<String>, Query, description = "The `next` value of the previous page"),
         ("limit" = Option<u32>, Query, description = "Documents, 1 to 1000; 100 without"),
     ),
     responses((status = 200, body = SnapshotDifferences), ProblemResponses)
@@ -102,7 +104,7 @@ pub(super) async fn read(
     if let Some(only) = &only
         && snapshot.collection(only).is_none()
     {
-        let detail = format!("the snapshot {name:?} has no collection called {only:?}");
+        let detail = format!("snapshot {name:?} has no collection named {only:?}");
         return Err(Problem::new(Code::CollectionNotInSnapshot, detail));
     }
     let revision = view.revision();

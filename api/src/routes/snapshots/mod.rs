@@ -44,16 +44,17 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(restores::read))
 }
 
-/// A snapshot that is wanted.
+/// The definition of a new snapshot.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct NewSnapshot {
-    /// Begins with a letter; `as_of` takes it in the place of a revision.
+    /// The snapshot name, which must start with a letter. `as_of` accepts it instead of a revision.
     name: String,
-    /// The collections that it is to have; without them all, and the files.
+    /// The collections to include. Defaults to all collections and files.
     #[serde(default)]
     collections: Vec<String>,
-    /// When it goes, such as `2027-01-31T12:00:00Z`; without it, when it is deleted.
+    /// The expiration time, such as `2027-01-31T12:00:00Z`. By default, the snapshot is kept until
+    /// it is deleted.
     #[serde(default)]
     until: Option<String>,
 }
@@ -63,16 +64,17 @@ struct NewSnapshot {
 #[schema(as = Snapshot)]
 struct SnapshotDescription {
     name: String,
-    /// The revision that it stands for.
+    /// The revision that the snapshot refers to.
     revision: u64,
     created_at: String,
     made_by: String,
-    /// What it was made before, if the cluster made it by itself.
+    /// For an automatic snapshot, the operation that it was taken before.
     before: Option<String>,
-    /// When it goes; null: when it is deleted.
+    /// The expiration time, or null if the snapshot does not expire.
     until: Option<String>,
     collections: Vec<String>,
-    /// Bytes that go with it and those before it, as far as this node has looked.
+    /// The bytes that deleting this snapshot and all earlier ones would free, as measured so far by
+    /// this node.
     bytes: u64,
 }
 
@@ -80,7 +82,7 @@ struct SnapshotDescription {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Snapshots)]
 struct SnapshotList {
-    /// The newest first.
+    /// The snapshots, newest first.
     items: Vec<SnapshotDescription>,
     revision: u64,
 }
@@ -101,16 +103,17 @@ async fn read_json<T: DeserializeOwned>(state: &ApiState, request: Request) -> R
     QueryParams::parse(parts.uri.query())?.finish()?;
     let body = body::read_body(state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let bytes = if body.bytes.is_empty() { &b"{}"[..] } else { &body.bytes };
-    serde_json::from_slice(bytes)
-        .map_err(|error| Problem::new(Code::InvalidParameter, format!("the body: {error}")))
+    serde_json::from_slice(bytes).map_err(|error| {
+        Problem::new(Code::InvalidParameter, format!("invalid request body: {error}"))
+    })
 }
 
 fn not_found(name: &str) -> Problem {
-    let detail = format!("there is no snapshot called {name:?}: `GET /admin/snapshots` lists them");
+    let detail = format!("snapshot {name:?} not found; list snapshots with `GET /admin/snapshots`");
     Problem::new(Code::SnapshotNotFound, detail)
 }
 
-/// Lists the snapshots, with the bytes that each keeps.
+/// Lists the snapshots and the storage that each retains.
 #[utoipa::path(
     get, path = "/admin/snapshots", tag = "snapshots", operation_id = "listSnapshots",
     responses((status = 200, body = SnapshotList), ProblemResponses)
@@ -131,7 +134,9 @@ async fn list(
     Ok(ReadRevision::revision(revision).add_to(serialized(StatusCode::OK, &list)?))
 }
 
-/// Makes a snapshot: the revision that there is now gets a name. Nothing is copied.
+/// Creates a snapshot.
+///
+/// A snapshot is a name for the current revision. No data is copied.
 #[utoipa::path(
     post, path = "/admin/snapshots", tag = "snapshots", operation_id = "createSnapshot", request_body = NewSnapshot,
     responses((status = 201, body = SnapshotDescription), ProblemResponses)
@@ -151,7 +156,7 @@ async fn create(
         Some(_) => {
             return Err(Problem::parameter(
                 "/until",
-                "a time to come such as 2027-01-31T12:00:00Z",
+                "expected a future timestamp such as 2027-01-31T12:00:00Z",
             ));
         }
     };
@@ -168,11 +173,11 @@ async fn create(
     Ok(ReadRevision::revision(min_revision).add_to(answer))
 }
 
-/// Deletes a snapshot, and lets go of what only it kept.
+/// Deletes a snapshot and releases the data that only it retained.
 #[utoipa::path(
     delete, path = "/admin/snapshots/{snapshot}", tag = "snapshots", operation_id = "deleteSnapshot",
-    params(("snapshot" = String, Path, description = "The snapshot's name")),
-    responses((status = 204, description = "It is gone"), ProblemResponses)
+    params(("snapshot" = String, Path, description = "The snapshot name")),
+    responses((status = 204, description = "The snapshot was deleted"), ProblemResponses)
 )]
 async fn delete(
     State(state): State<ApiState>,

@@ -22,19 +22,19 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 
-/// What is to come back.
+/// The collections to restore from a snapshot.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RestoreRequest {
-    /// Names of collections; without them, all that the snapshot has.
+    /// The collection names. Defaults to all collections in the snapshot.
     #[serde(default)]
     collections: Vec<String>,
-    /// The only collection comes back under this name, beside the one that is there.
+    /// Restores a single collection under this name, leaving the existing collection unchanged.
     #[serde(default, rename = "as")]
     new_name: Option<String>,
 }
 
-/// A restore.
+/// The status of a restore.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Restore)]
 pub(super) struct RestoreDescription {
@@ -43,23 +43,24 @@ pub(super) struct RestoreDescription {
     /// `checking`, `writing`, `reverting`, `done` or `refused`.
     state: &'static str,
     collections: Vec<String>,
-    /// Documents that came back: they were written, or their dropped collection is there again.
+    /// The number of documents restored, including those in recovered collections that had been
+    /// dropped.
     written: u64,
-    /// Documents that were deleted, or went with their collection.
+    /// The number of documents deleted, including those in collections that the restore dropped.
     deleted: u64,
-    /// The snapshot that takes the restore back.
+    /// The name of the snapshot to restore in order to undo this restore.
     undo: String,
-    /// What cannot come back: some of it.
+    /// A sample of the items that cannot be restored.
     problems: Vec<RestoreProblem>,
-    /// How much cannot come back.
+    /// The total number of items that cannot be restored.
     problem_count: u64,
 }
 
-/// Something that cannot come back.
+/// A document or collection that cannot be restored.
 #[derive(Serialize, ToSchema)]
 struct RestoreProblem {
     collection: String,
-    /// The id of the document; empty: the collection itself.
+    /// The document ID. Empty if the problem concerns the collection itself.
     id: String,
     message: String,
 }
@@ -91,11 +92,13 @@ impl From<RestoreJob> for RestoreDescription {
     }
 }
 
-/// Begins to bring back collections. Until that is done they take no writes, and readers see what
-/// was there before.
+/// Starts restoring collections from a snapshot.
+///
+/// Until the restore completes, the collections reject writes and reads return the data from before
+/// the restore.
 #[utoipa::path(
     post, path = "/admin/snapshots/{snapshot}/restore", tag = "snapshots", operation_id = "restoreSnapshot", request_body = RestoreRequest,
-    params(("snapshot" = String, Path, description = "The snapshot's name")),
+    params(("snapshot" = String, Path, description = "The snapshot name")),
     responses((status = 202, body = RestoreDescription), ProblemResponses)
 )]
 pub(super) async fn begin(
@@ -122,10 +125,10 @@ pub(super) async fn begin(
         .await
 }
 
-/// Tells how far a restore is, and what stood against it.
+/// Returns the progress of a restore and any problems that it found.
 #[utoipa::path(
     get, path = "/admin/restores/{restore}", tag = "snapshots", operation_id = "readRestore",
-    params(("restore" = String, Path, description = "The restore's id")),
+    params(("restore" = String, Path, description = "The restore ID")),
     responses((status = 200, body = RestoreDescription), ProblemResponses)
 )]
 pub(super) async fn read(
@@ -149,7 +152,7 @@ async fn answer(
     let job = view.restore_job(id)?.ok_or_else(|| {
         Problem::new(
             Code::NotFound,
-            format!("there is no restore {id:?}; its record goes after a day"),
+            format!("restore {id:?} not found; restore records expire after one day"),
         )
     })?;
     let answer = serialized(status, &RestoreDescription::from(job))?;

@@ -28,21 +28,21 @@ const NAME_BYTES_MAX: usize = 64;
 /// What the names of these metrics begin with.
 const PREFIX: &str = "app_";
 
-/// Whether a metric counts or measures.
+/// The type of a custom metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum AppMetricKind {
-    /// `value` is added.
+    /// `value` is added to the counter.
     Counter,
-    /// `value` replaces the one before.
+    /// `value` replaces the previous value.
     Gauge,
 }
 
-/// A value of an app's own metric.
+/// A sample of a custom application metric.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AppMetricValue {
-    /// `app_` and letters, digits and `_`.
+    /// The metric name: `app_` followed by letters, digits or `_`.
     name: String,
     kind: AppMetricKind,
     value: f64,
@@ -50,14 +50,14 @@ pub(crate) struct AppMetricValue {
     labels: BTreeMap<String, String>,
 }
 
-/// One value or several.
+/// One sample or an array of samples.
 #[derive(ToSchema)]
 #[serde(untagged)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub(crate) enum AppMetricValues {
-    /// One.
+    /// A single sample.
     One(AppMetricValue),
-    /// Several.
+    /// An array of samples.
     Many(Vec<AppMetricValue>),
 }
 
@@ -93,14 +93,15 @@ impl AppMetrics {
         let fresh = values.iter().filter(|(key, _)| !known.contains_key(key)).count();
         if known.len() + fresh > APP_SERIES_MAX {
             let detail = format!(
-                "name: a node keeps {APP_SERIES_MAX} series of apps; use fewer names, or fewer values of labels"
+                "name: a node stores at most {APP_SERIES_MAX} custom metric series; use fewer \
+                 metric names or label values"
             );
             return Err(Problem::new(Code::InvalidParameter, detail));
         }
         for (key, _) in values {
             let is_other = |other: &AppMetricKey| other.name == key.name && other.kind != key.kind;
             if known.keys().chain(values.iter().map(|(key, _)| key)).any(is_other) {
-                let detail = format!("kind: {} is of the other kind, too", key.name);
+                let detail = format!("kind: {} cannot be both a counter and a gauge", key.name);
                 return Err(Problem::new(Code::InvalidParameter, detail));
             }
         }
@@ -151,7 +152,7 @@ impl Collector for AppMetricCollector {
                 }
             }
             family.set_name(key.name.clone());
-            family.set_help("Recorded by an app.".to_owned());
+            family.set_help("Custom application metric.".to_owned());
             family.mut_metric().push(metric);
         }
         families.into_values().collect()
@@ -164,16 +165,17 @@ pub(super) fn start(state: &ApiState) {
     let collector = AppMetricCollector(metrics.0.clone());
     if let Err(error) = state.front().registry().register(Box::new(collector)) {
         // A second API on the same registry, in tests.
-        tracing::debug!(%error, "metrics of apps are not shown");
+        tracing::debug!(%error, "cannot export custom application metrics");
     }
 }
 
-/// Records an app's own counters and gauges: they are in `/metrics`, and have a past like all
-/// others.
+/// Records custom application counters and gauges.
+///
+/// They are exposed at `/metrics` and stored in the metric history, like built-in metrics.
 #[utoipa::path(
     post, path = "/admin/metrics", tag = "operations", operation_id = "recordMetrics",
     request_body = AppMetricValues,
-    responses((status = 204, description = "They are recorded"), ProblemResponses)
+    responses((status = 204, description = "The samples were recorded"), ProblemResponses)
 )]
 pub(crate) async fn record(
     State(state): State<ApiState>,
@@ -213,21 +215,30 @@ fn checked(value: AppMetricValue) -> Result<(AppMetricKey, f64), Problem> {
     };
     let AppMetricValue { name, kind, value, labels } = value;
     if name.len() == PREFIX.len() || !name.starts_with(PREFIX) || !is_word(&name) {
-        let what = format!("`app_` and letters, digits and `_`, {NAME_BYTES_MAX} bytes at most");
+        let what = format!(
+            "expected `app_` followed by letters, digits or `_`, at most {NAME_BYTES_MAX} bytes \
+             in total"
+        );
         return Err(refused("name", what));
     }
     if kind == AppMetricKind::Counter && value < 0.0 {
-        return Err(refused("value", "a counter only rises; use a gauge".to_owned()));
+        return Err(refused("value", "a counter cannot decrease; use a gauge".to_owned()));
     }
     if labels.len() > LABELS_MAX {
-        return Err(refused("labels", format!("{LABELS_MAX} at most")));
+        return Err(refused("labels", format!("expected at most {LABELS_MAX} labels")));
     }
     for (label, value) in &labels {
         if !is_word(label) || label.starts_with("__") || label == "le" {
-            return Err(refused("labels", "names are letters, digits and `_`".to_owned()));
+            return Err(refused(
+                "labels",
+                "label names can contain only letters, digits and `_`".to_owned(),
+            ));
         }
         if value.len() > NAME_BYTES_MAX || value.chars().any(char::is_control) {
-            return Err(refused("labels", format!("values have {NAME_BYTES_MAX} bytes at most")));
+            return Err(refused(
+                "labels",
+                format!("label values must be at most {NAME_BYTES_MAX} bytes"),
+            ));
         }
     }
     Ok((AppMetricKey { name, kind, labels }, value))

@@ -17,35 +17,34 @@ use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
-/// What all collections take on the node that answers.
+/// The disk usage of all collections on the responding node.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct DiskUse {
-    /// The largest first.
+    /// The collections, largest first.
     items: Vec<CollectionDiskUse>,
-    /// Nodes that did not answer: uses of indexes on them are not counted.
+    /// Nodes that did not respond. Their index usage is not counted.
     unanswered: Vec<u64>,
 }
 
-/// What a collection takes.
+/// The disk usage of a collection.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct CollectionDiskUse {
     name: String,
     documents: u64,
     bytes: u64,
-    /// Earlier versions and events that are kept.
+    /// The size of retained earlier versions and change events, in bytes.
     history_bytes: u64,
     indexes: Vec<IndexDiskUse>,
 }
 
-/// What an index takes.
+/// The disk usage of an index.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct IndexDiskUse {
     name: String,
     bytes: u64,
-    /// Queries that were answered through it, on all nodes since they started.
+    /// The number of queries that have used the index on all nodes since they started.
     uses: u64,
-    /// It does more than to answer queries: it keeps values unique, lets documents expire, or
-    /// belongs to a reference.
+    /// Whether the index also enforces uniqueness, expires documents or backs a reference.
     is_constraint: bool,
 }
 
@@ -80,8 +79,7 @@ pub(super) fn of_node(view: &StateView) -> Result<Vec<CollectionDiskUse>, Proble
     Ok(found)
 }
 
-/// What all collections and their indexes take on the disk of a node, and how often each index was
-/// used.
+/// Returns the disk usage of collections and indexes on a node, and how often each index is used.
 #[utoipa::path(
     get, path = "/admin/disk-use", tag = "operations", operation_id = "readDiskUse",
     responses((status = 200, body = DiskUse), ProblemResponses)

@@ -26,17 +26,18 @@ const MINUTES: u64 = 10;
 const MINUTES_MAX: u64 = 24 * 60;
 const BODY_BYTES_MAX: usize = 4 << 10;
 
-/// Another log level for a while.
+/// A temporary log level change.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LogLevelChange {
-    /// `error`, `warn`, `info` or `debug`, or levels by module, such as `info,aerodb_raft=debug`;
-    /// null: the usual level at once.
+    /// `error`, `warn`, `info` or `debug`, or per-module levels such as `info,aerodb_raft=debug`.
+    /// Null restores the configured level immediately.
     level: Option<String>,
-    /// After how many minutes the usual level returns: 10 unless said otherwise, a day at most.
+    /// The number of minutes until the configured level is restored. Defaults to 10; the maximum is
+    /// one day.
     #[serde(default)]
     minutes: Option<u64>,
-    /// Only on this node.
+    /// The node to change. Defaults to all nodes.
     #[serde(default)]
     node: Option<u64>,
 }
@@ -52,7 +53,7 @@ impl LogLevelChange {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct LogLevels {
     nodes: Vec<NodeLogLevel>,
-    /// Nodes that did not answer.
+    /// Nodes that did not respond.
     unanswered: Vec<u64>,
 }
 
@@ -87,7 +88,7 @@ pub(super) fn apply(state: &ApiState, change: Option<&LogLevelChange>) -> LogLev
     Ok(control.status())
 }
 
-/// Which log lines each node writes.
+/// Returns the log level of each node.
 #[utoipa::path(
     get, path = "/admin/log-level", tag = "operations", operation_id = "readLogLevel",
     responses((status = 200, body = LogLevels), ProblemResponses)
@@ -102,7 +103,7 @@ pub(crate) async fn read(
     shown(ask(&state, &nodes, |_| TelemetryMessage::LogLevel(None)).await?)
 }
 
-/// Has one node or all write more log lines, or fewer, for a while.
+/// Temporarily changes the log level of one node or all nodes.
 #[utoipa::path(
     put, path = "/admin/log-level", tag = "operations", operation_id = "putLogLevel",
     request_body = LogLevelChange, responses((status = 200, body = LogLevels), ProblemResponses)
@@ -118,12 +119,15 @@ pub(crate) async fn put(
     let change: LogLevelChange = serde_json::from_slice(&body.bytes)
         .map_err(|error| Problem::new(Code::InvalidParameter, error.to_string()))?;
     if change.minutes.is_some_and(|minutes| !(1..=MINUTES_MAX).contains(&minutes)) {
-        let detail = format!("minutes: from 1 to {MINUTES_MAX}");
+        let detail = format!("minutes: expected 1 to {MINUTES_MAX}");
         return Err(Problem::new(Code::InvalidParameter, detail));
     }
     let nodes = nodes(&state, change.node);
     if let (true, Some(node)) = (nodes.is_empty(), change.node) {
-        return Err(Problem::new(Code::NodeNotFound, format!("the cluster has no node {node}")));
+        return Err(Problem::new(
+            Code::NodeNotFound,
+            format!("node {node} is not a member of the cluster"),
+        ));
     }
     let answer =
         shown(ask(&state, &nodes, |_| TelemetryMessage::LogLevel(Some(change.clone()))).await?)?;
@@ -139,7 +143,7 @@ fn shown(found: NodeAnswers<LogLevelAnswer>) -> Result<Response, Problem> {
     let mut nodes = Vec::new();
     for (node, answer) in found.answers {
         let status = answer.map_err(|why| {
-            Problem::new(Code::InvalidParameter, format!("level: node {node} refuses it: {why}"))
+            Problem::new(Code::InvalidParameter, format!("level: rejected by node {node}: {why}"))
         })?;
         nodes.push(NodeLogLevel { node, status });
     }

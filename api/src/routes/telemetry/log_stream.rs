@@ -29,20 +29,22 @@ const LOOK: Duration = Duration::from_secs(1);
 /// Looks without a record after which the client hears that the stream is still there.
 const LOOKS_SILENT: u32 = 15;
 
-/// The same records as Server-Sent Events `record`, as they are written. `nodes` names those that
-/// do not answer, whenever that changes.
+/// Streams log entries as Server-Sent Events.
+///
+/// Each `record` event contains a log entry in the format of `/admin/logs`. A `nodes` event lists
+/// the unresponsive nodes whenever that list changes.
 #[utoipa::path(
     get, path = "/admin/logs/stream", tag = "operations", operation_id = "followLogs",
     params(
-        ("since" = Option<String>, Query, description = "Begins with the records from this time on, at most `limit`"),
-        ("level" = Option<String>, Query, description = "This level or a higher one"),
-        ("name" = Option<String>, Query, description = "As for `/admin/logs`"),
-        ("node" = Option<u64>, Query, description = "Only of this node"),
-        ("request_id" = Option<String>, Query, description = "Only of this request"),
-        ("caller" = Option<String>, Query, description = "Only of this caller"),
-        ("status" = Option<String>, Query, description = "Only requests with this status"),
-        ("text" = Option<String>, Query, description = "Only with this text"),
-        ("limit" = Option<u64>, Query, description = "Records of a node and second, at most: 100 unless said otherwise"),
+        ("since" = Option<String>, Query, description = "Start with up to `limit` existing entries from this time onward"),
+        ("level" = Option<String>, Query, description = "The minimum log level"),
+        ("name" = Option<String>, Query, description = "The entry name, as for `/admin/logs`"),
+        ("node" = Option<u64>, Query, description = "Filter by node ID"),
+        ("request_id" = Option<String>, Query, description = "Filter by request ID"),
+        ("caller" = Option<String>, Query, description = "Filter by caller"),
+        ("status" = Option<String>, Query, description = "Filter requests by HTTP status"),
+        ("text" = Option<String>, Query, description = "Return only entries that contain this text"),
+        ("limit" = Option<u64>, Query, description = "The maximum number of entries per node per second. Defaults to 100"),
     ),
     responses((status = 200, content_type = "text/event-stream", body = String), ProblemResponses)
 )]

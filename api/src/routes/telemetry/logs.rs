@@ -18,16 +18,17 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 const ITEMS: u64 = 100;
 const ITEMS_MAX: u64 = 1_000;
 
-/// A page of records, the newest first.
+/// A page of log entries, newest first.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct LogPage {
     items: Vec<RecordLine>,
-    /// Set if there may be more.
+    /// The cursor for the next page. Set if there may be more entries.
     next_cursor: Option<String>,
-    /// All records from this time on were looked at; null: all that are kept.
+    /// The search covered all entries from this time onward. Null if it covered all retained
+    /// entries.
     #[schema(value_type = Option<String>)]
     searched_to: Option<RecordTime>,
-    /// Nodes that did not answer: their records are missing.
+    /// Nodes that did not respond. Their entries are not included.
     unanswered: Vec<u64>,
 }
 
@@ -65,17 +66,22 @@ impl LogSearch {
     pub(super) fn take(params: &mut QueryParams) -> Result<Self, Problem> {
         let mut time = |name: &str| {
             let time = params.take(name).map(|text| text.parse::<RecordTime>());
-            time.transpose()
-                .map_err(|_| Problem::parameter(name, "a time such as 2026-12-20T12:00:00Z"))
+            time.transpose().map_err(|_| {
+                Problem::parameter(name, "expected a timestamp such as 2026-12-20T12:00:00Z")
+            })
         };
         let (since, until) = (time("since")?, time("until")?);
         let level = params.take("level").map(|text| text.parse::<RecordLevel>());
-        let level = level
-            .transpose()
-            .map_err(|()| Problem::parameter("level", "`debug`, `info`, `warn` or `error`"))?;
+        let level = level.transpose().map_err(|()| {
+            Problem::parameter("level", "expected `debug`, `info`, `warn` or `error`")
+        })?;
         let status = params.take("status").map(|text| text.parse()).transpose();
-        let status =
-            status.map_err(|()| Problem::parameter("status", "a status such as 404, or `5xx`"))?;
+        let status = status.map_err(|()| {
+            Problem::parameter(
+                "status",
+                "expected an HTTP status such as 404, or a class such as `5xx`",
+            )
+        })?;
         let limit = params.take_number("limit", 1, ITEMS_MAX)?.unwrap_or(ITEMS);
         let query = RecordQuery {
             since,
@@ -97,7 +103,7 @@ impl LogSearch {
         let nodes = nodes(state, self.node);
         match (nodes.is_empty(), self.node) {
             (true, Some(node)) => {
-                let detail = format!("the cluster has no node {node}");
+                let detail = format!("node {node} is not a member of the cluster");
                 Err(Problem::new(Code::NodeNotFound, detail))
             }
             _ => Ok(nodes),
@@ -105,22 +111,24 @@ impl LogSearch {
     }
 }
 
-/// Failed and slow requests, log lines, events, and what functions print, on all nodes, the newest
-/// first. A page ends after a second at the latest and says how far it came.
+/// Searches the logs of all nodes.
+///
+/// Returns failed and slow requests, server logs, events and function output, newest first. Each
+/// request searches for at most one second and reports how far back it searched.
 #[utoipa::path(
     get, path = "/admin/logs", tag = "operations", operation_id = "listLogs",
     params(
-        ("since" = Option<String>, Query, description = "Not before this time, RFC 3339"),
-        ("until" = Option<String>, Query, description = "Before this time, RFC 3339"),
-        ("level" = Option<String>, Query, description = "This level or a higher one: `debug`, `info`, `warn`, `error`"),
+        ("since" = Option<String>, Query, description = "The start of the time range (inclusive), in RFC 3339 format"),
+        ("until" = Option<String>, Query, description = "The end of the time range (exclusive), in RFC 3339 format"),
+        ("level" = Option<String>, Query, description = "The minimum log level: `debug`, `info`, `warn` or `error`"),
         ("name" = Option<String>, Query, description = "`request`, `function`, an event such as `leader_elected`, or a module such as `aerodb_raft`"),
-        ("node" = Option<u64>, Query, description = "Only of this node"),
-        ("request_id" = Option<String>, Query, description = "Only of this request"),
-        ("caller" = Option<String>, Query, description = "Only of this caller: `user` and an id, or the id of a key"),
-        ("status" = Option<String>, Query, description = "Only requests with this status, such as `404`, or `5xx`"),
-        ("text" = Option<String>, Query, description = "Only with this text, in upper or lower case"),
-        ("limit" = Option<u64>, Query, description = "100 unless said otherwise, 1000 at most"),
-        ("cursor" = Option<String>, Query, description = "`next_cursor` of the page before"),
+        ("node" = Option<u64>, Query, description = "Filter by node ID"),
+        ("request_id" = Option<String>, Query, description = "Filter by request ID"),
+        ("caller" = Option<String>, Query, description = "Filter by caller: `user` followed by a user ID, or an API key ID"),
+        ("status" = Option<String>, Query, description = "Filter requests by HTTP status, such as `404` or `5xx`"),
+        ("text" = Option<String>, Query, description = "Return only entries that contain this text (case-insensitive)"),
+        ("limit" = Option<u64>, Query, description = "The page size. Defaults to 100; the maximum is 1000"),
+        ("cursor" = Option<String>, Query, description = "The `next_cursor` of the previous page"),
     ),
     responses((status = 200, body = LogPage), ProblemResponses)
 )]
@@ -133,7 +141,10 @@ pub(crate) async fn list(
     let search = LogSearch::take(&mut params)?;
     let cursor = params.take("cursor").map(|text| {
         LogCursor::parse(&text).ok_or_else(|| {
-            Problem::new(Code::InvalidCursor, "the cursor is not one of this route's")
+            Problem::new(
+                Code::InvalidCursor,
+                "invalid cursor: use the `next_cursor` returned by this endpoint",
+            )
         })
     });
     let cursor = cursor.transpose()?;

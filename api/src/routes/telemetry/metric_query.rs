@@ -31,54 +31,55 @@ const QUANTILE: f64 = 0.99;
 /// Series of an answer, at most.
 const SERIES_MAX: usize = 1_000;
 
-/// The body of a request for the past of a metric.
+/// A metric history query.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = MetricQuestion)]
 pub(crate) struct MetricQueryRequest {
-    /// The metric as `/metrics` names it, such as `aerodb_http_request_duration_seconds`.
+    /// The metric name as shown in `/metrics`, such as `aerodb_http_request_duration_seconds`.
     metric: String,
-    /// Only series with these labels. `*` at the end of a value stands for anything, `|` is between
-    /// several values: `{"route":"/api/*|/rest/v1/*"}`.
+    /// Selects series by label. A trailing `*` matches any suffix, and `|` separates alternatives:
+    /// `{"route":"/api/*|/rest/v1/*"}`.
     #[serde(default)]
     labels: BTreeMap<String, String>,
     /// `value` (default), `rate` or `increase` of a counter, or `quantile` of a histogram.
     #[serde(default)]
     function: MetricFunction,
-    /// From 0 to 1: 0.99 unless said otherwise.
+    /// The quantile, from 0 to 1. Defaults to 0.99.
     #[serde(default)]
     quantile: Option<f64>,
-    /// Labels by which series are kept apart; `node` is one of them.
+    /// The labels to group series by, which can include `node`.
     #[serde(default)]
     by: Vec<String>,
-    /// How series become one: `sum` (default) or `max`.
+    /// How to aggregate the series in each group: `sum` (default) or `max`.
     #[serde(default)]
     combine: MetricCombination,
-    /// RFC 3339: an hour ago unless said otherwise.
+    /// The start time, in RFC 3339 format. Defaults to one hour ago.
     #[serde(default)]
     from: Option<String>,
-    /// RFC 3339: now unless said otherwise.
+    /// The end time, in RFC 3339 format. Defaults to now.
     #[serde(default)]
     to: Option<String>,
-    /// 10 at least: about 120 steps unless said otherwise.
+    /// The step size in seconds, at least 10. The default produces about 120 steps.
     #[serde(default)]
     step_seconds: Option<u64>,
 }
 
-/// The past of a metric.
+/// The result of a metric history query.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct MetricAnswer {
-    /// Where the first step begins, RFC 3339.
+    /// The start time of the first step, in RFC 3339 format.
     #[schema(value_type = String)]
     from: RecordTime,
     step_seconds: u64,
     series: Vec<MetricSeries>,
-    /// Nodes that did not answer: their series are missing.
+    /// Nodes that did not respond. Their series are not included.
     unanswered: Vec<u64>,
 }
 
-/// The past of a metric on all nodes together: samples of every 10 seconds for a day, and of every
-/// 5 minutes for 30 days.
+/// Queries the history of a metric across all nodes.
+///
+/// Samples are retained at 10-second resolution for one day and at 5-minute resolution for 30 days.
 #[utoipa::path(
     post, path = "/admin/metrics/query", tag = "operations", operation_id = "queryMetrics",
     request_body = MetricQueryRequest, responses((status = 200, body = MetricAnswer), ProblemResponses)
@@ -142,15 +143,15 @@ pub(crate) async fn query_metrics(
 fn checked(question: MetricQueryRequest, now: RecordTime) -> Result<MetricQuery, Problem> {
     let time = |name: &str, text: Option<String>, default: RecordTime| match text {
         None => Ok(default),
-        Some(text) => text
-            .parse::<RecordTime>()
-            .map_err(|_| Problem::parameter(name, "a time such as 2026-12-20T12:00:00Z")),
+        Some(text) => text.parse::<RecordTime>().map_err(|_| {
+            Problem::parameter(name, "expected a timestamp such as 2026-12-20T12:00:00Z")
+        }),
     };
     let to = time("to", question.to, now)?;
     let from = time("from", question.from, to.seconds_before(SECONDS))?;
     let seconds = u64::try_from(to.0.saturating_sub(from.0) / 1_000_000).unwrap_or(0);
     if seconds == 0 {
-        return Err(Problem::parameter("from", "a time before `to`"));
+        return Err(Problem::parameter("from", "must be earlier than `to`"));
     }
     // Samples that are a day old are further apart.
     let is_old = from < now.seconds_before(FINE_SECONDS_MAX);
@@ -158,13 +159,10 @@ fn checked(question: MetricQueryRequest, now: RecordTime) -> Result<MetricQuery,
     let usual = (seconds / STEPS).next_multiple_of(least).max(least);
     let step = question.step_seconds.unwrap_or(usual);
     if step > seconds.max(least) {
-        return Err(Problem::parameter(
-            "step_seconds",
-            "no longer than the time that is asked for",
-        ));
+        return Err(Problem::parameter("step_seconds", "must not exceed the requested time range"));
     }
     if step < least {
-        let message = format!("{least} at least for this time: samples are as far apart");
+        let message = format!("must be at least {least}, the sample interval for this time range");
         return Err(Problem::parameter("step_seconds", message));
     }
     let from_seconds = u64::try_from(from.millis() / 1_000).unwrap_or(0);
@@ -178,12 +176,15 @@ fn checked(question: MetricQueryRequest, now: RecordTime) -> Result<MetricQuery,
     let steps = to_seconds.saturating_sub(from_seconds).div_ceil(step).max(1);
     if steps > POINTS_MAX {
         let least = seconds.div_ceil(POINTS_MAX);
-        let message = format!("{least} at least for this time: an answer has {POINTS_MAX} steps");
+        let message = format!(
+            "must be at least {least} for this time range, because a response has at most \
+             {POINTS_MAX} steps"
+        );
         return Err(Problem::parameter("step_seconds", message));
     }
     let quantile = question.quantile.unwrap_or(QUANTILE);
     if !(0.0..=1.0).contains(&quantile) {
-        return Err(Problem::parameter("quantile", "a number from 0 to 1, such as 0.99"));
+        return Err(Problem::parameter("quantile", "expected a number from 0 to 1, such as 0.99"));
     }
     Ok(MetricQuery {
         metric: question.metric,
@@ -204,14 +205,14 @@ fn problem(query: &MetricQuery, error: MetricQueryError) -> Problem {
     match error {
         MetricQueryError::UnknownMetric(similar) => {
             let advice = match similar.is_empty() {
-                true => "`/metrics` lists all".to_owned(),
+                true => "see `/metrics` for the available metrics".to_owned(),
                 false => format!("did you mean {}?", similar.join(", ")),
             };
-            Problem::parameter("metric", format!("there is no metric {name:?}: {advice}"))
+            Problem::parameter("metric", format!("unknown metric {name:?}; {advice}"))
         }
         MetricQueryError::WrongFunction(why) => Problem::parameter("function", why),
         MetricQueryError::TooManySeries => {
-            Problem::parameter("by", format!("{error}: name fewer labels, or narrow `labels`"))
+            Problem::parameter("by", format!("{error}; group by fewer labels or narrow `labels`"))
         }
         MetricQueryError::Failed(why) => Problem::internal(why),
     }

@@ -151,7 +151,7 @@ fn look_up(telemetry: &Telemetry, question: &TelemetryMessage) -> serde_json::Re
     match question {
         TelemetryMessage::Records(query) => {
             let found = telemetry.records.search(query).inspect_err(|error| {
-                tracing::warn!(%error, "the records of this node could not be searched");
+                tracing::warn!(%error, "cannot search this node's logs");
             });
             let page: RecordPage = found.unwrap_or_default();
             serde_json::to_vec(&page)

@@ -37,12 +37,11 @@ const AUDIT_TIME_MAX: Duration = Duration::from_millis(150);
 #[derive(Serialize, ToSchema)]
 pub(crate) struct NodeSettingList {
     node: u64,
-    /// In the order of `aerodb server --help`.
+    /// The settings, in the same order as in `aerodb server --help`.
     settings: Vec<NodeSetting>,
 }
 
-/// New values by the names of their settings, as text or as number. Null returns to the value at
-/// the start.
+/// New values keyed by setting name, as strings or numbers. Null restores the startup value.
 #[derive(Deserialize, ToSchema)]
 pub(crate) struct NodeSettingChanges(BTreeMap<String, Value>);
 
@@ -93,11 +92,12 @@ pub(super) fn apply(state: &ApiState, question: &NodeSettingsQuestion) -> NodeSe
 fn parse(state: &ApiState, name: &str, text: Option<&str>) -> Result<Option<u64>, String> {
     let settings = &state.options().node_settings;
     let setting = settings.at_start().iter().find(|setting| setting.name == name);
-    let setting = setting.ok_or("there is no such setting; `GET` lists all of them")?;
+    let setting =
+        setting.ok_or("unknown setting; send a `GET` request to this path to list the settings")?;
     if !is_changeable(state, name) {
         let ways = [setting.flag.as_deref(), setting.variable.as_deref()];
         let ways = ways.into_iter().flatten().collect::<Vec<_>>().join(" or ");
-        return Err(format!("it is read at the start only: set {ways}, and restart the node"));
+        return Err(format!("cannot be changed at runtime; set {ways} and restart the node"));
     }
     if name == LOG {
         return Ok(None);
@@ -106,7 +106,7 @@ fn parse(state: &ApiState, name: &str, text: Option<&str>) -> Result<Option<u64>
     let value = settings.parse_limit(name, text)?;
     // It holds for this route, too: a smaller one could not be taken back.
     if name == BODY_BYTES && value < BODY_BYTES_MAX as u64 {
-        return Err(format!("{BODY_BYTES_MAX} or more while the node runs"));
+        return Err(format!("must be at least {BODY_BYTES_MAX} when changed at runtime"));
     }
     Ok(Some(value))
 }
@@ -137,7 +137,7 @@ fn in_force(state: &ApiState) -> Vec<NodeSetting> {
 
 /// Records the change on this node, where it is found also without a leader.
 fn record(state: &ApiState, question: &NodeSettingsQuestion, name: &str, value: Option<u64>) {
-    let text = "A setting was changed";
+    let text = "Setting changed";
     let record = Record::new(RecordLevel::Info, "setting_changed", text)
         .with("setting", FieldValue::name_of(name))
         .by(Some(question.caller.as_str().into()));
@@ -147,7 +147,9 @@ fn record(state: &ApiState, question: &NodeSettingsQuestion, name: &str, value: 
     });
 }
 
-/// What a node runs with, and where each value comes from. Secrets are never shown.
+/// Returns a node's settings and the source of each value.
+///
+/// Secrets are never returned.
 #[utoipa::path(
     get, path = "/admin/nodes/{node}/settings", tag = "operations", operation_id = "readNodeSettings",
     params(NodePath),
@@ -164,7 +166,9 @@ pub(crate) async fn read(
     serialized(StatusCode::OK, &NodeSettingList { node, settings })
 }
 
-/// Changes settings of a node until it restarts, all of them or none. `log` returns after 10
+/// Changes a node's settings at runtime.
+///
+/// The changes are applied atomically and last until the node restarts. `log` reverts after 10
 /// minutes.
 #[utoipa::path(
     patch, path = "/admin/nodes/{node}/settings", tag = "operations", operation_id = "changeNodeSettings",
@@ -187,7 +191,12 @@ pub(crate) async fn change(
             Value::Null => None,
             Value::String(text) => Some(text),
             Value::Number(number) => Some(number.to_string()),
-            _ => return Err(Problem::parameter(&format!("/{name}"), "a text, a number or null")),
+            _ => {
+                return Err(Problem::parameter(
+                    &format!("/{name}"),
+                    "expected a string, a number or null",
+                ));
+            }
         };
         Ok((name, text))
     });
@@ -215,7 +224,11 @@ async fn audit(
     let writing = panics::spawn(async move {
         if let Err(problem) = state.write_as_service(write, Some(&caller)).await {
             let code = problem.code().name();
-            tracing::warn!(code, "changed settings have no audit entry, only records");
+            tracing::warn!(
+                code,
+                "cannot write the audit entry for a settings change; the change is recorded only \
+                 in the node's logs"
+            );
         }
     });
     // It goes on behind the answer.
@@ -233,7 +246,7 @@ async fn ask_node(
     if !known.contains(&node) {
         known.sort_unstable();
         let known = known.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
-        let detail = format!("the cluster has no node {node}; it has {known}");
+        let detail = format!("node {node} is not a member of the cluster; the members are {known}");
         return Err(Problem::new(Code::NodeNotFound, detail));
     }
     let answer: NodeSettingsAnswer = if node == state.node_id() {
@@ -265,12 +278,12 @@ async fn unanswered(state: &ApiState, node: u64, error: &MessageError, time: Dur
         true => Problem::new(
             Code::UpgradeUnfinished,
             format!(
-                "node {node} runs an older version, which does not tell its settings: upgrade it"
+                "node {node} runs an older version that does not report its settings; upgrade it"
             ),
         ),
         false => Problem::new(
             Code::NodeUnanswered,
-            format!("{error}; see whether it runs, or ask it at its own address"),
+            format!("{error}; check that the node is running, or send the request to it directly"),
         ),
     }
 }

@@ -21,51 +21,51 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 const ITEMS: u64 = 100;
 const ITEMS_MAX: u64 = 500;
 
-/// The queries that cost most since the nodes started.
+/// The most expensive queries since the nodes started.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SlowQueryList {
-    /// Those that took most time together first.
+    /// The queries, sorted by total time, highest first.
     items: Vec<SlowQuery>,
-    /// Nodes that did not answer: their queries are missing.
+    /// Nodes that did not respond. Their queries are not included.
     unanswered: Vec<u64>,
 }
 
-/// Queries with the same fields, operators, order and groups.
+/// Statistics for queries with the same shape: fields, operators, sort order and grouping.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SlowQuery {
     collection: String,
-    /// The filter with `?` for each value.
+    /// The filter, with each value replaced by `?`.
     #[schema(value_type = Object)]
     filter: Box<RawValue>,
-    /// Empty: by id.
+    /// The sort order. Empty for ID order.
     order: String,
-    /// The fields whose values make groups.
+    /// The grouping fields.
     group_by: Vec<String>,
-    /// How they are answered: `scan` reads every document.
+    /// The query plan. `scan` is a full collection scan.
     plan: String,
     #[serde(flatten)]
     times: QueryFigures,
-    /// Fields of an index that would serve them; null if none would help.
+    /// The fields of a suggested index, or null if no index would help.
     missing_index: Option<Vec<String>>,
-    /// How it was with other indexes.
+    /// The statistics from before the indexes changed.
     before: Option<FormerFigures>,
 }
 
-/// What queries took.
+/// Query execution statistics.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct QueryFigures {
     calls: u64,
     total_ms: f64,
     mean_ms: f64,
-    /// To a fifth.
+    /// The 99th percentile latency in milliseconds, accurate to within 20%.
     p99_ms: f64,
-    /// Documents that were looked at.
+    /// The number of documents examined.
     examined: u64,
-    /// Documents or groups that were returned.
+    /// The number of documents or groups returned.
     returned: u64,
 }
 
-/// What queries took with other indexes.
+/// Query statistics from before the indexes changed.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct FormerFigures {
     plan: String,
@@ -87,13 +87,15 @@ impl From<&QueryTimes> for QueryFigures {
     }
 }
 
-/// Queries that took two milliseconds or more, by their shape, and all others of these shapes, on
-/// all nodes since they started.
+/// Lists slow queries, grouped by shape.
+///
+/// A shape is tracked once one of its queries takes at least two milliseconds, and its faster
+/// queries are then counted too. The statistics cover all nodes since they started.
 #[utoipa::path(
     get, path = "/admin/slow-queries", tag = "operations", operation_id = "listSlowQueries",
     params(
-        ("collection" = Option<String>, Query, description = "Only of this collection"),
-        ("limit" = Option<u64>, Query, description = "100 unless said otherwise, 500 at most"),
+        ("collection" = Option<String>, Query, description = "Filter by collection"),
+        ("limit" = Option<u64>, Query, description = "The maximum number of results. Defaults to 100; the maximum is 500"),
     ),
     responses((status = 200, body = SlowQueryList), ProblemResponses)
 )]

@@ -72,13 +72,13 @@ impl CollectionDefinition {
     /// in the body that creates it.
     pub(super) fn read(name: &str, mut file: Value, state: &ApiState) -> Result<Self, Problem> {
         let Some(members) = file.as_object_mut() else {
-            return Err(Problem::parameter("", "a collection is described by a JSON object"));
+            return Err(Problem::parameter("", "the collection definition must be a JSON object"));
         };
         let indexes = members.remove("indexes").unwrap_or_else(|| json!([]));
         if members.insert("name".to_owned(), name.into()).is_some_and(|given| given != name) {
             return Err(Problem::parameter(
                 "/name",
-                "the name of the file is that of the collection",
+                "the collection name must match the file name",
             ));
         }
         let mut settings = new_collection(file.to_string().as_bytes(), state)?.definition(state)?;
@@ -86,7 +86,7 @@ impl CollectionDefinition {
             settings.history_retention_seconds = state.limits().history_seconds_default;
         }
         let Some(indexes) = indexes.as_array() else {
-            return Err(Problem::parameter("/indexes", "an array of indexes"));
+            return Err(Problem::parameter("/indexes", "expected an array of indexes"));
         };
         let index = |(at, index): (usize, &Value)| {
             prepare::index(index.to_string().as_bytes(), state.limits())
@@ -96,7 +96,7 @@ impl CollectionDefinition {
             indexes.iter().enumerate().map(index).collect::<Result<_, _>>()?;
         for (at, index) in indexes.iter().enumerate() {
             if indexes[..at].iter().any(|other| other.name == index.name) {
-                let message = format!("there are two indexes called {:?}", index.name);
+                let message = format!("duplicate index name {:?}", index.name);
                 return Err(Problem::parameter(&format!("/indexes/{at}/name"), message));
             }
         }
@@ -188,7 +188,8 @@ impl CollectionDefinition {
         let differs = |member: &str| from.get(member) != to.get(member);
         for member in ["ids", "id_name"] {
             if differs(member) {
-                let message = "never changes: make another collection, and move the documents";
+                let message =
+                    "cannot be changed; create a new collection and copy the documents to it";
                 return Err(Problem::parameter(&format!("/{member}"), message));
             }
         }

@@ -7,17 +7,17 @@ use utoipa::ToSchema;
 /// Members by which elements of arrays are known again.
 const NAMES: [&str; 2] = ["name", "field"];
 
-/// A member that differs.
+/// A field that differs between the cluster and the project file.
 #[derive(Debug, PartialEq, Serialize, ToSchema)]
 #[schema(as = ProjectMember)]
 pub(super) struct MemberChange {
-    /// A JSON pointer. Elements of arrays that have a name stand under it.
+    /// A JSON Pointer to the field. Array elements that have a name are identified by that name.
     pub(super) path: String,
-    /// The value that the cluster has; absent: none.
+    /// The value in the cluster. Absent if the field is not set.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub(super) from: Option<Value>,
-    /// The value in the file; absent: none.
+    /// The value in the file. Absent if the field is not set.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub(super) to: Option<Value>,

@@ -54,47 +54,51 @@ pub fn collection_files(collection: &Collection) -> Result<[Value; 2], Problem> 
     Ok([definition, policies::file(&collection.policies)?])
 }
 
-/// The setup of a cluster.
+/// A cluster's configuration, as project files.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Project {
-    /// By path, such as `collections/notes`. A secret is only named, as `$AERODB_SECRET_…`.
+    /// The files, keyed by path, such as `collections/notes`. Secrets appear only as
+    /// `$AERODB_SECRET_…` placeholders.
     #[schema(value_type = Object)]
     files: ProjectFiles,
     revision: u64,
 }
 
-/// A setup that a cluster is to have.
+/// The configuration to apply to a cluster.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewProject {
-    /// As `GET /admin/project` has them. Each is the whole of its thing.
+    /// The files, in the format returned by `GET /admin/project`. Each file is the complete
+    /// definition of one resource.
     #[schema(value_type = Object)]
     files: ProjectFiles,
-    /// Values of secrets by name, without `$`. For others the cluster keeps what it has.
+    /// Secret values, keyed by name without the `$`. Omitted secrets keep their current values.
     #[serde(default)]
     #[schema(value_type = Object)]
     secrets: BTreeMap<String, String>,
-    /// Files, or kinds of files, that are left alone, such as `settings/auth` or `webhooks`.
+    /// Files or file types to skip, such as `settings/auth` or `webhooks`.
     #[serde(default)]
     except: Vec<String>,
 }
 
-/// What a push changes, or would change.
+/// The changes that a push made, or would make in a dry run.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ProjectDifferences {
-    /// By the paths of the files.
+    /// The changes, sorted by file path.
     changes: Vec<FileChange>,
-    /// Names of secrets that neither the push brings nor the cluster has. Only a trial has some.
+    /// The secrets that are neither in the request nor in the cluster. Non-empty only in a dry run.
     missing_secrets: BTreeSet<String>,
     /// Warnings about the policies of the project, whether or not the push changes them.
     warnings: Vec<ProjectWarning>,
     revision: u64,
 }
 
-/// Gives the whole setup of the cluster as files, as it was at one revision: collections with their
-/// indexes, policies, stored queries, functions, buckets, persistent topics, webhooks, alerts and
-/// settings. They have no ids, times and revisions, and name secrets only. The code of a function
-/// is at `/admin/functions/{name}/source`.
+/// Exports the cluster's configuration as project files.
+///
+/// Returns collections and their indexes, policies, stored queries, functions, buckets, persistent
+/// topics, webhooks, alerts and settings, all read at one revision. The files contain no IDs,
+/// timestamps, revisions or secret values. Function code is available at
+/// `/admin/functions/{name}/source`.
 #[utoipa::path(
     get, path = "/admin/project", tag = "admin", operation_id = "readProject",
     responses((status = 200, body = Project), ProblemResponses)
@@ -112,18 +116,20 @@ pub(super) async fn read(
     Ok(ReadRevision::revision(revision).add_to(answer))
 }
 
-/// Gives the cluster a setup. All files are checked first, and all changes are made at one
-/// revision, or none. What has no file stays, unless `delete` says otherwise. New code of a
-/// function is uploaded before, to `/admin/functions/{name}/draft`.
+/// Applies project files to the cluster.
+///
+/// All files are validated first, and all changes are applied atomically at one revision. Resources
+/// without a file are kept unless `delete` is set. Upload new function code to
+/// `/admin/functions/{name}/draft` first.
 #[utoipa::path(
     put, path = "/admin/project", tag = "admin", operation_id = "pushProject", request_body = NewProject,
     params(
-        ("dry_run" = Option<bool>, Query, description = "`true`: says what would change, and changes nothing"),
-        ("delete" = Option<bool>, Query, description = "`true`: things without a file go, with all that they hold; settings stay"),
+        ("dry_run" = Option<bool>, Query, description = "If `true`, report the changes without applying them"),
+        ("delete" = Option<bool>, Query, description = "If `true`, delete resources that have no file, including their data. Settings are kept"),
         IdempotencyParam,
     ),
     responses(
-        (status = 200, description = "What is changed", body = ProjectDifferences),
+        (status = 200, description = "The changes", body = ProjectDifferences),
         ProblemResponses,
     )
 )]
@@ -140,8 +146,10 @@ pub(super) async fn push(
     let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     // Serde would take the last of two equal keys, and round numbers.
     engine_json::parse(&body.bytes, &engine_json::STORED)?;
-    let NewProject { files, secrets, except } = serde_json::from_slice(&body.bytes)
-        .map_err(|error| Problem::new(Code::InvalidParameter, format!("no project: {error}")))?;
+    let NewProject { files, secrets, except } =
+        serde_json::from_slice(&body.bytes).map_err(|error| {
+            Problem::new(Code::InvalidParameter, format!("invalid project: {error}"))
+        })?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let revision = view.revision();
     let wanted = WantedProject { files, secrets, deletes, except };
@@ -171,16 +179,17 @@ fn answer(
 fn check(plan: &PushPlan, is_trial: bool) -> Result<(), Problem> {
     let missing = plan.missing_secrets.iter().filter(|_| !is_trial).map(|name| {
         let message =
-            "neither the push nor the cluster has this secret: set the variable where you push";
+            "this secret is not set in the request or in the cluster; set the environment \
+             variable and push again";
         (name.clone(), message.to_owned())
     });
     let mistakes: Vec<(String, String)> = plan.mistakes.iter().cloned().chain(missing).collect();
     let Some((place, message)) = mistakes.first() else { return Ok(()) };
     let others = match mistakes.len() - 1 {
         0 => String::new(),
-        others => format!("; and {others} more, in `errors`"),
+        others => format!(" (and {others} more; see `errors`)"),
     };
-    let detail = format!("{place}: {message}{others}. Nothing was changed");
+    let detail = format!("{place}: {message}{others}. No changes were applied");
     let problem = Problem::new(Code::InvalidParameter, detail);
     Err(mistakes
         .into_iter()
@@ -220,7 +229,10 @@ async fn make(
         }
     })?;
     if begins_backups && let Err(problem) = begin_in_new_target(state).await {
-        tracing::warn!(code = problem.code().name(), "the first backup begins when it is due");
+        tracing::warn!(
+            code = problem.code().name(),
+            "cannot start the first backup now; it will run at its scheduled time"
+        );
     }
     let state = state.clone();
     panics::spawn(async move { aerodb_api_functions::remove_leftovers(&state).await });

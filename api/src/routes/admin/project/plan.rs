@@ -42,7 +42,7 @@ pub(super) static PARTS: [&dyn ProjectPart; 7] = [
     &RateLimitsProject,
 ];
 
-/// What a push does to the thing of a file.
+/// The action that a push takes on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = ProjectAction)]
@@ -52,18 +52,18 @@ pub(super) enum FileAction {
     Delete,
 }
 
-/// What a push changes by one file.
+/// The changes that a push makes for one file.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = ProjectChange)]
 pub(super) struct FileChange {
-    /// Such as `collections/notes`.
+    /// The file path, such as `collections/notes`.
     pub(super) file: String,
     pub(super) action: FileAction,
-    /// Of a change: the members that differ.
+    /// For an update, the fields that differ.
     pub(super) members: Vec<MemberChange>,
-    /// Whether a secret gets another value.
+    /// Whether the value of a secret changes.
     pub(super) new_secret: bool,
-    /// What is lost by it, if anything is.
+    /// The destructive effects of the change, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) danger: Option<String>,
 }
@@ -71,11 +71,11 @@ pub(super) struct FileChange {
 /// A warning about a policy of a project.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct ProjectWarning {
-    /// Such as `policies/notes`.
+    /// The file path, such as `policies/notes`.
     pub(super) file: String,
     /// The name of the policy.
     pub(super) policy: String,
-    /// As in `PolicyWarning`.
+    /// The warning code. See `PolicyWarning`.
     pub(super) code: &'static str,
     pub(super) message: String,
 }

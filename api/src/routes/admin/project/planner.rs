@@ -98,7 +98,8 @@ impl<'a> FilePlanner<'a> {
         for file in wanted.keys().filter(|file| !self.found.contains_key(*file)) {
             if let Some(known) = known.get(&file.to_lowercase()) {
                 let message = format!(
-                    "the cluster has {known}, in other letter case: rename the file. To have both, create this one by itself first"
+                    "the name differs only in case from {known} in the cluster; rename the file \
+                     or, to keep both, create this resource separately first"
                 );
                 self.plan.mistakes.push((file.clone(), message));
             }
@@ -113,7 +114,10 @@ impl<'a> FilePlanner<'a> {
             let is_of_kind = |file: &&&String| file.split_once('/').is_some_and(|it| it.0 == kind);
             let count = files.iter().filter(is_of_kind).count();
             if count > FILES_MAX {
-                let message = format!("there would be {count}; a cluster has at most {FILES_MAX}");
+                let message = format!(
+                    "the push would result in {count} resources of this type; the maximum is \
+                     {FILES_MAX}"
+                );
                 self.plan.mistakes.push((kind.to_owned(), message));
             }
         }
@@ -177,7 +181,7 @@ impl<'a> FilePlanner<'a> {
         };
         let drops = changes.iter().filter_map(|change| match change {
             Change::DropIndex(index) if is_in_use(&index.name) => {
-                Some(format!("the index {} goes", index.name))
+                Some(format!("drops index {}", index.name))
             }
             _ => None,
         });
@@ -185,7 +189,7 @@ impl<'a> FilePlanner<'a> {
         self.plan.catalog.extend(changes.into_iter().map(|change| (file.to_owned(), change)));
         let shown = new.file()?;
         if self.found.get(file).is_some_and(|found| shortens_history(found, &shown)) {
-            dangers.push("earlier versions of documents go".to_owned());
+            dangers.push("deletes earlier document versions".to_owned());
         }
         self.note(
             file,
@@ -218,8 +222,8 @@ impl<'a> FilePlanner<'a> {
             return Ok(());
         }
         let Some(part) = PARTS.into_iter().find(|part| part.has_file(kind, name)) else {
-            let message =
-                "no file of a project is called so; docs/guides/project-files.md lists them";
+            let message = "unrecognized project file path; see docs/guides/project-files.md for \
+                           the valid paths";
             return Err(Problem::parameter("", message));
         };
         let PlannedFile { file: shown, has_new_secret, write } =
@@ -227,7 +231,8 @@ impl<'a> FilePlanner<'a> {
         if self.differs(file, &shown, has_new_secret) {
             let opens = kind == "buckets" && shown["public"] == true;
             let was_closed = self.found.get(file).is_some_and(|found| found["public"] == false);
-            let danger = (opens && was_closed).then(|| "everybody may read its files".to_owned());
+            let danger = (opens && was_closed)
+                .then(|| "makes the bucket's files publicly readable".to_owned());
             self.note(file, &shown, has_new_secret, danger);
             self.plan.documents.push((file.to_owned(), write));
         }
@@ -259,7 +264,7 @@ impl<'a> FilePlanner<'a> {
         let danger = old
             .iter()
             .find(is_gone)
-            .map(|gone| format!("the restrictive policy {:?} binds no more", gone.name));
+            .map(|gone| format!("stops enforcing restrictive policy {:?}", gone.name));
         self.plan.catalog.extend(changes.into_iter().map(|change| (file.to_owned(), change)));
         let shown = policies::file(&new)?;
         self.note(file, &shown, false, danger);
@@ -272,7 +277,7 @@ impl<'a> FilePlanner<'a> {
         file: &str,
     ) -> Result<(), Problem> {
         let (kind, name) = file.split_once('/').unwrap_or((file, ""));
-        let mut danger = format!("{file} goes");
+        let mut danger = format!("deletes {file}");
         if kind == COLLECTIONS || kind == POLICIES {
             self.planned.policies.remove(name);
         }
@@ -280,7 +285,7 @@ impl<'a> FilePlanner<'a> {
             COLLECTIONS => {
                 if let Some(collection) = context.view.collection(name) {
                     let documents = context.view.stats(&collection)?.documents;
-                    danger = format!("the collection goes with its {documents} documents");
+                    danger = format!("drops the collection and its {documents} documents");
                 }
                 let drop = proto::DropCollection { name: name.to_owned() };
                 self.plan.catalog.push((file.to_owned(), Change::DropCollection(drop)));
@@ -295,7 +300,7 @@ impl<'a> FilePlanner<'a> {
             POLICIES => {
                 let old = self.policies.get(name).map_or(&[][..], Vec::as_slice);
                 let changes = policies::changes(name, old, &[])?;
-                danger = "all policies go".to_owned();
+                danger = "deletes all policies".to_owned();
                 self.plan.catalog.extend(changes.into_iter().map(|one| (file.to_owned(), one)));
             }
             _ => {

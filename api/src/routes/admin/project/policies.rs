@@ -27,14 +27,14 @@ fn policy_file(policy: &proto::Policy) -> Result<Value, Problem> {
 /// Reads a file.
 pub(super) fn read(file: &Value, state: &ApiState) -> Result<Vec<proto::Policy>, Problem> {
     let Some(items) = file.as_array() else {
-        return Err(Problem::parameter("", "the policies of a collection are an array"));
+        return Err(Problem::parameter("", "expected an array of policies"));
     };
     let mut policies: Vec<proto::Policy> = Vec::with_capacity(items.len());
     for (at, item) in items.iter().enumerate() {
         let policy = prepare::policy(item.to_string().as_bytes(), state.limits())
             .map_err(|error| Problem::from(error).under_path(&format!("/{at}")))?;
         if policies.iter().any(|other| other.name == policy.name) {
-            let message = format!("there are two policies called {:?}", policy.name);
+            let message = format!("duplicate policy name {:?}", policy.name);
             return Err(Problem::parameter(&format!("/{at}/name"), message));
         }
         policies.push(policy);

@@ -17,7 +17,7 @@ use crate::output::{self, CommandOutput, OutputFormat};
 use crate::server::ServerArguments;
 use crate::{backup, bench, export, import, migration, os, panics, server, supervisor};
 
-/// AeroDB: a document database that keeps its data on several machines and loses none of it
+/// AeroDB: a replicated document database with auth, REST, storage, functions and realtime
 #[derive(Debug, Parser)]
 #[command(
     name = "aerodb",
@@ -27,7 +27,8 @@ use crate::{backup, bench, export, import, migration, os, panics, server, superv
     arg_required_else_help = true
 )]
 #[command(
-    after_help = "Exit codes: 0 done, 1 the operation failed, 2 wrong usage or configuration, 3 cluster unavailable"
+    after_help = "Exit codes: 0 success, 1 operation failed, 2 invalid usage or configuration, \
+                  3 cluster unavailable"
 )]
 pub(crate) struct AerodbCli {
     #[command(flatten)]
@@ -49,7 +50,7 @@ impl AerodbCli {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Global")]
 struct GlobalArgs {
-    /// The form of results
+    /// Output format
     #[arg(
         long,
         short,
@@ -57,109 +58,109 @@ struct GlobalArgs {
         env = "AERODB_OUTPUT",
         value_enum,
         default_value = "table",
-        value_name = "FORM"
+        value_name = "FORMAT"
     )]
     output: OutputFormat,
-    /// Which log lines are written, such as info or info,aerodb_raft=debug [default: info for
-    /// servers, warn for others]
+    /// Log filter, such as info or info,aerodb_raft=debug [default: info for servers, warn for
+    /// other commands]
     #[arg(long, global = true, env = "AERODB_LOG", value_name = "FILTER")]
     log: Option<String>,
-    /// The form of log lines [default: human on a terminal, JSON otherwise]
-    #[arg(long, global = true, env = "AERODB_LOG_FORMAT", value_enum, value_name = "FORM")]
+    /// Log format [default: human on a terminal, JSON otherwise]
+    #[arg(long, global = true, env = "AERODB_LOG_FORMAT", value_enum, value_name = "FORMAT")]
     log_format: Option<LogFormat>,
 }
 
 #[derive(Debug, Subcommand)]
 enum AerodbCommand {
-    /// Run three nodes with sample data in the background, and say what to try
+    /// Start a three-node cluster with sample data in the background
     Quickstart(quickstart::QuickstartCommand),
-    /// Run one node on its own, for development
+    /// Run a single node for development
     Dev(server::DevCommand),
     /// Run one node of a cluster
     Server(Box<server::ServerCommand>),
-    /// Run a local cluster, look at a cluster, and steer it
+    /// Run a local cluster, or inspect and manage a cluster
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Print a link to the dashboard that signs in
+    /// Print a one-time sign-in link for the dashboard
     Dashboard(dashboard::DashboardCommand),
-    /// Make and show the certificates by which nodes know each other
+    /// Create and inspect node certificates for mutual TLS
     #[command(subcommand)]
     Cert(cert::CertCommand),
-    /// List, create, change, describe and drop collections
+    /// List, create, update, describe and drop collections
     #[command(subcommand)]
     Collection(collection::CollectionCommand),
     /// List, create and drop the indexes of a collection
     #[command(subcommand)]
     Index(index::IndexCommand),
-    /// List, create, drop and test policies: who may see and change which documents
+    /// Manage and test row-level security (RLS) policies
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
     /// List, set and delete rate limit rules
     #[command(subcommand)]
     RateLimit(rate_limit::RateLimitCommand),
-    /// Keep the whole setup of a cluster as files: for reviews, and for other clusters
+    /// Manage a cluster's project configuration as files
     #[command(subcommand)]
     Project(project::ProjectCommand),
-    /// Find documents of a collection; count and group them
+    /// Query, count and aggregate documents
     Query(query::QueryCommand),
-    /// Show how a query is answered, which indexes it uses, and why
+    /// Show a query's execution plan and the indexes it uses
     Explain(explain::ExplainCommand),
-    /// Change all documents of a collection that match, however many
+    /// Update all documents that match a filter
     Update(bulk::UpdateCommand),
-    /// Delete all documents of a collection that match, however many
+    /// Delete all documents that match a filter
     Delete(bulk::DeleteCommand),
-    /// Write several documents, all of them or none
+    /// Write several documents atomically
     Transaction(transaction::TransactionCommand),
-    /// Write the collections as types of a programming language
+    /// Generate type definitions from collection schemas
     #[command(subcommand)]
     Types(types::TypesCommand),
-    /// Create people who may do everything, give them new passwords, and replace keys
+    /// Manage admin accounts and rotate keys
     #[command(subcommand)]
     Admin(admin::AdminCommand),
-    /// Create, list and revoke the keys of programs
+    /// Create, list and revoke API keys
     #[command(subcommand)]
     ApiKey(api_key::ApiKeyCommand),
-    /// List who did what, and check that no entry was changed
+    /// List and verify audit log entries
     #[command(subcommand)]
     Audit(audit::AuditCommand),
-    /// Write, deploy, call and watch functions: code that runs on the nodes
+    /// Create, deploy, invoke and monitor functions
     #[command(subcommand)]
     Function(function::FunctionCommand),
     /// Compile a component for a node
     #[command(name = function::COMPILE, hide = true)]
     CompileFunction(function::CompileCommand),
-    /// Show failed and slow requests, log lines and events of all nodes
+    /// Search the request logs, server logs and events of all nodes
     Logs(node_logs::LogsCommand),
-    /// Insert the records of a file (JSON or CSV) into a collection
+    /// Import a JSON or CSV file into a collection
     Import(import::ImportCommand),
-    /// Move a whole project here: from Supabase, PostgreSQL, PocketBase or MongoDB
+    /// Migrate a project from Supabase, PostgreSQL, PocketBase or MongoDB
     Move(migration::MoveCommand),
-    /// Write the documents of a collection to a file (JSON or CSV)
+    /// Export a collection to a JSON or CSV file
     Export(export::ExportCommand),
-    /// Back a whole cluster up to a file, check backups, and restore them
+    /// Create, schedule, verify and restore backups
     #[command(subcommand)]
     Backup(backup::BackupCommand),
-    /// Name the state of now, see what has changed since, and bring collections back
+    /// Create, compare and restore snapshots
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
-    /// Prove a backup for a node
+    /// Verify a backup on behalf of a node
     #[command(name = backup::PROVE, hide = true)]
     ProveBackup,
-    /// Put load on a cluster and measure it
+    /// Run a load test against a cluster
     Bench(bench::BenchCommand),
-    /// Print a script that lets a shell complete commands
+    /// Print a shell completion script
     Completions {
-        /// The shell
+        /// Shell to generate completions for
         #[arg(value_enum)]
         shell: clap_complete::Shell,
     },
-    /// Say which version this is
+    /// Print version information
     Version,
 }
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Run a cluster of several processes on this machine; Ctrl-C stops it
+    /// Run a local multi-process cluster until Ctrl-C
     Up(supervisor::UpCommand),
     #[command(flatten)]
     Client(cluster::ClusterClientCommand),
@@ -257,7 +258,7 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         }
         AerodbCommand::Version => version::run(output),
         AerodbCommand::Server(_) | AerodbCommand::Dev(_) => {
-            anyhow::bail!("servers are not client commands")
+            anyhow::bail!("a server command cannot run as a client command")
         }
     }
 }

@@ -28,7 +28,7 @@ pub(crate) struct DataFolderLock {
 pub(crate) fn lock(dir: &Path) -> Result<DataFolderLock, UserError> {
     let unusable = |error: io::Error| {
         access_error(dir, &error.to_string()).unwrap_or_else(|| {
-            UserError::failed(format!("cannot use the folder {}", dir.display()))
+            UserError::failed(format!("cannot use directory {}", dir.display()))
                 .why(error.to_string())
         })
     };
@@ -43,15 +43,18 @@ pub(crate) fn lock(dir: &Path) -> Result<DataFolderLock, UserError> {
             }
             Err(TryLockError::WouldBlock) => {
                 return Err(UserError::failed(format!(
-                    "{} is in use, and is as it was",
+                    "{} is in use and was not modified",
                     dir.display()
                 ))
-                .why("another node runs on this folder, or a restore to it is under way")
-                .remedy("stop that one, or name another folder with --data-dir"));
+                .why(
+                    "another node is running on this directory, or a restore into it is in \
+                     progress",
+                )
+                .remedy("stop that process, or specify another directory with --data-dir"));
             }
             // Some network file systems lock no folders. RocksDB's own lock guards the data there.
             Err(TryLockError::Error(error)) => {
-                tracing::debug!(%error, "the data folder cannot be locked");
+                tracing::debug!(%error, "cannot lock the data directory");
                 break;
             }
         }
@@ -70,12 +73,12 @@ pub(crate) fn access_error(dir: &Path, reason: &str) -> Option<UserError> {
     // `chown -R` does not follow a link to the folder.
     let dir = &dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     let (user, group) = (geteuid().as_raw(), getegid().as_raw());
-    let what = format!("this node may not write to its data folder {}", dir.display());
+    let what = format!("permission denied for data directory {}", dir.display());
     let place = dir.display();
     if !dir.exists() {
         return Some(
             UserError::failed(what)
-                .why(format!("user {user} may not create it: {reason}"))
+                .why(format!("user {user} cannot create it: {reason}"))
                 .remedy(format!("sudo install -d -m 700 -o {user} -g {group} '{place}'")),
         );
     }
@@ -87,12 +90,13 @@ pub(crate) fn access_error(dir: &Path, reason: &str) -> Option<UserError> {
     Some(
         UserError::failed(what)
             .why(format!(
-                "{} belongs to {owner}, and this process runs as user {user}: {reason}",
+                "{} is owned by {owner}, but this process runs as user {user}: {reason}",
                 refused.display()
             ))
             .remedy(format!(
-                "the node's user must own all of the folder, and may read and write it: run the node as its owner, or \
-                 give it to this user: sudo chown -R {user}:{group} '{place}' && sudo chmod -R u+rwX '{place}'"
+                "the node's user must own the whole directory and have read and write access. \
+                 Run the node as the owner, or change the ownership: sudo chown -R \
+                 {user}:{group} '{place}' && sudo chmod -R u+rwX '{place}'"
             )),
     )
 }
@@ -124,7 +128,7 @@ mod tests {
         let dir = folder.path().join("data");
         let first = lock(&dir).unwrap();
         let error = lock(&dir).unwrap_err().to_string();
-        assert!(error.contains("another node runs on this folder"), "{error}");
+        assert!(error.contains("another node is running on this directory"), "{error}");
         drop(first);
         lock(&dir).unwrap();
         assert_eq!(fs::read_dir(&dir).unwrap().count(), 0, "the lock leaves no file");
@@ -156,7 +160,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let reason = "IO error: Permission denied: While opening a file";
         let error = access_error(folder.path(), reason).unwrap().to_string();
-        let owner = format!("belongs to user {}", fs::metadata(folder.path()).unwrap().uid());
+        let owner = format!("is owned by user {}", fs::metadata(folder.path()).unwrap().uid());
         assert!(error.contains(&owner) && error.contains("chown"), "{error}");
         let missing = access_error(&folder.path().join("new"), reason).unwrap().to_string();
         assert!(missing.contains("install -d") && !missing.contains("chown"), "{missing}");

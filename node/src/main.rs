@@ -1,7 +1,7 @@
-//! `aerodb`: the whole of AeroDB in one program. A node of a cluster, a local cluster, and the
-//! tools that talk to one.
+//! The `aerodb` binary: the database server, the supervisor for local clusters, and the
+//! command-line client.
 //!
-//! This crate stands outside of the replicated state: it may read clocks and draw random numbers.
+//! This crate is outside the replicated state machine, so it may use clocks and random numbers.
 #![allow(clippy::disallowed_methods)]
 
 mod backup;

@@ -131,7 +131,7 @@ pub(crate) fn raise_open_files() {
     let limit = rustix::process::getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, ..limit };
     if let Err(error) = rustix::process::setrlimit(Resource::Nofile, raised) {
-        tracing::warn!(%error, current = limit.current, "the number of open files could not be raised");
+        tracing::warn!(%error, current = limit.current, "cannot raise the open file limit");
     }
 }
 

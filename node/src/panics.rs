@@ -24,23 +24,24 @@ pub(crate) fn judge_in_node(records: RecordLog, is_silent: bool) {
         show_backtrace();
         if aerodb_engine::is_helper_thread() {
             // The thread that it helps panics next, and is judged.
-            tracing::error!(place, what, "a bug: a thread that helps with a query has panicked");
+            tracing::error!(place, what, "internal error: a query worker thread panicked");
             return;
         }
         if let Some(contained) = aerodb_api::contained_panic() {
             let request_id = contained.request_id.as_deref();
             // What it says may quote the request: records leave that out.
-            tracing::error!(request_id, place, what, "a bug: a request has panicked");
+            tracing::error!(request_id, place, what, "internal error: a request handler panicked");
             return;
         }
         let thread = std::thread::current();
-        let thread = thread.name().unwrap_or("without a name");
-        tracing::error!(place, thread, "a bug: this node has panicked and ends: {what}");
+        let thread = thread.name().unwrap_or("unnamed");
+        tracing::error!(place, thread, "internal error: the node panicked and is exiting: {what}");
         records.flush(FLUSH_TIME_MAX);
         if is_silent {
             // The last words are said all the same.
             say(format!(
-                "a bug: this node has panicked and ends: {what} ({place}, thread {thread})"
+                "internal error: the node panicked and is exiting: {what} ({place}, thread \
+                 {thread})"
             ));
         }
         std::process::abort();
@@ -51,11 +52,7 @@ pub(crate) fn judge_in_node(records: RecordLog, is_silent: bool) {
 pub(crate) fn exit_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         show_backtrace();
-        say(format!(
-            "error: a bug in this program: {}\n  why: it panicked at {}",
-            text(panic),
-            place(panic)
-        ));
+        say(format!("error: internal error: {}\n  why: panicked at {}", text(panic), place(panic)));
         os::end_process(FAILED);
     }));
 }
@@ -64,7 +61,7 @@ fn text(panic: &PanicHookInfo<'_>) -> String {
     let payload = panic.payload();
     let text = payload.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| payload.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "it does not say why".to_owned())
+        .unwrap_or_else(|| "no panic message".to_owned())
 }
 
 fn place(panic: &PanicHookInfo<'_>) -> String {
@@ -150,7 +147,7 @@ mod tests {
             let (output, last) = child(place);
             assert_eq!(output.status.signal(), Some(libc::SIGABRT), "{place}: {last}");
             assert!(
-                last.contains("this node has panicked and ends: on purpose"),
+                last.contains("the node panicked and is exiting: on purpose"),
                 "{place}: {last}"
             );
             assert!(last.contains("panics.rs:"), "{place}: {last}");
@@ -164,7 +161,7 @@ mod tests {
     fn panic_of_a_helper_thread_is_judged_on_the_helped_thread() {
         let (output, last) = child("helper");
         assert_eq!(output.status.signal(), Some(libc::SIGABRT), "{last}");
-        assert!(last.contains("and ends: the helped thread panics too"), "{last}");
+        assert!(last.contains("is exiting: the helped thread panics too"), "{last}");
     }
 
     /// A reader thread that is gone would look like the end of its file.

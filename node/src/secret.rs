@@ -31,7 +31,7 @@ impl Secret {
         let wrong = |why: String| {
             UserError::usage(format!("cannot read a key from {}", path.display()))
                 .why(why)
-                .remedy("name a file that holds the key and nothing else")
+                .remedy("specify a file that contains only the key")
         };
         let text = std::fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
         let secret = Self::new(&text);
@@ -39,7 +39,10 @@ impl Secret {
             return Err(wrong("the file is empty".into()));
         }
         if secret.0.len() > SECRET_BYTES_MAX || !is_header_safe(&secret.0) {
-            return Err(wrong("what it holds is not one line of printable characters".into()));
+            return Err(wrong(
+                "the key must be a single line of printable characters within the length limit"
+                    .into(),
+            ));
         }
         Ok(secret)
     }
@@ -73,6 +76,6 @@ mod tests {
         assert_eq!(Secret::from_file(&path).unwrap().expose(), "abc");
         std::fs::write(&path, "abc\ndef\n").unwrap();
         let error = Secret::from_file(&path).unwrap_err().to_string();
-        assert!(error.contains("one line") && !error.contains("abc"), "{error}");
+        assert!(error.contains("a single line") && !error.contains("abc"), "{error}");
     }
 }

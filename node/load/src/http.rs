@@ -83,7 +83,7 @@ impl HttpEndpoint {
     pub fn new(url: &str, headers: &[(&str, &str)]) -> Result<Self, String> {
         let rest = url
             .strip_prefix("http://")
-            .ok_or_else(|| format!("'{url}' is not a URL that begins with http://"))?;
+            .ok_or_else(|| format!("invalid URL '{url}': expected it to begin with http://"))?;
         Self::of(url, rest, 80, headers)
     }
 
@@ -98,11 +98,11 @@ impl HttpEndpoint {
     ) -> Result<Self, String> {
         let rest = url
             .strip_prefix("https://")
-            .ok_or_else(|| format!("'{url}' is not a URL that begins with https://"))?;
+            .ok_or_else(|| format!("invalid URL '{url}': expected it to begin with https://"))?;
         let endpoint = Self::of(url, rest, 443, headers)?;
         let host = endpoint.authority.rsplit_once(':').map_or("", |(host, _)| host);
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
-            .map_err(|_| format!("'{url}' has a host that no certificate is for"))?;
+            .map_err(|_| format!("invalid URL '{url}': the host is not a valid TLS server name"))?;
         Ok(Self { tls: Some(EndpointTls { config, name }), ..endpoint })
     }
 
@@ -115,14 +115,14 @@ impl HttpEndpoint {
     fn of(url: &str, rest: &str, port: u16, headers: &[(&str, &str)]) -> Result<Self, String> {
         let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         if host.is_empty() || host.contains(['@', '?', '#']) {
-            return Err(format!("'{url}' names no host"));
+            return Err(format!("invalid URL '{url}': missing or invalid host"));
         }
         let has_port = host.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
         let mut head = format!("host: {host}\r\n");
         for (name, value) in headers {
             if value.contains(|c: char| c.is_control()) {
                 return Err(format!(
-                    "the header {name} cannot be sent: its value has a control character"
+                    "invalid header {name}: the value contains a control character"
                 ));
             }
             head.push_str(&format!("{name}: {value}\r\n"));
@@ -161,7 +161,7 @@ impl<A: Api> LoadTarget for HttpTarget<A> {
 
     fn session(&self, worker: u32) -> Result<HttpSession<A>, String> {
         if self.nodes.is_empty() {
-            return Err("there are no nodes".to_owned());
+            return Err("no nodes were specified".to_owned());
         }
         let current = worker as usize % self.nodes.len();
         let (out, answer) = (Vec::new(), Vec::with_capacity(8 * 1024));

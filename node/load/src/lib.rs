@@ -1,15 +1,14 @@
-//! A load generator: many connections that send requests, by a schedule or as fast as they are
-//! answered, and note how long each took.
+//! A load generator that sends requests over many connections and records their latencies.
 //!
-//! It knows no product: a [`LoadTarget`] says how to reach one, and a [`LoadSession`] of it does
-//! one request after the other. [`http`] has a session for whatever speaks HTTP/1.1. `aerodb bench`
-//! drives AeroDB with it; `cluster-tests/compare` drives AeroDB and others, each with the same load
-//! by the same code.
+//! It is independent of the system under test: a [`LoadTarget`] opens connections, and each
+//! [`LoadSession`] sends one request at a time. [`http`] provides a session for HTTP/1.1.
+//! `aerodb bench` uses this crate to test AeroDB, and `cluster-tests/compare` uses it to run the
+//! same workload against AeroDB and other systems.
 //!
-//! With a rate the load is *open*: each request has a time at which it is meant to start, whatever
-//! happened to those before it, and its latency counts from then. So a pause shows in the figures
-//! of all the requests that it would have delayed ("no coordinated omission"). Without a rate each
-//! connection sends as fast as it is answered: *closed*.
+//! With a target rate, the load is *open-loop*: each request has a scheduled start time that does
+//! not depend on earlier requests, and its latency is measured from that time. This avoids
+//! coordinated omission, because a stall counts against every request that it delays. Without a
+//! rate, the load is *closed-loop*: a connection sends its next request when a response arrives.
 
 // This stands outside of what is simulated: it measures real time, and nothing has to be done by it
 // twice.

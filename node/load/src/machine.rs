@@ -33,7 +33,7 @@ pub fn describe() -> MachineInfo {
 impl MachineInfo {
     /// In one line.
     pub fn text(&self) -> String {
-        let cpu = self.cpu.as_deref().unwrap_or("unknown processor");
+        let cpu = self.cpu.as_deref().unwrap_or("unknown CPU");
         let kernel = self.kernel.as_deref().unwrap_or("unknown");
         format!("{} cores, {cpu}, kernel {kernel}", self.cores)
     }

@@ -115,12 +115,10 @@ impl LoadRun {
     pub fn finish(self) -> Result<Stats> {
         let mut stats = Stats::new(self.schedule.measured_from);
         for thread in self.threads {
-            stats.merge(
-                thread.join().map_err(|_| anyhow!("a thread of the load generator broke"))??,
-            );
+            stats.merge(thread.join().map_err(|_| anyhow!("a load generator thread panicked"))??);
         }
         if let Some(pacer) = self.pacer {
-            pacer.join().map_err(|_| anyhow!("the clock of the load generator broke"))?;
+            pacer.join().map_err(|_| anyhow!("the load generator's pacing thread panicked"))?;
         }
         stats.unsent += self.schedule.never_taken();
         Ok(stats)
@@ -145,7 +143,7 @@ pub async fn fill<T: LoadTarget>(target: T, documents: u64, value_bytes: u32) ->
                 let document = maker.make(None, &mut rand::rng());
                 let written = session.perform(&LoadRequest::Write { number, document }).await;
                 written.map_err(|failure| {
-                    anyhow!("document {number} cannot be written: {}", failure.code())
+                    anyhow!("cannot write document {number}: {}", failure.code())
                 })?;
             }
             Ok(())

@@ -55,13 +55,11 @@ pub(super) async fn run(command: BackupCreateCommand, output: CommandOutput) -> 
             bar.finish_and_clear();
             return Err(UserError::failed("the backup was interrupted")
                 .why(error.to_string())
-                .remedy(
-                    "run the same command again: within ten minutes it goes on where it stopped",
-                )
+                .remedy("rerun the command within ten minutes to resume the backup")
                 .into());
         }
         attempts += 1;
-        bar.suspend(|| output.hint(format!("the stream was interrupted ({error}); going on")));
+        bar.suspend(|| output.hint(format!("the stream was interrupted ({error}); resuming")));
         tokio::time::sleep(PAUSE).await;
     };
     bar.finish_and_clear();
@@ -83,7 +81,7 @@ async fn note(client: &ClusterClient, header: &BackupHeader, bytes: u64, output:
     let note = json!({"id": header.id, "revision": header.revision, "time_ms": header.time_ms, "bytes": bytes});
     let call = ApiRequest::read_with_body("/admin/backups").raw_json(note.to_string());
     if let Err(error) = client.send(&call).await {
-        output.hint(format!("the cluster could not be told of this backup: {error}"));
+        output.hint(format!("cannot record this backup in the cluster: {error}"));
     }
 }
 
@@ -213,7 +211,7 @@ async fn choose(
         }
     }
     if !answered {
-        output.hint(format!("no node answers yet at {}; trying on", client.urls().join(", ")));
+        output.hint(format!("no response yet from {}; retrying", client.urls().join(", ")));
     }
     follower
 }
@@ -226,7 +224,8 @@ fn cannot_write_to(name: &str, error: &std::io::Error) -> UserError {
     match error.kind() {
         std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
             UserError::failed(format!(
-                "there is no room left for {name}; nothing of it was kept, and the cluster is not affected"
+                "not enough disk space for {name}; the partial backup was removed, and the \
+                 cluster is not affected"
             ))
         }
         _ => UserError::failed(format!("cannot write {name}")).why(error.to_string()),

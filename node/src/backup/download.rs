@@ -29,7 +29,9 @@ pub(super) fn incoming(mut response: Response) -> (BackupDownload, impl Future<O
                 Ok(Ok(Some(piece))) => Ok(piece),
                 Ok(Ok(None)) => return,
                 Ok(Err(error)) => Err(io::Error::new(io::ErrorKind::ConnectionReset, error)),
-                Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the node has gone silent")),
+                Err(_) => {
+                    Err(io::Error::new(io::ErrorKind::TimedOut, "the node stopped responding"))
+                }
             };
             let ends = piece.is_err();
             if tx.send(piece).await.is_err() || ends {

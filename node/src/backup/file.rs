@@ -64,8 +64,8 @@ impl BackupTarget {
             false => given.to_owned(),
         };
         if path.exists() {
-            return Err(UserError::usage(format!("{} exists already", path.display()))
-                .remedy("give another name, or a folder: each backup then gets its own"));
+            return Err(UserError::usage(format!("{} already exists", path.display()))
+                .remedy("specify another file name, or a directory to generate a unique name"));
         }
         Ok(Self { path: Some(path) })
     }
@@ -113,7 +113,7 @@ impl BackupTarget {
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                return Err(cannot("another backup is writing it now".to_owned()));
+                return Err(cannot("another backup is writing to this file".to_owned()));
             }
             Err(TryLockError::Error(error)) => return Err(cannot(error.to_string())),
         }

@@ -90,7 +90,7 @@ fn find(dir: &Path) -> std::io::Result<Vec<BackupFile>> {
 /// Lists the backups in a folder.
 pub(super) fn list(dir: &Path, output: CommandOutput) -> anyhow::Result<()> {
     let found = find(dir).map_err(|error| {
-        UserError::usage(format!("cannot look into {}", dir.display())).why(error.to_string())
+        UserError::usage(format!("cannot read directory {}", dir.display())).why(error.to_string())
     })?;
     let value: Vec<_> = found.iter().map(|one| json!({
         "file": one.path, "id": one.header.id, "time": time(one.header.time_ms), "revision": one.header.revision,
@@ -101,8 +101,8 @@ pub(super) fn list(dir: &Path, output: CommandOutput) -> anyhow::Result<()> {
         if found.is_empty() {
             let dir = dir.display();
             return format!(
-                "there are no files of `aerodb backup create` in {dir}\n\nBackups that a cluster makes \
-                 by itself: aerodb backup list --from {dir}"
+                "no files from `aerodb backup create` found in {dir}\n\nTo list scheduled \
+                 backups, run: aerodb backup list --from {dir}"
             );
         }
         let mut table = TextTable::new([
@@ -114,7 +114,7 @@ pub(super) fn list(dir: &Path, output: CommandOutput) -> anyhow::Result<()> {
         ]);
         for one in &found {
             let state = match (one.is_whole, one.header.encryption()) {
-                (false, _) => "cut short",
+                (false, _) => "truncated",
                 (true, BackupEncryption::Age) => "encrypted",
                 (true, BackupEncryption::None) => "",
             };
@@ -162,10 +162,7 @@ pub(super) fn keep(
         std::fs::remove_file(path).map_err(|error| {
             UserError::failed(format!("cannot delete {}", path.display())).why(error.to_string())
         })?;
-        output.hint(format!(
-            "deleted {}, which was older than the {keep} that are kept",
-            path.display()
-        ));
+        output.hint(format!("deleted {} to keep only the newest {keep}", path.display()));
     }
     Ok(())
 }

@@ -25,7 +25,7 @@ pub(super) fn recipients(given: &[String]) -> Result<Option<BackupRecipients>, U
     });
     parsed.map_err(|error| {
         UserError::usage(error.to_string())
-            .remedy("make a pair of keys with `aerodb backup key FILE`")
+            .remedy("generate a key pair with `aerodb backup key FILE`")
     })
 }
 
@@ -75,13 +75,14 @@ pub(super) fn make(path: &Path, output: CommandOutput) -> anyhow::Result<()> {
         written.map_err(|error| {
             UserError::usage(format!("cannot write {}", path.display()))
                 .why(error.to_string())
-                .remedy("name a new file")
+                .remedy("specify a file that does not exist yet")
         })?;
     }
     let value = serde_json::json!({"secret_key": path, "public_key": public_path});
     Ok(output.result(&value, || {
         format!(
-            "{}  opens backups: keep two copies, neither beside them\n{}  encrypts them: aerodb backup create DIR --recipient {}",
+            "{}  secret key for decrypting backups: keep two copies, separate from the \
+             backups\n{}  public key for encrypting them: aerodb backup create DIR --recipient {}",
             path.display(),
             public_path.display(),
             public_path.display()

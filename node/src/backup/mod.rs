@@ -28,39 +28,39 @@ use target::{RestorePoint, TargetArgs};
 /// Back a cluster up, and restore it.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Write the state of the whole cluster to a file, while clients go on writing
+    /// Back up the whole cluster to a file without blocking writes
     Create(BackupCreateCommand),
-    /// Check a backup: every checksum, then a real restore into a scratch folder
+    /// Verify a backup's checksums and test-restore it into a temporary directory
     Verify(VerifyCommand),
-    /// Make a data folder of a backup; a node that starts on it is a cluster of one, which others
-    /// can join
+    /// Restore a backup into a data directory. A node started on it forms a single-node cluster
+    /// that other nodes can join
     Restore(Box<RestoreCommand>),
-    /// Show what a backup holds, without reading all of it
+    /// Show a backup's metadata without reading the whole file
     Info {
-        /// The backup
+        /// Backup file
         file: PathBuf,
     },
-    /// List the backups in a folder or a target, the newest first
+    /// List the backups in a directory or backup destination, newest first
     List {
-        /// A folder with files of `aerodb backup create`
+        /// Directory that contains files written by `aerodb backup create`
         #[arg(required_unless_present = "from", conflicts_with = "from")]
         folder: Option<PathBuf>,
         #[command(flatten)]
         target: TargetArgs,
     },
-    /// Have the cluster back itself up, show how it does, or end that
+    /// Configure, inspect or disable scheduled backups
     Schedule(schedule::ScheduleCommand),
-    /// Have the cluster make its next backup now
+    /// Start the next scheduled backup now
     Now(schedule::NowCommand),
     /// Delete backups
     Delete {
-        /// The backups; nothing else is deleted
+        /// Backup files to delete; other files are never deleted
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
-    /// Make a pair of keys for encrypted backups, as age-keygen does
+    /// Generate a key pair for encrypted backups, compatible with age-keygen
     Key {
-        /// The file that gets the secret key; the public one goes to FILE.pub
+        /// Output file for the secret key; the public key is written to FILE.pub
         file: PathBuf,
     },
 }
@@ -68,18 +68,18 @@ pub(crate) enum BackupCommand {
 /// Arguments of `aerodb backup create`.
 #[derive(Debug, Args)]
 pub(crate) struct BackupCreateCommand {
-    /// The file; a folder gets a file named by the time, and - is standard output. It appears once
-    /// it is whole, and the same command goes on with one that was interrupted
+    /// Output file, a directory (for a timestamped file name), or - for standard output. The file
+    /// appears only when complete; rerun the command to resume an interrupted backup
     file: PathBuf,
-    /// Encrypt it for this public key of age (age1…), or those in this file; each of several can
-    /// read it
+    /// Encrypt to this age public key (age1…), or to the keys in this file. Any one recipient can
+    /// decrypt the backup
     #[arg(long, value_name = "KEY", env = "AERODB_BACKUP_RECIPIENT", value_delimiter = ',')]
     recipient: Vec<String>,
-    /// Keep so many backups of this cluster in the folder, and delete older ones once the new one
-    /// is whole
+    /// Number of this cluster's backups to keep in the directory. Older ones are deleted after the
+    /// new backup completes
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     keep: Option<u64>,
-    /// Take the state of a node even if it cannot reach a majority: better an old backup than none
+    /// Back up a node even if it cannot reach a quorum. The backup may lack recent writes
     #[arg(long)]
     stale: bool,
     #[command(flatten)]
@@ -89,7 +89,7 @@ pub(crate) struct BackupCreateCommand {
 /// Keys for an encrypted backup.
 #[derive(Debug, Args)]
 pub(crate) struct KeyArgs {
-    /// The file with the secret key of an encrypted backup
+    /// File that contains the secret key for an encrypted backup
     #[arg(long, value_name = "FILE", env = "AERODB_BACKUP_KEY_FILE")]
     key_file: Option<PathBuf>,
 }
@@ -97,16 +97,16 @@ pub(crate) struct KeyArgs {
 /// Arguments of `aerodb backup verify`.
 #[derive(Debug, Args)]
 pub(crate) struct VerifyCommand {
-    /// The backup
+    /// Backup file
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     file: Option<PathBuf>,
     #[command(flatten)]
     target: TargetArgs,
-    /// Only the checksums: no restore, no room, no key
+    /// Verify only the checksums, which requires no disk space or key
     #[arg(long)]
     checksums: bool,
-    /// Where to restore it for the test; it needs room for all of it [default: the system's folder
-    /// for temporary files]
+    /// Directory for the test restore; needs space for the whole backup [default: the system's
+    /// temporary directory]
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
     #[command(flatten)]
@@ -116,29 +116,30 @@ pub(crate) struct VerifyCommand {
 /// Arguments of `aerodb backup restore`.
 #[derive(Debug, Args)]
 pub(crate) struct RestoreCommand {
-    /// The backup
+    /// Backup file
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     file: Option<PathBuf>,
     #[command(flatten)]
     target: TargetArgs,
-    /// The moment to go back to: a time such as 2026-12-20T09:41:00Z, or a revision [default: the
-    /// last that the target has]
+    /// Point in time to restore: a timestamp such as 2026-12-20T09:41:00Z, or a revision [default:
+    /// the latest available]
     #[arg(long, value_name = "TIME|REVISION")]
     at: Option<RestorePoint>,
-    /// The folder; empty, or not there yet
+    /// Data directory to restore into; must be empty or not exist
     #[arg(long, env = "AERODB_DATA_DIR", value_name = "DIR", required_unless_present = "into")]
     data_dir: Option<PathBuf>,
-    /// Bring one collection back into this running cluster, instead of making a folder
+    /// Restore one collection into this running cluster instead of creating a data directory
     #[arg(long, value_name = "URL", requires = "collection")]
     into: Option<String>,
-    /// The collection. Its documents replace those with the same ids; others stay
+    /// Collection to restore. Its documents replace those with the same IDs; other documents are
+    /// kept
     #[arg(long, value_name = "NAME", requires = "into")]
     collection: Option<String>,
-    /// The name that the collection gets [default: its own]
+    /// Name for the restored collection [default: the original name]
     #[arg(long = "as", value_name = "NAME", requires = "into")]
     name: Option<String>,
-    /// Where the backup is unpacked for one collection; it needs room for all of it [default: the
-    /// system's folder for temporary files]
+    /// Directory for unpacking when restoring one collection; needs space for the whole backup
+    /// [default: the system's temporary directory]
     #[arg(long, value_name = "DIR", requires = "into")]
     scratch: Option<PathBuf>,
     #[command(flatten)]
@@ -149,7 +150,9 @@ pub(crate) struct RestoreCommand {
 
 impl RestoreCommand {
     fn data_dir(&self) -> Result<&Path, UserError> {
-        self.data_dir.as_deref().ok_or_else(|| UserError::usage("name the folder with --data-dir"))
+        self.data_dir
+            .as_deref()
+            .ok_or_else(|| UserError::usage("specify the data directory with --data-dir"))
     }
 }
 
@@ -169,10 +172,11 @@ impl BackupCommand {
             None => return Ok(()),
         };
         let Some(path) = path else { return Ok(()) };
-        Err(UserError::usage(format!("{option} does not work with {}", path.display()))
-            .why("it is for the backups that a cluster makes by itself (`aerodb backup schedule`)")
+        Err(UserError::usage(format!("{option} cannot be used with {}", path.display()))
+            .why("this option applies only to scheduled backups (`aerodb backup schedule`)")
             .remedy(format!(
-                "leave it out, or name their target: aerodb backup {verb} --from TARGET {option} …"
+                "omit it, or specify the backup destination: aerodb backup {verb} --from TARGET \
+                 {option} …"
             )))
     }
 }

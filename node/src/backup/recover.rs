@@ -20,10 +20,10 @@ const CACHE_BYTES: usize = 64 << 20;
 /// Arguments of `aerodb cluster recover`.
 #[derive(Debug, Args)]
 pub(crate) struct RecoverCommand {
-    /// The data folder of a member that survived; no node runs on it
+    /// Data directory of a surviving member. The node must be stopped
     #[arg(long, env = "AERODB_DATA_DIR", value_name = "DIR")]
     data_dir: PathBuf,
-    /// Do it without asking
+    /// Skip the confirmation prompt
     #[arg(long)]
     yes: bool,
 }
@@ -32,17 +32,14 @@ pub(crate) struct RecoverCommand {
 pub(crate) fn recover(command: &RecoverCommand, output: CommandOutput) -> anyhow::Result<()> {
     let dir = &command.data_dir;
     if !dir.join("state").is_dir() {
-        return Err(UserError::usage(format!(
-            "{} is not the data folder of a node",
-            dir.display()
-        ))
-        .into());
+        return Err(
+            UserError::usage(format!("{} is not a node's data directory", dir.display())).into()
+        );
     }
-    let question = "This gives up the other members for good: none of them can take part again with its data. Go on?";
+    let question = "This permanently removes the other members: they cannot rejoin with their existing \
+         data. Continue?";
     if !command.yes && !output.confirm(question)? {
-        return Err(UserError::usage("nothing was changed")
-            .remedy("say that it is meant with --yes")
-            .into());
+        return Err(UserError::usage("nothing was changed").remedy("pass --yes to confirm").into());
     }
     let _lock = data_folder::lock(dir)?;
     let env: Arc<dyn StoreEnv> = Arc::new(RocksEnv::new(CACHE_BYTES));
@@ -51,10 +48,11 @@ pub(crate) fn recover(command: &RecoverCommand, output: CommandOutput) -> anyhow
     // Also what a vain attempt has made.
     owner::give_to_owner_of(dir, dir)?;
     let survived = recovered.map_err(|error| {
-        UserError::failed(format!("{} was not recovered, and is as it was", dir.display()))
+        UserError::failed(format!("cannot recover {}; the directory is unchanged", dir.display()))
             .why(error.to_string())
             .remedy(
-                "stop the node that runs on it; or restore a backup with `aerodb backup restore`",
+                "stop the node that is using the directory, or restore a backup with `aerodb \
+                 backup restore`",
             )
     })?;
     let value = json!({
@@ -63,9 +61,10 @@ pub(crate) fn recover(command: &RecoverCommand, output: CommandOutput) -> anyhow
     });
     Ok(output.result(&value, || {
         format!(
-            "recovered {}: its last write is revision {}, of {}\n\nWhat may be missing: writes after that, if they were \
-             acknowledged by other members and had not reached this one.\nIf another member survived too, compare: recover the \
-             one with the higher revision, and only that one.\n\nIt is a cluster of its own with one node. {}\n\n{}",
+            "recovered {}: the last write is revision {} at {}\n\nLater writes are missing if \
+             other members acknowledged them before they reached this node.\nIf another member \
+             also survived, recover only the one with the higher revision.\n\nThe directory now \
+             holds a new single-node cluster. {}\n\n{}",
             dir.display(),
             survived.revision,
             files::time(survived.time_ms),
@@ -80,5 +79,5 @@ pub(crate) async fn release(connect: &ConnectArgs, output: CommandOutput) -> any
     let answer: Value =
         connect.client()?.send(&ApiRequest::read_with_body("/cluster/release")).await?.json()?;
     Ok(output
-        .result(&answer, || "released: mail, webhooks and schedules run from now on".to_owned())?)
+        .result(&answer, || "released: email, webhooks and schedules are now enabled".to_owned())?)
 }

@@ -18,7 +18,7 @@ use crate::units;
 
 /// Shown after a restore and a recovery.
 pub(super) const HELD: &str =
-    "It sends no mail, calls no webhook and runs no schedule until you say: aerodb cluster release";
+    "Email, webhooks and schedules are suspended until you run: aerodb cluster release";
 
 /// Shown after a restore and a recovery. The folder knows the node's number: no flag names it.
 pub(super) fn how_to_start(dir: &Path) -> String {
@@ -39,7 +39,7 @@ pub(super) fn run(
     let header = backup.header().clone();
     if header.encryption() == BackupEncryption::Age && keys.is_none() {
         return Err(UserError::usage(format!("{} is encrypted", file.display()))
-            .remedy("name the file with its secret key: --key-file")
+            .remedy("specify the secret key file with --key-file")
             .into());
     }
     let dir = command.data_dir()?;
@@ -75,7 +75,8 @@ pub(super) fn into_data_dir(
 ) -> anyhow::Result<RestoredState> {
     let existed = dir.exists();
     fs::create_dir_all(dir).map_err(|error| {
-        UserError::usage(format!("cannot make the folder {}", dir.display())).why(error.to_string())
+        UserError::usage(format!("cannot create directory {}", dir.display()))
+            .why(error.to_string())
     })?;
     // A node that waits for its cluster has no data yet, and another restore may be under way.
     let _lock = data_folder::lock(dir)?;
@@ -103,7 +104,7 @@ pub(super) fn into_data_dir(
         // Deletes unfinished data: the folder is as before.
         let _ = fs::remove_dir_all(if existed { dir.join(WORKSHOP) } else { dir.to_owned() });
         let _ = fs::remove_dir_all(dir.join("content"));
-        let what = format!("{source} was not restored, and {} is as it was", dir.display());
+        let what = format!("cannot restore {source}; {} is unchanged", dir.display());
         UserError::failed(what).why(format!("{error:#}")).into()
     })
 }
@@ -127,7 +128,8 @@ impl RestoreReport<'_> {
         });
         Ok(output.result(&value, || {
             format!(
-                "made {} of the backup (revision {revision}, of {}) in {}\n\nIt is a cluster of its own with one node. {}\n\n{HELD}",
+                "restored {} from the backup (revision {revision} at {}) in {}\n\nThe directory \
+                 holds a new single-node cluster. {}\n\n{HELD}",
                 dir.display(),
                 super::files::time(time_ms),
                 units::millis(begun.elapsed().as_secs_f64() * 1e3),
@@ -157,7 +159,7 @@ fn check_empty(dir: &Path) -> Result<(), UserError> {
         Ok(entries) => entries,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         Err(error) => {
-            return Err(UserError::usage(format!("cannot look into {}", dir.display()))
+            return Err(UserError::usage(format!("cannot read directory {}", dir.display()))
                 .why(error.to_string()));
         }
     };
@@ -170,8 +172,8 @@ fn check_empty(dir: &Path) -> Result<(), UserError> {
             })?;
         } else if !KEPT.iter().any(|kept| name == *kept) {
             return Err(UserError::usage(format!("{} is not empty", dir.display()))
-                .why(format!("it holds {}", name.display()))
-                .remedy("name an empty folder: a restore replaces nothing"));
+                .why(format!("it contains {}", name.display()))
+                .remedy("specify an empty directory; a restore never overwrites data"));
         }
     }
     Ok(())

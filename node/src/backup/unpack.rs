@@ -35,11 +35,10 @@ pub(super) type BackupReader = ArchiveReader<BufReader<File>>;
 /// program can restore.
 pub(super) fn open(path: &Path) -> Result<(BackupReader, aerodb_proto::BackupSummary), UserError> {
     if path.is_dir() {
-        return Err(UserError::usage(format!("{} is a folder", path.display()))
-            .remedy("name a backup in it; `aerodb backup list` shows them"));
+        return Err(UserError::usage(format!("{} is a directory", path.display()))
+            .remedy("specify a backup file; `aerodb backup list` lists them"));
     }
-    let wrong =
-        |why: String| UserError::failed(format!("{} cannot be used", path.display())).why(why);
+    let wrong = |why: String| UserError::failed(format!("cannot use {}", path.display())).why(why);
     let file = File::open(path).map_err(|error| {
         UserError::usage(format!("cannot open {}", path.display())).why(error.to_string())
     })?;
@@ -49,10 +48,10 @@ pub(super) fn open(path: &Path) -> Result<(BackupReader, aerodb_proto::BackupSum
     let level = reader.header().feature_level;
     if level > FEATURE_LEVEL {
         return Err(wrong(format!(
-            "it is of AeroDB {}, which is newer than this one",
+            "it was created by AeroDB {}, which is newer than this binary",
             reader.header().version
         ))
-        .remedy("use the same version, or a newer one"));
+        .remedy("use that version or a newer one"));
     }
     Ok((reader, summary))
 }
@@ -64,7 +63,7 @@ pub(super) fn check_room(dir: &Path, bytes: u64) -> Result<(), UserError> {
     match free >= bytes {
         true => Ok(()),
         false => Err(UserError::failed(format!(
-            "there is not enough room in {}: {} are free, and the backup takes {}",
+            "not enough disk space in {}: {} available, {} required",
             dir.display(),
             units::bytes(free),
             units::bytes(bytes)
@@ -151,13 +150,13 @@ impl UnpackOptions<'_> {
         let part = backup.part()?.filter(|part| Some(part) == entry.part.as_ref());
         let part = part.ok_or_else(|| Error::Damaged {
             place: "its directory".to_owned(),
-            what: "the place of another part".to_owned(),
+            what: "a part has an unexpected location".to_owned(),
         })?;
         let path = match part.name.strip_prefix(STATE).filter(|name| is_plain(name)) {
             Some(name) => Some(files.join(name)),
             None => content_path(&part.name, self.state)?,
         };
-        let path = path.ok_or_else(|| Error::Newer(format!("it has a part {:?}", part.name)))?;
+        let path = path.ok_or_else(|| Error::Newer(format!("unknown part {:?}", part.name)))?;
         let mut file = BufWriter::with_capacity(BUFFER_BYTES, File::create_new(path)?);
         backup.extract(&part, self.keys, &mut file)?;
         file.flush()?;

@@ -17,7 +17,8 @@ pub(super) fn run(
     command: &VerifyCommand,
     output: CommandOutput,
 ) -> anyhow::Result<()> {
-    let bad = |why: String| UserError::failed(format!("{} is not good", file.display())).why(why);
+    let bad =
+        |why: String| UserError::failed(format!("{} failed verification", file.display())).why(why);
     let keys = keys::identities(&command.key)?;
     let (mut reader, _) = unpack::open(file)?;
     let header = reader.header().clone();
@@ -29,14 +30,19 @@ pub(super) fn run(
     let mut checked = vec!["checksums"];
     if !command.checksums {
         if header.encryption() == BackupEncryption::Age && keys.is_none() {
-            return Err(UserError::usage("the backup is encrypted, and a restore needs its key")
-                .why("all checksums hold")
-                .remedy("name the key with --key-file, or check no more than the checksums with --checksums")
-                .into());
+            return Err(UserError::usage(
+                "the backup is encrypted, and the test restore requires its key",
+            )
+            .why("all checksums match")
+            .remedy(
+                "specify the key with --key-file, or verify only the checksums with \
+                     --checksums",
+            )
+            .into());
         }
         let scratch = command.scratch.clone().unwrap_or_else(std::env::temp_dir);
         unpack::check_room(&scratch, header.content_bytes)
-            .map_err(|error| error.remedy("name another folder with --scratch"))?;
+            .map_err(|error| error.remedy("specify another directory with --scratch"))?;
         let folder = tempfile::Builder::new().prefix("aerodb-verify-").tempdir_in(&scratch)?;
         let (path, state) = (file, folder.path().join("state"));
         let unpacking = UnpackOptions { path, keys: keys.as_ref(), state: &state, durable: false };
@@ -45,7 +51,7 @@ pub(super) fn run(
         let digest = engine.view()?.collections_digest().map_err(|error| bad(error.to_string()))?;
         if digest != summary.digest {
             return Err(bad(format!(
-                "restored, its documents have the digest {digest}, not {}",
+                "the restored documents have digest {digest}, expected {}",
                 summary.digest
             ))
             .into());
@@ -58,12 +64,12 @@ pub(super) fn run(
     });
     Ok(output.result(&value, || {
         let what = if command.checksums {
-            "every checksum holds"
+            "all checksums match"
         } else {
-            "every checksum holds, and it restores"
+            "all checksums match and the test restore succeeded"
         };
         format!(
-            "{} is good: {what} ({}, revision {})",
+            "verified {}: {what} ({}, revision {})",
             file.display(),
             units::bytes(header.content_bytes),
             header.revision

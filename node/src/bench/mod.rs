@@ -54,7 +54,7 @@ fn watch(running: &LoadRun, output: CommandOutput) {
         set_progress_message(
             &bar,
             &format!(
-                "{phase}: {} requests answered, {}/s",
+                "{phase}: {} requests completed, {}/s",
                 units::count(now.1),
                 units::count(rate as u64)
             ),

@@ -16,65 +16,64 @@ use crate::units;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum BenchMode {
-    /// Replace documents, each write acknowledged by a majority
+    /// Replace documents; each write is acknowledged by a quorum
     Write,
     /// Insert new documents
     Insert,
-    /// Read documents, linearizable
+    /// Read documents with linearizable consistency
     Read,
-    /// Read documents from whichever node is asked, as old as it has them
+    /// Read documents from any node's local state, which may be stale
     StaleRead,
-    /// Linearizable reads and replacing writes
+    /// Mix linearizable reads with writes that replace documents
     Mixed,
 }
 
 /// How documents are chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum KeysArg {
-    /// A few documents most of the time, as real users do
+    /// Skewed distribution: a few documents receive most requests
     Zipfian,
-    /// All alike
+    /// All documents are equally likely
     Uniform,
 }
 
 /// Arguments of `aerodb bench`.
 #[derive(Debug, Args)]
 pub(crate) struct BenchCommand {
-    /// Kind of requests
+    /// Workload type
     #[arg(long, short, value_enum, default_value = "mixed")]
     mode: BenchMode,
-    /// Connections; spread over all nodes that --url names
+    /// Number of connections, distributed across the nodes in --url
     #[arg(long, short, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     connections: u32,
-    /// Requests a second that are meant to start, ready or not [default: as fast as they are
-    /// answered]
+    /// Target requests per second (open loop) [default: as fast as the cluster responds]
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
-    /// How long to measure
+    /// Duration of the measurement
     #[arg(long, short, value_name = "TIME", default_value = "30s", value_parser = units::parse_duration)]
     duration: Duration,
-    /// How long to run before measuring
+    /// Warm-up time before the measurement
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = units::parse_duration)]
     warmup: Duration,
-    /// How long one request may take
+    /// Timeout for each request
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = units::parse_duration)]
     timeout: Duration,
-    /// How many documents there are
+    /// Number of documents
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     documents: u64,
-    /// How big a document is, as JSON
+    /// Size of each document as JSON, in bytes
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = clap::value_parser!(u32).range(64..=1_000_000))]
     value_bytes: u32,
-    /// How documents are chosen
+    /// Key distribution
     #[arg(long, value_enum, default_value = "zipfian")]
     keys: KeysArg,
-    /// With --mode mixed: how many of 100 requests are reads
+    /// Percentage of requests that are reads, with --mode mixed
     #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u8).range(0..=100))]
     reads: u8,
-    /// The collection that is used; created if there is none
+    /// Collection to use; created if it does not exist
     #[arg(long, value_name = "NAME", default_value = "bench")]
     collection: String,
-    /// Threads of the load generator itself
+    /// Number of load generator threads
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=256))]
     threads: u32,
     #[command(flatten)]
@@ -116,11 +115,13 @@ impl BenchSettings {
     pub(super) fn from_command(command: &BenchCommand) -> Result<Self, UserError> {
         if command.rate.is_some_and(|rate| !rate.is_finite() || rate <= 0.0 || rate > 10_000_000.0)
         {
-            return Err(UserError::usage("--rate is not a number of requests a second")
-                .remedy("leave it out for as many as go"));
+            return Err(UserError::usage(
+                "invalid --rate: expected a positive number of requests per second",
+            )
+            .remedy("omit --rate to send requests as fast as possible"));
         }
         if command.duration.is_zero() {
-            return Err(UserError::usage("--duration is nothing"));
+            return Err(UserError::usage("--duration must be greater than zero"));
         }
         let options = command.connect.options(&|name| std::env::var(name).ok())?;
         Ok(Self {

@@ -43,9 +43,9 @@ impl BenchReport<'_> {
         let load = self.settings;
         let pace = match load.rate {
             Some(rate) => {
-                format!("{} requests/s meant to start (open loop)", units::count(rate as u64))
+                format!("target rate {} requests/s (open loop)", units::count(rate as u64))
             }
-            None => "as fast as answered (closed loop)".to_owned(),
+            None => "unthrottled (closed loop)".to_owned(),
         };
         let mut text = format!(
             "{} connections to {}, {pace}, {} documents of {}, {} after {} of warm-up\n{}\n\n{}",
@@ -68,7 +68,8 @@ impl BenchReport<'_> {
         }
         if self.stats.unsent > 0 {
             text.push_str(&format!(
-                "\n\n{} requests could not be sent at all: the rate is more than the cluster, or this many connections, can take",
+                "\n\n{} requests were not sent: the rate exceeds the capacity of the cluster or \
+                 of this number of connections",
                 units::count(self.stats.unsent)
             ));
         }

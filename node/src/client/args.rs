@@ -33,25 +33,25 @@ const QUERY_WAIT: Duration = Duration::from_secs(15);
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct ConnectArgs {
-    /// A node of the cluster, any one; give several and the others are used when one is away
-    /// [default: the node of this machine, or what listens on its ports 7400 to 7403]
+    /// URL of any node. Specify several for failover [default: this machine's node, or local ports
+    /// 7400 to 7403]
     #[arg(long, env = "AERODB_URL", value_name = "URL", value_delimiter = ',')]
     pub(crate) url: Vec<String>,
-    /// The configuration of the node of this machine, which tells its address, its CA and, without
-    /// --url, the service key [default: /etc/aerodb/aerodb.toml, for those who may read it]
+    /// Configuration file of the local node. Supplies its URL, its CA and, without --url, the
+    /// service key [default: /etc/aerodb/aerodb.toml, if readable]
     #[arg(long, env = "AERODB_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The token or API key [default: AERODB_TOKEN, then AERODB_SERVICE_KEY, from the environment]
+    /// Access token or API key [default: the AERODB_TOKEN or AERODB_SERVICE_KEY environment
+    /// variable, in that order]
     #[arg(long, value_name = "TOKEN")]
     token: Option<String>,
-    /// A file that holds the token
+    /// File that contains the token
     #[arg(long, env = "AERODB_TOKEN_FILE", value_name = "FILE", conflicts_with = "token")]
     token_file: Option<PathBuf>,
-    /// The CA that has signed the certificate of https:// nodes, as a PEM file [default: the CAs
-    /// that this machine trusts]
+    /// PEM file with the CA certificate for https:// nodes [default: the system trust store]
     #[arg(long, env = "AERODB_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// How long one request may take, retries on other nodes included [default: 30s, and 45s for
+    /// Timeout for each request, including retries on other nodes [default: 30s, or 45s for
     /// queries]
     #[arg(long, env = "AERODB_REQUEST_TIMEOUT", value_name = "TIME", value_parser = units::parse_duration)]
     request_timeout: Option<Duration>,
@@ -171,22 +171,22 @@ impl ConnectArgs {
 /// path is added.
 fn base_url(text: &str) -> Result<String, UserError> {
     let wrong = |why: &str| {
-        UserError::usage(format!("'{text}' is not the URL of a node"))
+        UserError::usage(format!("invalid node URL '{text}'"))
             .why(why)
-            .remedy("write it like http://127.0.0.1:7401")
+            .remedy("use a URL such as http://127.0.0.1:7401")
     };
     let full = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
     let url = reqwest::Url::parse(&full).map_err(|error| wrong(&error.to_string()))?;
     if !["http", "https"].contains(&url.scheme()) {
-        return Err(wrong("nodes speak http and https"));
+        return Err(wrong("the scheme must be http or https"));
     }
     if url.host_str().is_none_or(str::is_empty) || url.query().is_some() || url.fragment().is_some()
     {
-        return Err(wrong("it needs a host and port and nothing after the path"));
+        return Err(wrong("the URL must have a host and no query string or fragment"));
     }
     if !url.username().is_empty() || url.password().is_some() {
         return Err(wrong(
-            "it has a user name in it; tokens are given with --token or AERODB_TOKEN",
+            "the URL must not contain credentials; pass the token with --token or AERODB_TOKEN",
         ));
     }
     Ok(url.as_str().trim_end_matches('/').to_owned())

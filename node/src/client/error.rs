@@ -26,7 +26,8 @@ pub(crate) enum Error {
     },
     /// The connection broke after the request was sent, and repeating it would not be safe.
     #[error(
-        "it is not known whether this was done: {why} ({url})\n  do:  look whether it was done before you repeat it"
+        "the outcome of the request is unknown: {why} ({url})\n  do:  check whether it was \
+         applied before you retry"
     )]
     OutcomeUnknown {
         /// The node that was asked.
@@ -59,15 +60,18 @@ impl Error {
 
 fn unavailable(tried: &[(String, String)], waited: Duration) -> String {
     let mut text = format!(
-        "no node could take the request (tried for {})",
+        "no node could handle the request (tried for {})",
         units::millis(waited.as_secs_f64() * 1e3)
     );
     for (url, why) in tried {
         text.push_str(&format!("\n  {url}: {}", why.replace('\n', "\n    ")));
     }
     text.push_str(match tried.iter().any(|(_, why)| why == TIMED_OUT) {
-        true => "\n  do:  give it more time with --request-timeout, or ask for less",
-        false => "\n  do:  see that the cluster runs (`aerodb cluster up`), and name its nodes with --url",
+        true => "\n  do:  increase --request-timeout, or request less data",
+        false => {
+            "\n  do:  check that the cluster is running (`aerodb cluster up`), and specify its \
+             nodes with --url"
+        }
     });
     text
 }
@@ -138,15 +142,16 @@ impl Problem {
     fn hint(&self) -> Option<&'static str> {
         match self.status {
             400 if self.code.as_deref() == Some("query_too_expensive") => Some(
-                "see with `aerodb explain` what it looks at, and make an index for its filter (`aerodb index create`)",
+                "inspect the query plan with `aerodb explain`, and create an index for the \
+                 filter (`aerodb index create`)",
             ),
             401 => Some(
-                "give a token that is not revoked: --token, AERODB_TOKEN, AERODB_SERVICE_KEY, or --token-file; on the machine of a node, root \
-                 needs none",
+                "provide a valid token with --token, --token-file, AERODB_TOKEN or \
+                 AERODB_SERVICE_KEY; root on a node's machine needs no token",
             ),
-            403 => Some("use a token that is allowed to do this; a service key is"),
+            403 => Some("use a token with the required permission, such as a service key"),
             409 if self.code.as_deref() == Some("policy_exists") => {
-                Some("replace it with --replace")
+                Some("use --replace to replace it")
             }
             _ => None,
         }
@@ -158,7 +163,7 @@ impl fmt::Display for Problem {
         match (&self.title, &self.detail) {
             (Some(title), Some(detail)) => write!(f, "{title}: {detail}")?,
             (Some(text), None) | (None, Some(text)) => f.write_str(text)?,
-            (None, None) => f.write_str("the node refused")?,
+            (None, None) => f.write_str("the node rejected the request")?,
         }
         write!(f, " ({}, HTTP {}", self.code(), self.status)?;
         if let Some(id) = &self.request_id {

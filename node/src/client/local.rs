@@ -92,8 +92,7 @@ impl LocalSettings {
     pub(crate) fn node(&self) -> Result<LocalNode, UserError> {
         let http_addr = self.layer.http_addr.as_deref().unwrap_or(HTTP_ADDR_DEFAULT);
         let http_addr = address::to_bind(http_addr).map_err(|why| {
-            UserError::usage(format!("http_addr in {} is not an address", self.file.display()))
-                .why(why)
+            UserError::usage(format!("invalid http_addr in {}", self.file.display())).why(why)
         })?;
         let cert_dir = self.layer.cert_dir.as_deref();
         let Some(domain) = self.domain() else {

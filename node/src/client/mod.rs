@@ -94,7 +94,7 @@ impl ApiResponse {
     /// Reads the body as JSON.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_slice(&self.body)
-            .map_err(|error| Error::Strange(format!("the answer is not as expected: {error}")))
+            .map_err(|error| Error::Strange(format!("unexpected response: {error}")))
     }
 }
 
@@ -107,8 +107,8 @@ impl ClusterClient {
         if let Some(token) = &options.token
             && !secret::is_header_safe(token.expose())
         {
-            return Err(UserError::usage("the token cannot be sent")
-                .why("it has spaces or characters that are not printable ASCII in it"));
+            return Err(UserError::usage("invalid token")
+                .why("it must contain only printable ASCII characters and no spaces"));
         }
         // A node is talked to directly: the proxy of a browser has no business with the keys of a
         // database, and a redirect would send them to another address.
@@ -125,7 +125,7 @@ impl ClusterClient {
             .user_agent(concat!("aerodb/", env!("CARGO_PKG_VERSION")))
             .build()
             .map_err(|error| {
-                UserError::failed("cannot make an HTTP client").why(error.to_string())
+                UserError::failed("cannot create an HTTP client").why(error.to_string())
             })?;
         Ok(Self { http, options, current: AtomicUsize::new(0) })
     }
@@ -223,7 +223,7 @@ impl ClusterClient {
                         (problem.to_string(), retry_after)
                     }
                     AttemptOutcome::NotSent(why) | AttemptOutcome::Unknown(why) => (why, None),
-                    AttemptOutcome::Done(_) => ("it gave no answer".to_owned(), None),
+                    AttemptOutcome::Done(_) => ("no response".to_owned(), None),
                 },
                 Err(_) => (retry::TIMED_OUT.to_owned(), None),
             };

@@ -16,7 +16,7 @@ const RETRY_AFTER_LONGEST: Duration = Duration::from_secs(10);
 const PROBLEM_BYTES_MAX: usize = 1 << 20;
 
 /// Message for a node that did not answer in time.
-pub(super) const TIMED_OUT: &str = "it did not answer in time";
+pub(super) const TIMED_OUT: &str = "the request timed out";
 
 /// Result of one attempt at one node.
 pub(super) enum AttemptOutcome {
@@ -83,11 +83,10 @@ pub(super) fn root_cause(error: &reqwest::Error) -> String {
     }
     match tls(cause) {
         Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "this machine does not trust the CA of its certificate: name that CA with --ca"
-                .to_owned()
+            "its certificate is signed by an untrusted CA: specify the CA with --ca".to_owned()
         }
         Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
-            "it does not speak HTTPS: begin the URL with http://".to_owned()
+            "the server does not support HTTPS: use an http:// URL".to_owned()
         }
         _ => cause.to_string(),
     }

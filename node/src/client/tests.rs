@@ -173,10 +173,7 @@ async fn client_timeout_error_names_the_request_timeout_flag() {
     let error = client(&[&node.url]).send(&call).await.unwrap_err();
     assert_eq!(error.exit(), Exit::Unavailable);
     let text = error.to_string();
-    assert!(
-        text.contains("did not answer in time") && text.contains("--request-timeout"),
-        "{text}"
-    );
+    assert!(text.contains("the request timed out") && text.contains("--request-timeout"), "{text}");
 }
 
 #[tokio::test]

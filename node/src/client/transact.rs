@@ -210,15 +210,16 @@ fn may_hold_later(body: &RawValue, problem: &Problem) -> Result<(), UserError> {
         if_revision: Option<u64>,
     }
     let never = |why: String| {
-        let remedy = "read again, then retry, which --read with --build does by itself";
-        UserError::failed(format!("not tried again: {why} ({remedy})"))
+        let remedy =
+            "read the documents again and retry; --read with --build does this automatically";
+        UserError::failed(format!("not retried: {why} ({remedy})"))
     };
     let index = problem.body["index"].as_u64().and_then(|index| usize::try_from(index).ok());
     let body: SentTransaction =
         serde_json::from_str(body.get()).map_err(|error| never(error.to_string()))?;
     if let Some(revision) = body.read_revision {
         return Err(never(format!(
-            "it rests on what was read at revision {revision}, and that is no longer so"
+            "the transaction depends on data that has changed since revision {revision}"
         )));
     }
     // A node that does not say which operation it was may mean any of them.
@@ -227,16 +228,14 @@ fn may_hold_later(body: &RawValue, problem: &Problem) -> Result<(), UserError> {
         None => body.operations.iter().collect(),
     };
     match meant.into_iter().find_map(|operation| operation.if_revision) {
-        Some(revision) => {
-            Err(never(format!("its document is not at revision {revision}, and will not be again")))
-        }
+        Some(revision) => Err(never(format!("the document is no longer at revision {revision}"))),
         None => Ok(()),
     }
 }
 
 fn given_up(error: Error, attempts: u32) -> anyhow::Error {
     let advice = UserError::failed(format!(
-        "given up after {}; nothing was written",
+        "gave up after {}; nothing was written",
         units::plural(attempts.into(), "attempt")
     ));
     anyhow::Error::from(error).context(advice)
@@ -320,7 +319,7 @@ mod tests {
             vec![seen(7, 1), say(409, CONFLICT), seen(8, 1), say(409, CONFLICT), say(200, "{}")];
         let node = FakeNode::start(script).await;
         let error = transact(&client(&[&node.url]), &[place("a")], 1, count).await.unwrap_err();
-        assert!(error.to_string().contains("given up after 2 attempts"), "{error}");
+        assert!(error.to_string().contains("gave up after 2 attempts"), "{error}");
         assert_eq!(node.count(), 4);
 
         let taken = r#"{"title":"Value taken","code":"unique_violation","index":0}"#;
@@ -355,11 +354,11 @@ mod tests {
         for (body, why) in [
             (
                 r#"{"operations":[{"op":"delete","collection":"c","id":"a","if_revision":3}]}"#,
-                "not at revision 3",
+                "no longer at revision 3",
             ),
             (
                 r#"{"read_revision":3,"operations":[{"op":"delete","collection":"c","id":"a"}]}"#,
-                "read at revision 3",
+                "changed since revision 3",
             ),
         ] {
             let node = FakeNode::start(vec![say(409, CONFLICT), say(200, "{}")]).await;

@@ -35,7 +35,7 @@ impl TrustedCas {
         let named = certificates(&WatchedFile::read(path.to_owned())?)?;
         let trusted = Self::only(named);
         trusted.roots().map_err(|error| {
-            UserError::usage(format!("{} cannot be used", path.display())).why(error.to_string())
+            UserError::usage(format!("cannot use {}", path.display())).why(error.to_string())
         })?;
         Ok(trusted)
     }
@@ -63,17 +63,18 @@ impl TrustedCas {
     /// TLS of connections to nodes, for every client of this program. `protocols` are offered in
     /// this order.
     pub(crate) fn client_config(&self, protocols: &[&str]) -> Result<ClientConfig, UserError> {
-        let failed =
-            |error: rustls::Error| UserError::failed("TLS cannot be set up").why(error.to_string());
+        let failed = |error: rustls::Error| {
+            UserError::failed("cannot initialize TLS").why(error.to_string())
+        };
         let mut roots = self.roots().map_err(failed)?;
         if self.of_machine {
             let found = rustls_native_certs::load_native_certs();
             roots.add_parsable_certificates(found.certs);
             if roots.is_empty() {
                 let why = found.errors.first().map(ToString::to_string);
-                return Err(UserError::failed("this machine has no list of CAs")
-                    .why(why.unwrap_or_else(|| "none is installed".to_owned()))
-                    .remedy("name the CA of the nodes with --ca"));
+                return Err(UserError::failed("cannot load the system trust store")
+                    .why(why.unwrap_or_else(|| "no CA certificates are installed".to_owned()))
+                    .remedy("specify the nodes' CA with --ca"));
             }
         }
         let config = ClientConfig::builder_with_provider(provider())

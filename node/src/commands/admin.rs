@@ -28,14 +28,13 @@ const GENERATED_CHARS: usize = 20;
 /// Commands for admins.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AdminCommand {
-    /// Create a user with the role admin
+    /// Create an admin account
     Create(NewAdminArgs),
-    /// Give a user a new password, and sign them out everywhere
+    /// Reset a user's password and revoke all their sessions
     ResetPassword(AdminArgs),
-    /// Replace the keys that sign tokens, links and signed URLs
+    /// Rotate the keys that sign tokens, email links and signed URLs
     RotateKeys(RotateKeysArgs),
-    /// Make a service key without having one, on the machine of a node and as root: after all were
-    /// lost
+    /// Create a service key without an existing key. Run this as root on a node's machine
     NewServiceKey(NewServiceKeyArgs),
 }
 
@@ -44,7 +43,7 @@ pub(crate) enum AdminCommand {
 pub(crate) struct NewAdminArgs {
     #[command(flatten)]
     admin: AdminArgs,
-    /// What the admin may do: owner, developer, support or viewer
+    /// Operator role: owner, developer, support or viewer
     #[arg(long, value_name = "ROLE", default_value = "owner")]
     role: String,
 }
@@ -52,7 +51,7 @@ pub(crate) struct NewAdminArgs {
 /// How keys are replaced.
 #[derive(Debug, Args)]
 pub(crate) struct RotateKeysArgs {
-    /// End all sessions, mailed links and signed URLs: after a leak
+    /// Also revoke all sessions, email links and signed URLs, for example after a leak
     #[arg(long)]
     revoke: bool,
     #[command(flatten)]
@@ -62,10 +61,10 @@ pub(crate) struct RotateKeysArgs {
 /// The admin.
 #[derive(Debug, Args)]
 pub(crate) struct AdminArgs {
-    /// The address that they sign in with
+    /// Email address of the account
     email: String,
-    /// A file that holds the password [default: AERODB_ADMIN_PASSWORD, or a new one that is shown
-    /// once]
+    /// File that contains the password [default: AERODB_ADMIN_PASSWORD, or a generated password
+    /// that is shown once]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
     #[command(flatten)]
@@ -96,9 +95,9 @@ impl FirstAdmin {
     pub(crate) fn summary_line(&self) -> String {
         match &self.password {
             Some(password) => {
-                format!("{}, password {}   (shown this once)", self.email, password.expose())
+                format!("{}, password {}   (shown only once)", self.email, password.expose())
             }
-            None => format!("{}, with the password that {PASSWORD_VARIABLE} has", self.email),
+            None => format!("{}, with the password from {PASSWORD_VARIABLE}", self.email),
         }
     }
 }
@@ -143,8 +142,13 @@ async fn rotate_keys(args: &RotateKeysArgs, output: CommandOutput) -> anyhow::Re
     client.send(&secret).await?;
     Ok(output.result(&json!({ "revoked": args.revoke }), || {
         match args.revoke {
-            true => "the keys are replaced: all sessions end within an hour, links and signed URLs ended now",
-            false => "the keys are replaced; sessions, links and signed URLs go on",
+            true => {
+                "rotated the keys: email links and signed URLs are now invalid, and all sessions \
+                 expire within an hour"
+            }
+            false => {
+                "rotated the keys; existing sessions, email links and signed URLs remain valid"
+            }
         }
         .to_owned()
     })?)
@@ -184,7 +188,7 @@ pub(crate) async fn run(command: AdminCommand, output: CommandOutput) -> anyhow:
         let done = if role.is_some() { "created the admin" } else { "changed the password of" };
         let shown = match given {
             Some(_) => String::new(),
-            None => format!("\npassword: {}\nIt is shown here only.", password.expose()),
+            None => format!("\npassword: {}\nIt will not be shown again.", password.expose()),
         };
         format!("{done} {}{shown}", args.email)
     })?)
@@ -199,8 +203,8 @@ async fn find(client: &ClusterClient, email: &str) -> anyhow::Result<String> {
     let user = { users }.find(|user| user["email"] == wanted.as_str());
     let id = user.and_then(|user| user["id"].as_str()).map(str::to_owned);
     Ok(id.ok_or_else(|| {
-        UserError::failed(format!("there is no user with the address {email}"))
-            .remedy("create one: aerodb admin create")
+        UserError::failed(format!("no user has the email address {email}"))
+            .remedy("create an admin with `aerodb admin create`")
     })?)
 }
 

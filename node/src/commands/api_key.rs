@@ -12,16 +12,16 @@ const KEYS: &str = "/admin/api-keys";
 /// Commands for keys.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ApiKeyCommand {
-    /// Create a key; a secret one is shown once
+    /// Create an API key. Secret keys are shown only once
     Create(ApiKeyCreateCommand),
-    /// List all keys: publishable ones whole, the others by their ids
+    /// List API keys. Publishable keys are shown in full, secret keys by ID
     List {
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Revoke a key: from then on nobody gets in with it
+    /// Revoke an API key
     Revoke {
-        /// The key's id, as the list has it
+        /// Key ID, as shown by `aerodb api-key list`
         id: String,
         #[command(flatten)]
         connect: ConnectArgs,
@@ -31,18 +31,19 @@ pub(crate) enum ApiKeyCommand {
 /// The key to create.
 #[derive(Debug, Args)]
 pub(crate) struct ApiKeyCreateCommand {
-    /// Purpose of the key, in your words
+    /// Descriptive name for the key
     name: String,
-    /// Kind of the key
+    /// Key type
     #[arg(long, short, value_enum)]
     kind: ApiKeyKindArg,
-    /// A collection that a scoped key is for (repeatable) [default: all]
+    /// Collection that a scoped key can access (repeatable) [default: all]
     #[arg(long = "collection", short, value_name = "NAME")]
     collections: Vec<String>,
-    /// Operations of a scoped key: select, insert, update, delete (repeatable) [default: all]
+    /// Operation that a scoped key can perform: select, insert, update or delete (repeatable)
+    /// [default: all]
     #[arg(long = "operation", value_name = "NAME")]
     operations: Vec<String>,
-    /// When it ends, such as 2027-01-31T12:00:00Z
+    /// Expiration time, such as 2027-01-31T12:00:00Z
     #[arg(long, value_name = "TIME")]
     expires_at: Option<String>,
     #[command(flatten)]
@@ -52,11 +53,11 @@ pub(crate) struct ApiKeyCreateCommand {
 /// Kind of a key.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum ApiKeyKindArg {
-    /// For web pages and apps: who has it is an anonymous caller
+    /// For web pages and apps; grants only anonymous access
     Publishable,
-    /// For some collections and operations
+    /// Restricted to specific collections and operations
     Scoped,
-    /// Everything
+    /// Full access
     Service,
 }
 
@@ -66,8 +67,10 @@ pub(crate) async fn run(command: ApiKeyCommand, output: CommandOutput) -> anyhow
         ApiKeyCommand::Create(command) => {
             let made: Value = command.connect.client()?.send(&call(&command)?).await?.json()?;
             let note = match command.kind {
-                ApiKeyKindArg::Publishable => "It is public: `aerodb api-key list` shows it, too.",
-                ApiKeyKindArg::Scoped | ApiKeyKindArg::Service => "It is shown here only.",
+                ApiKeyKindArg::Publishable => {
+                    "This key is public. You can view it again with `aerodb api-key list`."
+                }
+                ApiKeyKindArg::Scoped | ApiKeyKindArg::Service => "It will not be shown again.",
             };
             Ok(output.result(&made, || format!("{}\n{note}", cell(made.get("key"))))?)
         }

@@ -18,9 +18,9 @@ const KEY_ID_CHARS_SHOWN: usize = 12;
 /// Commands for the audit log.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuditCommand {
-    /// List who did what, the newest first
+    /// List audit log entries, newest first
     List(AuditListCommand),
-    /// Check that no entry was changed or removed, from the oldest one on
+    /// Verify that no entry has been modified or removed, starting from the oldest
     Verify {
         #[command(flatten)]
         connect: ConnectArgs,
@@ -30,22 +30,22 @@ pub(crate) enum AuditCommand {
 /// The entries to show.
 #[derive(Debug, Args)]
 pub(crate) struct AuditListCommand {
-    /// Only this action, such as sign_in or policy_changed
+    /// Filter by action, such as sign_in or policy_changed
     #[arg(long, value_name = "NAME")]
     action: Option<String>,
-    /// Only what this caller did: `user` and an id, or the id of a key
+    /// Filter by actor: `user` followed by a user ID, or an API key ID
     #[arg(long, value_name = "ID")]
     actor: Option<String>,
-    /// Only what was done to the user, key or collection with this id or name
+    /// Filter by the ID or name of the affected user, key or collection
     #[arg(long, value_name = "ID")]
     target: Option<String>,
-    /// Not before this time, such as 2026-12-20T12:00:00Z
+    /// Show entries at or after this time, such as 2026-12-20T12:00:00Z
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Before this time
+    /// Show entries before this time
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// The newest entries, at most
+    /// Maximum number of entries to show, counting from the newest
     #[arg(long, default_value_t = 50, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000))]
     limit: u64,
     #[command(flatten)]
@@ -142,13 +142,15 @@ async fn verify(connect: &ConnectArgs, output: CommandOutput) -> anyhow::Result<
         let part: VerifiedPart = client.send(&request).await?.json()?;
         entries += part.entries;
         if let Some(ReportedFault { sequence, reason }) = part.fault {
-            return Err(UserError::failed(format!("entry {sequence} of the audit log is wrong"))
-                .why(reason)
-                .remedy(format!(
-                    "compare the entries around it (`sequence` {sequence}) with a backup; the {entries} entries before it are \
-                     as they were written"
-                ))
-                .into());
+            return Err(UserError::failed(format!(
+                "audit log entry {sequence} failed verification"
+            ))
+            .why(reason)
+            .remedy(format!(
+                "compare the entries around `sequence` {sequence} with a backup; the \
+                     {entries} entries before it are intact"
+            ))
+            .into());
         }
         after = part.next;
         if after.is_some() {
@@ -157,8 +159,8 @@ async fn verify(connect: &ConnectArgs, output: CommandOutput) -> anyhow::Result<
         let result = json!({ "entries": entries, "last": part.last, "hash": part.hash });
         return Ok(output.result(&result, || match (part.last, &part.hash) {
             (Some(last), Some(hash)) => format!(
-                "{entries} entries are as they were written\nentry {last} has the hash {hash}: keep it elsewhere, and \
-                 it shows later that none of them was replaced"
+                "verified {entries} entries\nentry {last} has the hash {hash}: store it outside \
+                 the cluster to detect later tampering"
             ),
             _ => "the audit log has no entries yet".to_owned(),
         })?);

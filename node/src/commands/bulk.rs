@@ -19,21 +19,21 @@ use crate::units;
 /// Which documents, and how they are gone through.
 #[derive(Debug, Args)]
 struct BulkArgs {
-    /// The name of the collection
+    /// Collection name
     collection: String,
-    /// Which documents, such as '{"age": {"$gte": 21}}'; '{}' for all
+    /// Document filter, such as '{"age": {"$gte": 21}}'; use '{}' to match all
     #[arg(long, short, value_name = "JSON")]
     filter: String,
-    /// Say how many documents match, and change nothing
+    /// Count the matching documents without changing them
     #[arg(long)]
     dry_run: bool,
-    /// How many documents change at one revision, at most 2000
+    /// Number of documents to change per revision, at most 2000
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=2_000))]
     batch_size: u32,
-    /// Go on where an earlier run stopped
+    /// Resume from the cursor printed by an earlier run
     #[arg(long, value_name = "CURSOR")]
     cursor: Option<String>,
-    /// Makes a repetition of this command change nothing twice [default: by chance]
+    /// Idempotency key that makes the command safe to retry [default: random]
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
     #[command(flatten)]
@@ -47,7 +47,7 @@ struct BulkArgs {
 pub(crate) struct DeleteCommand {
     #[command(flatten)]
     which: BulkArgs,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long, short)]
     yes: bool,
 }
@@ -61,8 +61,8 @@ pub(crate) struct DeleteCommand {
 pub(crate) struct UpdateCommand {
     #[command(flatten)]
     which: BulkArgs,
-    /// Set a field (a path such as address.city). The value is JSON if it can be read so, else a
-    /// text (repeatable)
+    /// Set a field, given as a path such as address.city. The value is parsed as JSON if possible,
+    /// otherwise as a string (repeatable)
     #[arg(long, value_name = "FIELD=VALUE", group = "change", value_parser = assignment)]
     set: Vec<(String, Value)>,
     /// Remove a field (repeatable)
@@ -77,7 +77,7 @@ fn assignment(text: &str) -> Result<(String, Value), String> {
     let (path, value) = text
         .split_once('=')
         .filter(|(path, _)| !path.is_empty())
-        .ok_or("write it like city=Oslo")?;
+        .ok_or("expected FIELD=VALUE, such as city=Oslo")?;
     Ok((path.to_owned(), serde_json::from_str(value).unwrap_or_else(|_| Value::from(value))))
 }
 
@@ -89,11 +89,11 @@ pub(crate) async fn delete(command: DeleteCommand, output: CommandOutput) -> any
         return work.count().await;
     }
     let question =
-        format!("Delete the documents of {} that match {}?", which.collection, which.filter);
+        format!("Delete the documents in {} that match {}?", which.collection, which.filter);
     if !yes && !output.confirm(&question)? {
         return Err(UserError::usage("nothing was deleted")
-            .why("it was not confirmed")
-            .remedy("answer y, or give --yes; --dry-run says how many match")
+            .why("the operation was not confirmed")
+            .remedy("enter y or pass --yes; use --dry-run to count the matching documents")
             .into());
     }
     work.run().await
@@ -111,8 +111,8 @@ impl UpdateCommand {
     fn change(&self) -> Result<Box<RawValue>, UserError> {
         if let Some(patch) = &self.patch {
             return serde_json::from_str(patch).map_err(|error| {
-                UserError::usage("the patch is not JSON").why(error.to_string()).remedy(
-                    r#"put it in single quotes and names in double quotes: --patch '{"n": 1}'"#,
+                UserError::usage("the patch is not valid JSON").why(error.to_string()).remedy(
+                    r#"enclose it in single quotes, with field names in double quotes: --patch '{"n": 1}'"#,
                 )
             });
         }
@@ -185,7 +185,7 @@ impl<'a> BulkChange<'a> {
         let revision = loop {
             let sent = tokio::select! {
                 sent = self.part(cursor.as_deref(), &key) => sent.map_err(anyhow::Error::from),
-                _ = tokio::signal::ctrl_c() => Err(UserError::failed("it was interrupted").into()),
+                _ = tokio::signal::ctrl_c() => Err(UserError::failed("interrupted by a signal").into()),
             };
             let part = match sent {
                 Ok(part) => part,
@@ -244,11 +244,12 @@ impl<'a> BulkChange<'a> {
         let remedy = match problem.map(|problem| problem.code()) {
             Some(code) if code == "too_large" => {
                 format!(
-                    "go on with fewer documents at once: the same command with --batch-size 100{from}"
+                    "to resume with smaller batches, rerun the command with --batch-size 100{from}"
                 )
             }
             _ => format!(
-                "go on with the same command and{from} --idempotency-key {key}: nothing is done twice"
+                "to resume without applying any change twice, rerun the command with{from} \
+                 --idempotency-key {key}"
             ),
         };
         let what = format!("stopped after {}", units::plural(matched, "document"));

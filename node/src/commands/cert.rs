@@ -18,14 +18,14 @@ use authority::{Authority, CertificateSubject};
 /// Commands for certificates.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertCommand {
-    /// Make the CA of a cluster, or change it while the cluster runs
+    /// Create the cluster's certificate authority (CA), or rotate it without downtime
     Ca(CaCommand),
-    /// Make certificates for nodes, a folder for each; also to renew them. Makes the CA first if
-    /// there is none
+    /// Create or renew node certificates, in one directory per node. Creates the CA if it does not
+    /// exist
     Node(CertNodeCommand),
-    /// Show for whom certificates are, and when they expire
+    /// Show the subjects and expiration dates of certificates
     Show {
-        /// Certificate files, or folders with them [default: ./aerodb-certs]
+        /// Certificate files or directories [default: ./aerodb-certs]
         #[arg(value_name = "PATH")]
         paths: Vec<PathBuf>,
     },
@@ -34,8 +34,8 @@ pub(crate) enum CertCommand {
 /// Where the certificates of a cluster are made.
 #[derive(Debug, Args)]
 struct CertFolderArgs {
-    /// The folder with the CA, and one folder for each node in it. Keep it off the nodes: who has
-    /// ca.key can join the cluster
+    /// Directory for the CA and the per-node subdirectories. Do not copy it to the nodes: anyone
+    /// with ca.key can join the cluster
     #[arg(long, value_name = "DIR", default_value = DIR_DEFAULT)]
     dir: PathBuf,
 }
@@ -49,10 +49,10 @@ const INSTALLED_DIR: &str = "/etc/aerodb/certs";
 pub(crate) struct CaCommand {
     #[command(flatten)]
     folder: CertFolderArgs,
-    /// How many days the CA is valid
+    /// Validity period of the CA, in days
     #[arg(long, value_name = "DAYS", default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=36500))]
     days: u32,
-    /// Make the next CA beside the present one: nodes trust both until --retire
+    /// Create a new CA alongside the current one. Nodes trust both until you run --retire
     #[arg(long, conflicts_with = "retire")]
     next: bool,
     /// Trust only the newest CA from now on
@@ -63,13 +63,13 @@ pub(crate) struct CaCommand {
 /// Makes certificates for nodes.
 #[derive(Debug, Args)]
 pub(crate) struct CertNodeCommand {
-    /// A name for each node, and the addresses and further names at which others reach it:
-    /// db1=10.0.0.1 db2=10.0.0.2,db2.example
+    /// Name of each node, with the IP addresses and additional host names at which other nodes
+    /// reach it: db1=10.0.0.1 db2=10.0.0.2,db2.example
     #[arg(required = true, value_name = "NAME=HOST")]
     nodes: Vec<CertificateSubject>,
     #[command(flatten)]
     folder: CertFolderArgs,
-    /// How many days the certificates are valid
+    /// Validity period of the certificates, in days
     #[arg(long, value_name = "DAYS", default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=36500))]
     days: u32,
 }
@@ -93,8 +93,11 @@ pub(crate) fn run(command: CertCommand, output: CommandOutput) -> anyhow::Result
         CertCommand::Node(command) => node(&command, output),
         CertCommand::Show { paths } => {
             if paths.is_empty() && !Path::new(DIR_DEFAULT).exists() {
-                return Err(UserError::usage(format!("there is no folder {DIR_DEFAULT}"))
-                    .remedy("name certificate files or folders, or make certificates with `aerodb cert node`")
+                return Err(UserError::usage(format!("directory {DIR_DEFAULT} does not exist"))
+                    .remedy(
+                        "specify certificate files or directories, or create certificates with \
+                         `aerodb cert node`",
+                    )
                     .into());
             }
             let paths = if paths.is_empty() { vec![DIR_DEFAULT.into()] } else { paths };
@@ -108,15 +111,16 @@ fn ca(command: &CaCommand, output: CommandOutput) -> anyhow::Result<()> {
     let next = match (command.next, command.retire) {
         (false, false) => {
             Authority::create(dir, command.days)?;
-            "make certificates with `aerodb cert node db1=10.0.0.1 db2=10.0.0.2 db3=10.0.0.3`"
+            "create certificates with `aerodb cert node db1=10.0.0.1 db2=10.0.0.2 db3=10.0.0.3`"
                 .to_owned()
         }
         (true, _) => {
             Authority::open(dir)?.succeed(dir, command.days)?;
             format!(
-                "1. copy the files to the nodes, which read them within seconds and trust both CAs:\n\n{}\n\n  \
-                 2. make all nodes' certificates anew with `aerodb cert node`, and copy the files again\n  \
-                 3. `aerodb cert ca --retire`, and copy the files once more",
+                "1. copy the files to the nodes, which reload them within seconds and trust both \
+                 CAs:\n\n{}\n\n  2. reissue all node certificates with `aerodb cert node`, and \
+                 copy the files again\n  3. run `aerodb cert ca --retire`, and copy the files \
+                 once more",
                 copying(&in_folder(dir)?)
             )
         }
@@ -124,7 +128,8 @@ fn ca(command: &CaCommand, output: CommandOutput) -> anyhow::Result<()> {
             check_retirement(dir)?;
             Authority::open(dir)?.retire(dir)?;
             format!(
-                "copy the files to the nodes, which refuse certificates of former CAs from then on:\n\n{}",
+                "copy the files to the nodes, which then reject certificates from retired \
+                 CAs:\n\n{}",
                 copying(&in_folder(dir)?)
             )
         }
@@ -139,10 +144,10 @@ fn check_retirement(dir: &Path) -> Result<(), UserError> {
     let cas = details(&dir.join(CA_FILE))?;
     let Some((newest, [_, ..])) = cas.split_first() else {
         return Err(UserError::usage(format!(
-            "{} has one CA only, which is in use",
+            "{} contains only one CA, which is in use",
             dir.display()
         ))
-        .remedy("begin a change of the CA with `aerodb cert ca --next`"));
+        .remedy("start a CA rotation with `aerodb cert ca --next`"));
     };
     let mut left = Vec::new();
     for file in in_folder(dir)? {
@@ -153,12 +158,14 @@ fn check_retirement(dir: &Path) -> Result<(), UserError> {
     }
     match left.is_empty() {
         true => Ok(()),
-        false => Err(UserError::usage(format!("a former CA is still needed by {}", left.join(", ")))
-            .why("the other nodes would refuse their certificates")
-            .remedy(
-                "make them anew with `aerodb cert node` and copy the folders to the nodes; delete those of nodes that \
-                 are gone; then repeat this command",
-            )),
+        false => {
+            Err(UserError::usage(format!("an old CA is still required by {}", left.join(", ")))
+                .why("the other nodes would reject their certificates")
+                .remedy(
+                    "reissue the certificates with `aerodb cert node` and copy them to the nodes, \
+                 delete the directories of removed nodes, and rerun this command",
+                ))
+        }
     }
 }
 
@@ -175,8 +182,8 @@ fn node(command: &CertNodeCommand, output: CommandOutput) -> anyhow::Result<()> 
     let names: BTreeSet<_> = command.nodes.iter().map(|node| &node.name).collect();
     if names.len() < command.nodes.len() {
         return Err(UserError::usage("two nodes have the same name")
-            .why("nodes know each other by the names in their certificates")
-            .remedy("give each node a name of its own")
+            .why("nodes identify each other by the names in their certificates")
+            .remedy("give each node a unique name")
             .into());
     }
     let authority = match dir.join(CA_FILE).exists() {
@@ -189,9 +196,9 @@ fn node(command: &CertNodeCommand, output: CommandOutput) -> anyhow::Result<()> 
     }
     show(&made, output)?;
     output.hint(format!(
-        "\nNext: copy the files to the nodes, also to renew them; running nodes use them within seconds.\n\n{}\n\n\
-         That folder is cert_dir in aerodb.toml; the package has made it for the service.\n\
-         Keep {} to yourself: who has it can make nodes of this cluster.",
+        "\nNext: copy the files to the nodes. Running nodes load renewed certificates within \
+         seconds.\n\n{}\n\nThe target directory is cert_dir in aerodb.toml, and is created by \
+         the package.\nKeep {} secret: anyone who has it can add nodes to this cluster.",
         copying(&made),
         dir.join(authority::CA_KEY_FILE).display()
     ));
@@ -222,12 +229,9 @@ fn show(paths: &[PathBuf], output: CommandOutput) -> anyhow::Result<()> {
     }
     if files.is_empty() {
         let paths: Vec<_> = paths.iter().map(|path| path.display().to_string()).collect();
-        return Err(UserError::failed(format!(
-            "there are no certificates in {}",
-            paths.join(", ")
-        ))
-        .remedy("name a certificate file, or make certificates with `aerodb cert node`")
-        .into());
+        return Err(UserError::failed(format!("no certificates found in {}", paths.join(", ")))
+            .remedy("specify a certificate file, or create certificates with `aerodb cert node`")
+            .into());
     }
     let now =
         SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64);
@@ -253,7 +257,7 @@ fn show(paths: &[PathBuf], output: CommandOutput) -> anyhow::Result<()> {
 /// The certificate files of a folder, and of the folders in it.
 fn in_folder(folder: &Path) -> Result<Vec<PathBuf>, UserError> {
     let failed = |error: std::io::Error| {
-        UserError::failed(format!("cannot read the folder {}", folder.display()))
+        UserError::failed(format!("cannot read directory {}", folder.display()))
             .why(error.to_string())
     };
     let mut files = Vec::new();
@@ -342,9 +346,9 @@ mod tests {
         let (dir, node) = (folder.path(), "db1=10.0.0.1".parse().unwrap());
         let ca = Authority::create(dir, 10).unwrap();
         ca.issue(dir, &node, 5).unwrap();
-        assert!(check_retirement(dir).unwrap_err().to_string().contains("one CA only"));
+        assert!(check_retirement(dir).unwrap_err().to_string().contains("only one CA"));
         let next = ca.succeed(dir, 10).unwrap();
-        assert!(check_retirement(dir).unwrap_err().to_string().contains("needed by db1"));
+        assert!(check_retirement(dir).unwrap_err().to_string().contains("required by db1"));
         next.issue(dir, &node, 5).unwrap();
         check_retirement(dir).unwrap();
     }

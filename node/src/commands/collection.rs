@@ -15,30 +15,30 @@ use settings::CollectionSettingsArgs;
 /// Commands for collections.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CollectionCommand {
-    /// List the collections
+    /// List collections
     List {
         #[command(flatten)]
         connect: ConnectArgs,
     },
     /// Create a collection
     Create(CollectionCreateCommand),
-    /// Change the settings of a collection: its schema, references, history
+    /// Update a collection's settings, such as its schema, references and history
     Update(CollectionUpdateCommand),
-    /// Show what a collection is, how much is in it, and how far its builds and checks are
+    /// Show a collection's settings and size, and the progress of index builds and validation
     Describe {
-        /// The name of the collection
+        /// Collection name
         collection: String,
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Show how much a collection holds, and the size and use of its indexes
+    /// Show a collection's size, and the size and usage of its indexes
     Stats {
-        /// The name of the collection
+        /// Collection name
         collection: String,
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Remove a collection with all its documents
+    /// Drop a collection and all its documents
     Drop(CollectionDropCommand),
 }
 
@@ -48,17 +48,17 @@ pub(crate) enum CollectionCommand {
   aerodb collection create users --schema users.json --validation warn
   aerodb collection create posts --reference author_id:users:cascade"#)]
 pub(crate) struct CollectionCreateCommand {
-    /// The name of the collection
+    /// Collection name
     collection: String,
     #[command(flatten)]
     settings: CollectionSettingsArgs,
-    /// Number the documents in the order of their inserts, as tables of Supabase do
+    /// Assign auto-incrementing integer IDs, as Supabase tables do
     #[arg(long)]
     integer_ids: bool,
-    /// What rows of /rest/v1 call the id, such as user_id
+    /// Name of the ID column in /rest/v1 rows, such as user_id
     #[arg(long, value_name = "NAME")]
     id_name: Option<String>,
-    /// Be content if the collection is there already
+    /// Do not fail if the collection already exists
     #[arg(long)]
     if_not_exists: bool,
     #[command(flatten)]
@@ -68,17 +68,17 @@ pub(crate) struct CollectionCreateCommand {
 /// The collection to change, and how. Absent settings stay unchanged.
 #[derive(Debug, Args)]
 pub(crate) struct CollectionUpdateCommand {
-    /// The name of the collection
+    /// Collection name
     collection: String,
     #[command(flatten)]
     settings: CollectionSettingsArgs,
-    /// Have no schema any more
+    /// Remove the schema
     #[arg(long, conflicts_with_all = ["schema", "validation"])]
     no_schema: bool,
-    /// Have no references any more
+    /// Remove all references
     #[arg(long, conflicts_with = "references")]
     no_references: bool,
-    /// Let queries look at every document again
+    /// Allow full collection scans again
     #[arg(long, conflicts_with = "no_full_scans")]
     full_scans: bool,
     #[command(flatten)]
@@ -88,9 +88,9 @@ pub(crate) struct CollectionUpdateCommand {
 /// The collection to drop.
 #[derive(Debug, Args)]
 pub(crate) struct CollectionDropCommand {
-    /// The name of the collection
+    /// Collection name
     collection: String,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -114,7 +114,7 @@ pub(crate) async fn run(command: CollectionCommand, output: CommandOutput) -> an
             match client.send(&ApiRequest::get(format!("{}/stats", path(&collection)))).await {
                 Ok(stats) => merge(&mut answer, stats.json()?),
                 // The summary works without the count.
-                Err(error) => output.note(format!("its documents could not be counted: {error}")),
+                Err(error) => output.note(format!("cannot count the documents: {error}")),
             }
             Ok(output.result(&answer, || describe(&answer))?)
         }
@@ -142,9 +142,8 @@ async fn create(command: CollectionCreateCommand, output: CommandOutput) -> anyh
                 && error.problem().is_some_and(|problem| problem.status == 409) =>
         {
             let value = json!({"name": command.collection, "existed": true});
-            Ok(output.result(&value, || {
-                format!("collection {} was there already", command.collection)
-            })?)
+            Ok(output
+                .result(&value, || format!("collection {} already exists", command.collection))?)
         }
         Err(error) => Err(error.into()),
     }
@@ -163,17 +162,19 @@ async fn update(command: CollectionUpdateCommand, output: CommandOutput) -> anyh
         body.full_scans = Some(true);
     }
     if body.is_empty() {
-        return Err(UserError::usage(format!("nothing of collection {name} is to be changed"))
-            .remedy("say what is, such as --history 7d; `aerodb collection update --help` lists all there is")
+        return Err(UserError::usage(format!("no changes specified for collection {name}"))
+            .remedy(
+                "specify a setting, such as --history 7d; see `aerodb collection update --help`",
+            )
             .into());
     }
     let call = ApiRequest::patch(path(name)).json(&body)?.idempotency_key(random_key());
     let collection: Value = command.connect.client()?.send(&call).await?.json()?;
     Ok(output.result(&collection, || match is_settled(&collection) {
-        true => format!("changed collection {name}"),
+        true => format!("updated collection {name}"),
         false => format!(
-            "collection {name} is changed once its documents are found to fit; `aerodb collection describe {name}` shows \
-             how far that is"
+            "collection {name} will be updated once its documents pass validation; run `aerodb \
+             collection describe {name}` to see the progress"
         ),
     })?)
 }
@@ -191,8 +192,8 @@ async fn drop(command: CollectionDropCommand, output: CommandOutput) -> anyhow::
         && !output.confirm(&format!("Drop collection {name} with all its documents?"))?
     {
         return Err(UserError::usage(format!("collection {name} was not dropped"))
-            .why("it was not confirmed")
-            .remedy("answer y, or give --yes")
+            .why("the operation was not confirmed")
+            .remedy("enter y or pass --yes")
             .into());
     }
     let answer = command
@@ -265,9 +266,9 @@ fn checked(check: &Value) -> String {
     let count = |name: &str| units::count(check[name].as_u64().unwrap_or_default());
     let checked = match check["checked_documents"].is_null() {
         true => String::new(),
-        false => format!(" {} documents looked at,", count("checked_documents")),
+        false => format!(" {} documents checked,", count("checked_documents")),
     };
-    format!("{}:{checked} {} do not fit", cell(check.get("state")), count("offending_documents"))
+    format!("{}:{checked} {} invalid", cell(check.get("state")), count("offending_documents"))
 }
 
 #[cfg(test)]
@@ -296,8 +297,8 @@ mod tests {
         let text = describe(&description);
         for part in [
             "documents      3",
-            "checking: 1,200 documents looked at, 0 do not fit",
-            "schema_check   checked: 3 documents looked at, 1 do not fit",
+            "checking: 1,200 documents checked, 0 invalid",
+            "schema_check   checked: 3 documents checked, 1 invalid",
             "building 40 %",
         ] {
             assert!(text.contains(part), "{part} is missing in: {text}");

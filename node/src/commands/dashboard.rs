@@ -16,7 +16,7 @@ const OWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Arguments of `aerodb dashboard`.
 #[derive(Debug, Args)]
 pub(crate) struct DashboardCommand {
-    /// The page, such as documents/cities
+    /// Dashboard page to open, such as documents/cities
     #[arg(default_value = "")]
     page: String,
     #[command(flatten)]
@@ -27,7 +27,7 @@ pub(crate) struct DashboardCommand {
 pub(crate) async fn run(command: DashboardCommand, output: CommandOutput) -> anyhow::Result<()> {
     let link = link(&command.connect.client()?, &command.page).await?;
     output.result(&json!({"link": link}), || link.clone())?;
-    output.hint("the link signs in once, within ten minutes; whoever has it may do everything");
+    output.hint("this link grants full access, works once and expires in ten minutes");
     Ok(())
 }
 
@@ -46,12 +46,12 @@ pub(crate) async fn link(client: &ClusterClient, page: &str) -> anyhow::Result<S
     let address =
         nodes.filter(|node| node["id"] == made["node"]).find_map(|node| node["http_addr"].as_str());
     let address =
-        address.context("the node that made the link is not in the cluster any more: try again")?;
+        address.context("the node that issued the link has left the cluster; try again")?;
     let scheme = client
         .urls()
         .first()
         .and_then(|url| url.split_once("://"))
         .map_or("http", |(scheme, _)| scheme);
-    let code = made["code"].as_str().context("the answer has no code")?;
+    let code = made["code"].as_str().context("the response contains no sign-in code")?;
     Ok(format!("{scheme}://{address}/_/{}#code={code}", page.trim_start_matches('/')))
 }

@@ -12,11 +12,11 @@ use crate::units;
 /// The question to explain: the flags are those of `aerodb query`.
 #[derive(Debug, Args)]
 pub(crate) struct ExplainCommand {
-    /// The name of the collection
+    /// Collection name
     collection: String,
     #[command(flatten)]
     question: QueryArgs,
-    /// Run it, too, and show what that took
+    /// Also run the query and show execution statistics
     #[arg(long)]
     analyze: bool,
     #[command(flatten)]
@@ -44,7 +44,7 @@ fn render(answer: &Value, question: &QueryArgs) -> String {
     text.push_str(&format!("\n{}", ways(answer)));
     if let Some(revision) = answer["revision"].as_u64() {
         text.push_str(&format!(
-            "\n\nat revision {revision}; a cost of 1 is passing over one document"
+            "\n\nat revision {revision}; a cost of 1 equals scanning one document"
         ));
     }
     text
@@ -58,7 +58,7 @@ fn steps(answer: &Value, question: &QueryArgs) -> Vec<String> {
     // An order that documents come in is worth a word only where there is a choice.
     let in_order = match question.order() {
         Some(order) if ordered && !question.is_grouped() => {
-            format!(", in the order asked for ({order})")
+            format!(", in the requested order ({order})")
         }
         _ => String::new(),
     };
@@ -71,52 +71,47 @@ fn steps(answer: &Value, question: &QueryArgs) -> Vec<String> {
     };
     match (plan["access"].as_str().unwrap_or_default(), ways_of(plan)) {
         ("index", _) if answer["gathered"] == true => {
-            steps.push(format!("gather the ids that the {} leads to{place}", name(plan)));
-            steps.push(format!("fetch their documents by id{in_order}: {}", about(plan)));
+            steps.push(format!("collect IDs from {}{place}", name(plan)));
+            steps.push(format!("fetch the documents by ID{in_order}: {}", about(plan)));
         }
         ("index", _) => {
             let index = plan["index"].as_str().unwrap_or_default();
-            steps.push(format!(
-                "go through the index {index}{place}{in_order}: {} entries",
-                about(plan)
-            ));
+            steps.push(format!("scan index {index}{place}{in_order}: {} entries", about(plan)));
             if answer["index_only"] != true {
-                steps.push("fetch the documents that it leads to".to_owned());
+                steps.push("fetch the referenced documents".to_owned());
             }
         }
-        ("ids", _) => {
-            steps.push(format!("look at the documents{place}{in_order}: {}", about(plan)))
-        }
+        ("ids", _) => steps.push(format!("look up documents{place}{in_order}: {}", about(plan))),
         (access @ ("intersection" | "union"), ways) => {
             let which = if access == "union" { "any" } else { "all" };
             steps.push(format!(
-                "gather the ids that {which} of {ways} lead to{place}: {}",
+                "collect the IDs found in {which} of {ways}{place}: {}",
                 about(plan)
             ));
-            steps.push(format!("fetch their documents{in_order}"));
+            steps.push(format!("fetch the documents{in_order}"));
         }
-        _ => steps.push(format!("look at every document{in_order}: {}", about(plan))),
+        _ => steps.push(format!("scan all documents{in_order}: {}", about(plan))),
     }
     if question.is_filtered() {
-        steps.push("keep those that the filter matches".to_owned());
+        steps.push("apply the filter".to_owned());
     }
     if question.is_grouped() {
         steps.push(match question.grouped_by() {
-            [] => "work out the figures of all of them".to_owned(),
-            fields => format!("group them by {}", fields.join(", ")),
+            [] => "compute the aggregates".to_owned(),
+            fields => format!("group by {}", fields.join(", ")),
         });
         if let Some(order) = question.order() {
             steps.push(format!("sort the groups by {order}"));
         }
     } else if let Some(order) = question.order().filter(|_| !ordered) {
-        steps.push(format!("sort them by {order}"));
+        steps.push(format!("sort by {order}"));
     }
     let noun = if question.is_grouped() { "group" } else { "document" };
-    let counting = if question.is_counted() { ", and count all" } else { "" };
+    let counting = if question.is_counted() { ", and count all matches" } else { "" };
     steps.push(match offset {
-        0 => format!("take the first {}{counting}", units::plural(limit, noun)),
+        0 => format!("return the first {}{counting}", units::plural(limit, noun)),
         _ => format!(
-            "pass over {}, and take {}{counting}",
+            "skip {}, and return {}{counting}",
             units::plural(offset, noun),
             units::count(limit)
         ),
@@ -128,7 +123,7 @@ fn steps(answer: &Value, question: &QueryArgs) -> Vec<String> {
 fn ways_of(way: &Value) -> String {
     let names = way["ways"].as_array().map(Vec::as_slice).unwrap_or_default();
     let name = |name: &Value| match name.as_str() {
-        Some("id") | None => "the ids".to_owned(),
+        Some("id") | None => "the primary key".to_owned(),
         Some(name) => format!("index {name}"),
     };
     names.iter().map(name).collect::<Vec<_>>().join(", ")
@@ -144,10 +139,10 @@ fn about(way: &Value) -> String {
 fn name(way: &Value) -> String {
     match way["access"].as_str().unwrap_or_default() {
         "index" => format!("index {}", way["index"].as_str().unwrap_or_default()),
-        "ids" => "some ids".to_owned(),
-        "intersection" => format!("all of {}", ways_of(way)),
-        "union" => format!("any of {}", ways_of(way)),
-        _ => "every document".to_owned(),
+        "ids" => "ID lookup".to_owned(),
+        "intersection" => format!("intersection of {}", ways_of(way)),
+        "union" => format!("union of {}", ways_of(way)),
+        _ => "full scan".to_owned(),
     }
 }
 
@@ -165,7 +160,7 @@ fn actual(answer: &Value) -> String {
     let took =
         actual["milliseconds"].as_f64().map(|ms| format!(", in {ms} ms")).unwrap_or_default();
     format!(
-        "it took: {} {what} looked at ({bytes}{} expected), {} matched, {} returned{took}",
+        "actual: {} {what} examined ({bytes}{} expected), {} matched, {} returned{took}",
         figure("examined"),
         about(plan),
         figure("matched"),
@@ -192,7 +187,7 @@ fn ways(answer: &Value) -> TextTable {
     });
     let best = ways.first().map_or(f64::INFINITY, |way| cost(way));
     let columns = [
-        ("way", Align::Left),
+        ("plan", Align::Left),
         ("rows", Align::Right),
         ("cost", Align::Right),
         ("", Align::Left),
@@ -203,11 +198,11 @@ fn ways(answer: &Value) -> TextTable {
         let possible = cost(way).is_finite();
         let verdict = match (way["chosen"] == true, possible) {
             (true, _) => "chosen".to_owned(),
-            (false, false) => "not possible".to_owned(),
+            (false, false) => "not applicable".to_owned(),
             (false, true) if best > 0.0 && cost(way) >= best * 1.05 => {
                 format!("{:.1} times the cost", cost(way) / best)
             }
-            (false, true) => "no cheaper".to_owned(),
+            (false, true) => "not cheaper".to_owned(),
         };
         table.row([
             name(way),
@@ -248,20 +243,20 @@ mod tests {
         check(
             &answer,
             &["--filter", r#"{"age":{"$gte":21}}"#, "--order", "name", "--offset", "5", "--count"],
-            r#"1. go through the index by_age where {"age":{"$gte":21}}: about 120 entries
-2. fetch the documents that it leads to
-3. keep those that the filter matches
-4. sort them by name
-5. pass over 5 documents, and take 20, and count all
+            r#"1. scan index by_age where {"age":{"$gte":21}}: about 120 entries
+2. fetch the referenced documents
+3. apply the filter
+4. sort by name
+5. skip 5 documents, and return 20, and count all matches
 
-it took: 118 documents looked at (34.2 KiB; about 120 expected), 100 matched, 20 returned, in 1.32 ms
+actual: 118 documents examined (34.2 KiB; about 120 expected), 100 matched, 20 returned, in 1.32 ms
 
-WAY               ROWS    COST                       WHY
-index by_age       120     540  chosen               the filter bounds 1 of its 1 fields; what is found is sorted
-every document  10,000  11,501  21.3 times the cost  every document, then sorted
-index new                       not possible         it is being built
+PLAN            ROWS    COST                       WHY
+index by_age     120     540  chosen               the filter bounds 1 of its 1 fields; what is found is sorted
+full scan     10,000  11,501  21.3 times the cost  every document, then sorted
+index new                     not applicable       it is being built
 
-at revision 7; a cost of 1 is passing over one document"#,
+at revision 7; a cost of 1 equals scanning one document"#,
         );
     }
 
@@ -272,15 +267,15 @@ at revision 7; a cost of 1 is passing over one document"#,
             steps(&answer, &question(&["--filter", "{}"]).unwrap())[..2].join("; ")
         };
         let plan = json!({"access":"union","index":null,"ways":["a","id"],"rows":30});
-        assert_eq!(name(&plan), "any of index a, the ids");
+        assert_eq!(name(&plan), "union of index a, the primary key");
         assert_eq!(
             step(plan, json!([])),
-            "gather the ids that any of index a, the ids lead to: about 30; fetch their documents"
+            "collect the IDs found in any of index a, the primary key: about 30; fetch the documents"
         );
         let plan = json!({"access":"ids","index":null,"rows":3});
         assert_eq!(
             step(plan, json!([{"id":{"$gte":"k"}}])),
-            r#"look at the documents where {"id":{"$gte":"k"}}: about 3; keep those that the filter matches"#
+            r#"look up documents where {"id":{"$gte":"k"}}: about 3; apply the filter"#
         );
     }
 
@@ -291,8 +286,8 @@ at revision 7; a cost of 1 is passing over one document"#,
         let question = question(&["--filter", r#"{"city":"Oslo"}"#, "--order", "id.desc"]).unwrap();
         assert_eq!(
             steps(&answer, &question)[..2].join("; "),
-            "gather the ids that the index city_n leads to where {\"city\":\"Oslo\"}; \
-             fetch their documents by id, in the order asked for (id.desc): about 21"
+            "collect IDs from index city_n where {\"city\":\"Oslo\"}; \
+             fetch the documents by ID, in the requested order (id.desc): about 21"
         );
     }
 
@@ -304,16 +299,16 @@ at revision 7; a cost of 1 is passing over one document"#,
         check(
             &answer,
             &["--group-by", "city"],
-            r#"1. go through the index i: about 30 entries
-2. group them by city
-3. take the first 20 groups
+            r#"1. scan index i: about 30 entries
+2. group by city
+3. return the first 20 groups
 
-it took: 28 entries looked at (about 30 expected), 28 matched, 2 returned, in 0.1 ms
+actual: 28 entries examined (about 30 expected), 28 matched, 2 returned, in 0.1 ms
 
-WAY      ROWS  COST          WHY
+PLAN     ROWS  COST          WHY
 index i    30  12.0  chosen  told
 
-at revision 7; a cost of 1 is passing over one document"#,
+at revision 7; a cost of 1 equals scanning one document"#,
         );
     }
 
@@ -325,11 +320,11 @@ at revision 7; a cost of 1 is passing over one document"#,
         let steps = |flags: &[&str]| steps(&answer, &question(flags).unwrap()).join("; ");
         assert_eq!(
             steps(&flags),
-            "look at every document: about 3; group them by city; sort the groups by n.desc; take the first 1 group"
+            "scan all documents: about 3; group by city; sort the groups by n.desc; return the first 1 group"
         );
         assert_eq!(
             steps(&["--order", "a"]),
-            "look at every document, in the order asked for (a): about 3; take the first 20 documents"
+            "scan all documents, in the requested order (a): about 3; return the first 20 documents"
         );
     }
 }

@@ -23,58 +23,57 @@ const NAME_BYTES_MAX: usize = 64;
 pub(crate) enum IndexCommand {
     /// List the indexes of a collection, with their state
     List {
-        /// The name of the collection
+        /// Collection name
         collection: String,
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Create an index; it is built while reads and writes go on
+    /// Create an index without blocking reads or writes
     Create(IndexCreateCommand),
-    /// Remove an index
+    /// Drop an index
     Drop(IndexDropCommand),
 }
 
 /// The index to create.
 #[derive(Debug, Args)]
 pub(crate) struct IndexCreateCommand {
-    /// The name of the collection
+    /// Collection name
     collection: String,
-    /// A field, ascending unless said otherwise: age, address.city:desc (repeatable: the order
-    /// counts)
+    /// Field to index, ascending by default: age, address.city:desc (repeatable; order matters)
     #[arg(long = "field", short = 'F', value_name = "PATH[:asc|desc]", required_unless_present_any = ["text", "place", "vector"], value_parser = field)]
     fields: Vec<IndexFieldArg>,
-    /// Fields whose words are found by `$text`, each with how many times it counts: title:3,body
+    /// Fields to index for full-text search with `$text`, with optional weights: title:3,body
     #[arg(long, value_name = "PATH[:WEIGHT]", value_delimiter = ',', value_parser = text_field, conflicts_with_all = ["fields", "unique", "ttl"])]
     text: Vec<TextFieldArg>,
-    /// A field with places, for $near and $within
+    /// Field to index for geospatial queries with $near and $within
     #[arg(long, value_name = "PATH", conflicts_with_all = ["fields", "text", "unique", "ttl"])]
     place: Option<String>,
-    /// A field with vectors of so many numbers, for $near: embedding:384
-    #[arg(long, value_name = "PATH:NUMBERS", value_parser = vector_field, conflicts_with_all = ["fields", "text", "place", "unique", "ttl"])]
+    /// Field and number of dimensions to index for vector search with $near: embedding:384
+    #[arg(long, value_name = "PATH:DIMENSIONS", value_parser = vector_field, conflicts_with_all = ["fields", "text", "place", "unique", "ttl"])]
     vector: Option<VectorFieldArg>,
-    /// How vectors are compared: cosine, product or euclidean [default: cosine]
+    /// Vector distance metric: cosine, product or euclidean [default: cosine]
     #[arg(long, requires = "vector")]
     distance: Option<String>,
-    /// The language of the texts; simple: words are found as they are written [default: english]
+    /// Language for full-text search; simple disables stemming [default: english]
     #[arg(long, requires = "text")]
     language: Option<String>,
-    /// The name of the index [default: made of its fields]
+    /// Index name [default: derived from the fields]
     #[arg(long, short)]
     name: Option<String>,
-    /// No two documents may have the same values
+    /// Require the indexed values to be unique
     #[arg(long)]
     unique: bool,
-    /// Only documents that match are in it, such as '{"active": true}'
+    /// Index only documents that match this filter (a partial index), such as '{"active": true}'
     #[arg(long, short, value_name = "JSON")]
     filter: Option<String>,
-    /// Delete documents so long after the time in the field, such as 30d. There is one field then,
-    /// with times in ISO 8601 such as 2026-01-02T03:04:05Z
+    /// Delete documents this long after the indexed timestamp, such as 30d. Requires a single field
+    /// with ISO 8601 timestamps such as 2026-01-02T03:04:05Z
     #[arg(long, value_name = "TIME", value_parser = units::parse_seconds)]
     ttl: Option<u64>,
-    /// Wait until it is ready, and fail if it cannot be
+    /// Wait until the index is ready, and fail if the build fails
     #[arg(long, short)]
     wait: bool,
-    /// Be content if the same index is there already
+    /// Do not fail if an identical index already exists
     #[arg(long)]
     if_not_exists: bool,
     #[command(flatten)]
@@ -84,11 +83,11 @@ pub(crate) struct IndexCreateCommand {
 /// The index to drop.
 #[derive(Debug, Args)]
 pub(crate) struct IndexDropCommand {
-    /// The name of the collection
+    /// Collection name
     collection: String,
-    /// The name of the index
+    /// Index name
     name: String,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -124,7 +123,7 @@ fn vector_field(text: &str) -> Result<VectorFieldArg, String> {
         Some((path, dimensions)) if !path.is_empty() => {
             Ok(VectorFieldArg { path: path.to_owned(), dimensions })
         }
-        _ => Err("a field, and how many numbers its vectors have: embedding:384".to_owned()),
+        _ => Err("expected a field and its number of dimensions, such as embedding:384".to_owned()),
     }
 }
 
@@ -133,16 +132,12 @@ fn text_field(text: &str) -> Result<TextFieldArg, String> {
     let (path, weight) = match text.rsplit_once(':') {
         Some((path, weight)) => {
             let weight = weight.parse().ok().filter(|weight| *weight > 0);
-            (
-                path,
-                weight
-                    .ok_or("behind the colon stands how many times a word counts, as in title:3")?,
-            )
+            (path, weight.ok_or("expected a numeric weight after the colon, such as title:3")?)
         }
         None => (text, 1),
     };
     if path.is_empty() {
-        return Err("a field has a name".to_owned());
+        return Err("the field name must not be empty".to_owned());
     }
     Ok(TextFieldArg { path: path.to_owned(), weight })
 }
@@ -154,15 +149,15 @@ fn field(text: &str) -> Result<IndexFieldArg, String> {
         Some((path, "asc")) => (path, "asc"),
         Some((path, "desc")) => (path, "desc"),
         Some((_, order)) if matches!(order.to_ascii_lowercase().as_str(), "asc" | "desc" | "") => {
-            return Err(format!("'{order}' is no direction: write :asc or :desc"));
+            return Err(format!("invalid sort direction '{order}': expected :asc or :desc"));
         }
         _ => (text, "asc"),
     };
     if path.is_empty() {
-        return Err("a field has a name".to_owned());
+        return Err("the field name must not be empty".to_owned());
     }
     if path.contains(',') {
-        return Err("one field each: give --field again for the next one".to_owned());
+        return Err("expected a single field; repeat --field for each additional field".to_owned());
     }
     Ok(IndexFieldArg { path: path.to_owned(), order })
 }
@@ -262,7 +257,7 @@ async fn create(command: IndexCreateCommand, output: CommandOutput) -> anyhow::R
             }
             Some("index_exists") => {
                 let advice = UserError::failed(
-                    "give another --name, or --if-not-exists if that one is meant",
+                    "choose another --name, or pass --if-not-exists to accept the existing index",
                 );
                 return Err(anyhow::Error::from(error).context(advice));
             }
@@ -285,7 +280,8 @@ async fn create(command: IndexCreateCommand, output: CommandOutput) -> anyhow::R
             return ready(&name, &index["entries"], documents);
         }
         format!(
-            "index {name} is being built, {} documents so far; `aerodb index list {}` shows how far it is",
+            "building index {name}, {} documents so far; run `aerodb index list {}` to see the \
+             progress",
             table::number(&index["built_documents"]),
             command.collection,
         )
@@ -296,7 +292,8 @@ async fn create(command: IndexCreateCommand, output: CommandOutput) -> anyhow::R
 fn ready(name: &str, entries: &Value, documents: Option<u64>) -> String {
     match documents {
         Some(1..) => format!(
-            "index {name} is ready, but no document has an entry: see whether its fields are named as in the documents"
+            "index {name} is ready but has no entries: check that its field names match the \
+             documents"
         ),
         _ => format!("index {name} is ready, with {} entries", table::number(entries)),
     }
@@ -330,16 +327,17 @@ async fn same(
     });
     match differs {
         None => Ok(there),
-        Some(member) => {
-            Err(UserError::failed(format!("there is another index {} already", new.name))
-                .why(format!(
-                    "its {member} is {}, and {} was asked for",
-                    there.pointer(&format!("/{member}")).unwrap_or(&Value::Null),
-                    wanted.pointer(&format!("/{member}")).unwrap_or(&Value::Null)
-                ))
-                .remedy("give another --name, or drop it first")
-                .into())
-        }
+        Some(member) => Err(UserError::failed(format!(
+            "index {} already exists with a different definition",
+            new.name
+        ))
+        .why(format!(
+            "its {member} is {}, but {} was requested",
+            there.pointer(&format!("/{member}")).unwrap_or(&Value::Null),
+            wanted.pointer(&format!("/{member}")).unwrap_or(&Value::Null)
+        ))
+        .remedy("choose another --name, or drop the existing index first")
+        .into()),
     }
 }
 
@@ -347,8 +345,8 @@ async fn drop(command: IndexDropCommand, output: CommandOutput) -> anyhow::Resul
     let (collection, name) = (&command.collection, &command.name);
     if !command.yes && !output.confirm(&format!("Drop index {name} of collection {collection}?"))? {
         return Err(UserError::usage(format!("index {name} was not dropped"))
-            .why("it was not confirmed")
-            .remedy("answer y, or give --yes")
+            .why("the operation was not confirmed")
+            .remedy("enter y or pass --yes")
             .into());
     }
     let call = ApiRequest::delete(path_of(collection, name)).idempotency_key(random_key());
@@ -402,7 +400,7 @@ mod tests {
 
     #[test]
     fn index_without_entries_is_told_from_one_of_no_documents() {
-        assert!(ready("a", &json!(0), Some(7)).contains("no document has an entry"));
+        assert!(ready("a", &json!(0), Some(7)).contains("has no entries"));
         assert!(ready("a", &json!(0), Some(0)).contains("with 0 entries"));
         assert!(ready("a", &json!(7), None).contains("with 7 entries"));
     }
@@ -436,8 +434,8 @@ mod tests {
         };
         assert_eq!(same(&client, "c", &new(false, None)).await.unwrap()["state"], "ready");
         let error = same(&client, "c", &new(true, None)).await.unwrap_err().to_string();
-        assert!(error.contains("its unique is false, and true was asked for"), "{error}");
+        assert!(error.contains("its unique is false, but true was requested"), "{error}");
         let error = same(&client, "c", &new(false, Some(60))).await.unwrap_err().to_string();
-        assert!(error.contains("its ttl_seconds is null, and 60 was asked for"), "{error}");
+        assert!(error.contains("its ttl_seconds is null, but 60 was requested"), "{error}");
     }
 }

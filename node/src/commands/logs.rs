@@ -23,38 +23,40 @@ const PAGE: u64 = 1_000;
 #[command(after_help = "Examples:
   aerodb logs --level error --since 1h
   aerodb logs --name request --status 5xx --follow
-  aerodb logs --request-id 019b2f6e-…        all that is known of a request (`x-request-id`)")]
+  aerodb logs --request-id 019b2f6e-…        all entries for one request (`x-request-id`)")]
 pub(crate) struct LogsCommand {
-    /// Only records with this text
+    /// Show only entries that contain this text
     text: Option<String>,
-    /// Go on with what comes next, until Ctrl-C
+    /// Stream new entries until Ctrl-C
     #[arg(long, short)]
     follow: bool,
-    /// Only this level or a higher one: debug, info, warn, error
+    /// Minimum level: debug, info, warn or error
     #[arg(long, value_name = "LEVEL")]
     level: Option<String>,
-    /// Only request, function, an event such as leader_elected, or a module such as aerodb_raft
+    /// Filter by name: request, function, an event such as leader_elected, or a module such as
+    /// aerodb_raft
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Only of this node
+    /// Filter by node ID
     #[arg(long, value_name = "ID")]
     node: Option<u64>,
-    /// Only of the request with this id (`x-request-id` of its answer)
+    /// Filter by request ID (the `x-request-id` response header)
     #[arg(long, value_name = "ID")]
     request_id: Option<String>,
-    /// Only of this caller: `user` and an id, or the id of a key
+    /// Filter by caller: `user` followed by a user ID, or an API key ID
     #[arg(long, value_name = "ID")]
     caller: Option<String>,
-    /// Only requests with this status, such as 404, or 5xx
+    /// Filter by HTTP status, such as 404 or 5xx
     #[arg(long, value_name = "STATUS")]
     status: Option<String>,
-    /// Not before this time: a duration before now, such as 15m or 2h, or RFC 3339
+    /// Show entries at or after this time: a relative duration such as 15m or 2h, or an RFC 3339
+    /// timestamp
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     since: Option<RecordTime>,
-    /// Before this time
+    /// Show entries before this time
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<RecordTime>,
-    /// The newest records, at most
+    /// Maximum number of entries to show, counting from the newest
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: u64,
     #[command(flatten)]
@@ -66,8 +68,9 @@ fn parse_time(text: &str) -> Result<RecordTime, String> {
     if let Ok(time) = text.parse() {
         return Ok(time);
     }
-    let before = units::parse_duration(text)
-        .map_err(|_| "a duration such as 15m, or a time such as 2026-12-20T12:00:00Z".to_owned())?;
+    let before = units::parse_duration(text).map_err(|_| {
+        "expected a duration such as 15m, or a timestamp such as 2026-12-20T12:00:00Z".to_owned()
+    })?;
     Ok(RecordTime::now().seconds_before(before.as_secs()))
 }
 
@@ -185,7 +188,7 @@ fn tell_unanswered(page: &LogPage, output: CommandOutput, known: &mut Vec<u64>) 
 
 fn tell(unanswered: &[u64], output: CommandOutput) {
     for node in unanswered {
-        output.note(format!("node {node} does not answer: its records are missing"));
+        output.note(format!("node {node} is not responding; its log entries are not included"));
     }
 }
 

@@ -18,25 +18,25 @@ use table::{PolicyMismatch, PolicyTests};
 pub(crate) enum PolicyCommand {
     /// List the policies of a collection
     List {
-        /// The name of the collection
+        /// Collection name
         collection: String,
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Create a policy, or those of a template or a file
+    /// Create a policy, or create policies from a template or file
     Create(Box<PolicyCreateCommand>),
-    /// Remove a policy
+    /// Drop a policy
     Drop {
-        /// The name of the collection
+        /// Collection name
         collection: String,
-        /// The name of the policy
+        /// Policy name
         name: String,
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Check a table of who may do what; exit code 1 if a policy says something else
+    /// Test policies against a file of expected results. Exits with code 1 if a result differs
     Test {
-        /// The table. Policies that it does not have are those of the cluster
+        /// Policy test file. Policies that it does not define are read from the cluster
         file: PathBuf,
         #[command(flatten)]
         connect: ConnectArgs,
@@ -46,34 +46,34 @@ pub(crate) enum PolicyCommand {
 /// Arguments of `aerodb policy create`.
 #[derive(Debug, Args)]
 pub(crate) struct PolicyCreateCommand {
-    /// The name of the collection
+    /// Collection name
     collection: String,
-    /// The name of the policy, such as "own notes"
+    /// Policy name, such as "own notes"
     #[arg(required_unless_present_any = ["template", "file"], conflicts_with_all = ["template", "file"])]
     name: Option<String>,
-    /// Operation
+    /// Operation that the policy applies to
     #[arg(long, value_enum, value_name = "NAME", default_value = "all")]
     operation: PolicyOperationArg,
-    /// Whom it is for: anon, authenticated, or a role of users (repeatable) [default:
+    /// Role that the policy applies to: anon, authenticated or a custom role (repeatable) [default:
     /// authenticated]
     #[arg(long = "role", value_name = "NAME")]
     roles: Vec<String>,
-    /// Documents that it opens, as they are found, such as '{"owner": "$auth.uid"}'
+    /// Filter that existing documents must match, such as '{"owner": "$auth.uid"}'
     #[arg(long, value_name = "JSON", required_unless_present_any = ["template", "file", "check"])]
     using: Option<String>,
-    /// The same for documents as they are written [default: as --using]
+    /// Filter that inserted or updated documents must match [default: same as --using]
     #[arg(long, value_name = "JSON")]
     check: Option<String>,
-    /// It must hold beside all others
+    /// Create a restrictive policy, which must pass in addition to the other policies
     #[arg(long)]
     restrictive: bool,
-    /// Policies to begin with: owner, public-read, authenticated-read or team
+    /// Policy template: owner, public-read, authenticated-read or team
     #[arg(long, value_name = "NAME", conflicts_with_all = ["file", "using", "check", "restrictive", "roles"])]
     template: Option<String>,
-    /// A file with policies: one, an array of them, or a table for `aerodb policy test`
+    /// File that contains a policy, an array of policies, or tests for `aerodb policy test`
     #[arg(long, short, value_name = "FILE", conflicts_with_all = ["using", "check", "restrictive", "roles"])]
     file: Option<PathBuf>,
-    /// Replace policies of the same name
+    /// Replace existing policies with the same name
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -87,7 +87,7 @@ enum PolicyOperationArg {
     Insert,
     Update,
     Delete,
-    /// All of them
+    /// All operations
     All,
 }
 
@@ -111,7 +111,8 @@ pub(crate) async fn run(command: PolicyCommand, output: CommandOutput) -> anyhow
                 connect.client()?.send(&ApiRequest::get(path(&collection))).await?.json()?;
             Ok(output.result(&found, || match items(&found, "policies") {
                 [] => format!(
-                    "{collection} has no policies: only admins and keys reach its documents"
+                    "{collection} has no policies: only admins and secret API keys can access \
+                     its documents"
                 ),
                 policies => listed(policies).to_string(),
             })?)
@@ -157,7 +158,7 @@ async fn create(command: &PolicyCreateCommand, output: CommandOutput) -> anyhow:
     Ok(output.result(&json!({ "items": created }), || {
         let mut text = listed(&created).to_string();
         if has_defaults {
-            text.push_str(&format!("\nnew documents get {defaults} if they do not bring it"));
+            text.push_str(&format!("\nnew documents get these default values: {defaults}"));
         }
         text
     })?)
@@ -195,8 +196,8 @@ async fn template(client: &ClusterClient, name: &str) -> anyhow::Result<(Vec<Val
         None => {
             let names: Vec<String> =
                 known.iter().map(|template| cell(template.get("name"))).collect();
-            Err(UserError::usage(format!("there is no template {name:?}"))
-                .remedy(format!("use {}", names.join(", ")))
+            Err(UserError::usage(format!("unknown template {name:?}"))
+                .remedy(format!("use one of: {}", names.join(", ")))
                 .into())
         }
     }
@@ -229,7 +230,7 @@ fn read(file: &Path) -> Result<Vec<u8>, UserError> {
 /// The policies in a file: one, several, or those of a collection in a table.
 fn from_file(file: &Path, collection: &str) -> anyhow::Result<Vec<Value>> {
     let content: Value = serde_json::from_slice(&read(file)?).map_err(|error| {
-        UserError::usage(format!("{} is not JSON", file.display())).why(error.to_string())
+        UserError::usage(format!("{} is not valid JSON", file.display())).why(error.to_string())
     })?;
     Ok(match &content {
         Value::Array(policies) => policies.clone(),
@@ -243,10 +244,10 @@ fn from_file(file: &Path, collection: &str) -> anyhow::Result<Vec<Value>> {
                     .map(|(name, _)| name)
                     .collect();
                 return Err(UserError::usage(format!(
-                    "{} has no policies of {collection:?}",
+                    "{} contains no policies for {collection:?}",
                     file.display()
                 ))
-                .remedy(format!("name one of its collections: {names:?}"))
+                .remedy(format!("specify one of its collections: {names:?}"))
                 .into());
             }
             policies.to_vec()
@@ -257,7 +258,7 @@ fn from_file(file: &Path, collection: &str) -> anyhow::Result<Vec<Value>> {
 
 async fn test(file: &Path, connect: &ConnectArgs, output: CommandOutput) -> anyhow::Result<()> {
     let wrong = |why: String| {
-        UserError::usage(format!("{} is not a table of policies", file.display())).why(why)
+        UserError::usage(format!("{} is not a valid policy test file", file.display())).why(why)
     };
     let mut tests = PolicyTests::read(&read(file)?).map_err(wrong)?;
     let missing = tests.without_policies();
@@ -278,13 +279,13 @@ async fn test(file: &Path, connect: &ConnectArgs, output: CommandOutput) -> anyh
     let (count, differences) = tests.run().map_err(wrong)?;
     let value = json!({ "checked": count, "differences": differences });
     output.result(&value, || match &differences[..] {
-        [] => format!("all {count} answers are as expected"),
+        [] => format!("all {count} checks passed"),
         differences => shown(differences).to_string(),
     })?;
     match differences.len() {
         0 => Ok(()),
         wrong => Err(UserError::failed(format!(
-            "{wrong} of {count} answers differ from {}",
+            "{wrong} of {count} checks failed in {}",
             file.display()
         ))
         .into()),
@@ -352,6 +353,6 @@ own   all        authenticated,editor  permissive  true     {\"owner\":\"$auth.u
             assert_eq!(from_file(&file, "notes").unwrap(), std::slice::from_ref(&own), "{content}");
         }
         let error = from_file(&file, "posts").unwrap_err().to_string();
-        assert!(error.contains("has no policies of \"posts\""), "{error}");
+        assert!(error.contains("contains no policies for \"posts\""), "{error}");
     }
 }

@@ -18,7 +18,7 @@ const COLUMNS_MAX: usize = 8;
   aerodb query cities --filter '{"country":"NO"}' --order population.desc --limit 5
   aerodb query cities --group-by country --aggregate n=count --aggregate people=sum:population --order people.desc"#)]
 pub(crate) struct QueryCommand {
-    /// The name of the collection
+    /// Collection name
     collection: String,
     #[command(flatten)]
     question: QueryArgs,
@@ -51,7 +51,7 @@ fn render(answer: &Value, noun: &str, columns: &[&str]) -> String {
         text.push_str(&format!(" at revision {revision}"));
     }
     if let Some(cursor) = answer["next_cursor"].as_str() {
-        text.push_str(&format!("\nmore with --cursor {cursor}"));
+        text.push_str(&format!("\nnext page: --cursor {cursor}"));
     }
     text
 }
@@ -106,7 +106,7 @@ mod tests {
     fn query_page_is_shown_as_a_table() {
         let answer = serde_json::json!({"items":[{"id":"a","_revision":3,"n":1,"t":"x"},{"id":"b","_revision":4,"t":"y"}],
             "next_cursor":"c1","count":12,"revision":7});
-        let expected = "ID  N  T\na   1  x\nb      y\n\n2 documents of 12 at revision 7\nmore with --cursor c1";
+        let expected = "ID  N  T\na   1  x\nb      y\n\n2 documents of 12 at revision 7\nnext page: --cursor c1";
         assert_eq!(render(&answer, "document", &[]), expected);
         assert_eq!(
             render(&serde_json::json!({"items":[],"revision":7}), "document", &[]),

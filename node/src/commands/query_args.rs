@@ -16,11 +16,11 @@ use crate::units;
 /// How fresh an answer must be.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum ConsistencyArg {
-    /// Everything that was acknowledged before is in it.
+    /// Reflects every previously acknowledged write.
     Linearizable,
-    /// At least as new as a revision that was seen before.
+    /// Reflects at least a previously observed revision.
     Session,
-    /// The node's current state, with its age.
+    /// Reads the node's local state and reports its staleness.
     Stale,
 }
 
@@ -39,60 +39,60 @@ impl ConsistencyArg {
 #[derive(Clone, Copy, Debug, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum CountArg {
-    /// All of them are met.
+    /// Count every matching document.
     Exact,
-    /// Estimate from the page alone.
+    /// Estimate the count from the returned page.
     Estimated,
 }
 
 /// Which documents, or which figures of them.
 #[derive(Debug, Args)]
 pub(crate) struct QueryArgs {
-    /// Which documents, such as '{"age": {"$gte": 21}}'
+    /// Document filter, such as '{"age": {"$gte": 21}}'
     #[arg(long, short, value_name = "JSON")]
     filter: Option<String>,
-    /// Which fields of them: a,b.c [default: all]
+    /// Fields to return: a,b.c [default: all]
     #[arg(long, short, value_name = "FIELDS", conflicts_with_all = ["group_by", "aggregate", "distinct"])]
     select: Option<String>,
-    /// In which order: age.desc,name.asc [default: by id]
+    /// Sort order: age.desc,name.asc [default: by ID]
     #[arg(long, value_name = "FIELDS")]
     order: Option<String>,
-    /// How many, at most 1000
+    /// Maximum number of results, at most 1000
     #[arg(long, short, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
-    /// How many to pass over
+    /// Number of results to skip
     #[arg(long, value_name = "N", conflicts_with = "cursor")]
     offset: Option<u64>,
-    /// Where the page before ended (its next_cursor)
+    /// Pagination cursor (next_cursor from the previous page)
     #[arg(long, value_name = "CURSOR")]
     cursor: Option<String>,
-    /// Count all that match, too; exactly unless said otherwise
-    #[arg(long, value_name = "HOW", num_args = 0..=1, require_equals = true, default_missing_value = "exact")]
+    /// Also count all matching documents; exact by default
+    #[arg(long, value_name = "MODE", num_args = 0..=1, require_equals = true, default_missing_value = "exact")]
     count: Option<CountArg>,
-    /// One row for all documents that are equal in these fields: city,address.street
+    /// Fields to group by: city,address.street
     #[arg(long, value_name = "FIELDS", value_delimiter = ',')]
     group_by: Vec<String>,
-    /// A figure of each group, or of all that match: total=sum:amount, n=count; count, sum, avg,
-    /// min or max (repeatable)
+    /// Aggregate to compute per group, or over all matches: total=sum:amount, n=count. Supports
+    /// count, sum, avg, min and max (repeatable)
     #[arg(long, short, value_name = "NAME=FUNCTION:FIELD", value_parser = figure)]
     aggregate: Vec<AggregateArg>,
-    /// Each combination of values of these fields once
+    /// Return the distinct combinations of these fields
     #[arg(long, value_name = "FIELDS", value_delimiter = ',', conflicts_with_all = ["group_by", "aggregate"])]
     distinct: Vec<String>,
-    /// How fresh the answer must be [default: linearizable]
+    /// Read consistency level [default: linearizable]
     #[arg(long, value_enum)]
     consistency: Option<ConsistencyArg>,
-    /// With --consistency session: the revision that must be in it
+    /// Minimum revision to read, with --consistency session
     #[arg(long, value_name = "REVISION")]
     min_revision: Option<u64>,
-    /// With --consistency stale: how old it may be
+    /// Maximum staleness, with --consistency stale
     #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     max_staleness: Option<Duration>,
-    /// As the collection was at a revision, or in a snapshot
+    /// Read the collection as of a revision or snapshot
     #[arg(long, value_name = "REVISION|SNAPSHOT")]
     as_of: Option<AsOf>,
-    /// Give up after this time, such as 500ms or 2m [default, and at most: what the node allows,
-    /// 30s unless it was changed]
+    /// Query timeout, such as 500ms or 2m [default and maximum: the node's limit, 30s unless
+    /// configured]
     #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     timeout: Option<Duration>,
 }
@@ -147,7 +147,7 @@ impl QueryArgs {
         let mut aggregates = serde_json::Map::new();
         for AggregateArg { name, function, of } in &self.aggregate {
             if aggregates.insert(name.clone(), serde_json::json!({ *function: of })).is_some() {
-                return Err(UserError::usage(format!("two figures are called '{name}'")));
+                return Err(UserError::usage(format!("duplicate aggregate name '{name}'")));
             }
         }
         Ok(QueryRequestBody {
@@ -215,9 +215,9 @@ impl QueryArgs {
 /// sent as it is written.
 pub(crate) fn filter(text: &str) -> Result<Box<RawValue>, UserError> {
     serde_json::from_str(text).map_err(|error| {
-        UserError::usage("the filter is not JSON")
+        UserError::usage("the filter is not valid JSON")
             .why(error.to_string())
-            .remedy(r#"put it in single quotes and names in double quotes: --filter '{"age": {"$gte": 21}}'"#)
+            .remedy(r#"enclose it in single quotes, with field names in double quotes: --filter '{"age": {"$gte": 21}}'"#)
     })
 }
 
@@ -235,17 +235,19 @@ fn figure(text: &str) -> Result<AggregateArg, String> {
     let (name, figure) = text
         .split_once('=')
         .filter(|(name, _)| !name.is_empty())
-        .ok_or("it begins with the name of the figure: total=sum:amount")?;
+        .ok_or("expected an aggregate name first, such as total=sum:amount")?;
     let (function, of) = figure.split_once(':').unwrap_or((figure, ""));
     let function = ["count", "sum", "avg", "min", "max"]
         .into_iter()
         .find(|known| *known == function)
-        .ok_or_else(|| format!("'{function}' is none of count, sum, avg, min, max"))?;
+        .ok_or_else(|| {
+            format!("unknown aggregate function '{function}': expected count, sum, avg, min or max")
+        })?;
     let of = match of {
         "" if function == "count" => "*",
-        "" => return Err(format!("{function} needs a field: {name}={function}:amount")),
+        "" => return Err(format!("{function} requires a field: {name}={function}:amount")),
         "*" if function != "count" => {
-            return Err(format!("{function} needs a field; only count takes *"));
+            return Err(format!("{function} requires a field; only count accepts *"));
         }
         of => of,
     };

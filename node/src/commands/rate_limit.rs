@@ -22,7 +22,7 @@ pub(crate) enum RateLimitCommand {
   aerodb rate-limit set comments --collection comments --operation insert --requests 10 --period 1m
   aerodb rate-limit set guests --bucket '*' --caller anonymous --per ip --requests 100 --period 10s")]
     Set {
-        /// The name of the rule
+        /// Rule name
         name: String,
         #[command(flatten)]
         rule: RateLimitRuleArgs,
@@ -31,7 +31,7 @@ pub(crate) enum RateLimitCommand {
     },
     /// Delete a rule
     Delete {
-        /// The name of the rule
+        /// Rule name
         name: String,
         #[command(flatten)]
         connect: ConnectArgs,
@@ -56,19 +56,19 @@ pub(crate) struct RateLimitRuleArgs {
     /// Limit requests to this bucket; * for all
     #[arg(long, value_name = "NAME")]
     bucket: Option<String>,
-    /// An operation that counts, for collections and buckets (repeatable) [default: all]
+    /// Operation to count, for collections and buckets (repeatable) [default: all]
     #[arg(long = "operation", value_name = "NAME", value_parser = ["select", "insert", "update", "delete"])]
     operations: Vec<String>,
     /// Callers that the rule applies to (repeatable) [default: all except service keys]
     #[arg(long = "caller", value_name = "KIND", value_parser = ["anonymous", "user", "scoped_key", "service_key"])]
     callers: Vec<String>,
-    /// What requests are counted by
+    /// Key by which requests are counted
     #[arg(long, value_name = "KEY", default_value = "user", value_parser = ["user", "api_key", "ip"])]
     per: String,
     /// Requests allowed per period, on each node
     #[arg(long, value_name = "N")]
     requests: u32,
-    /// The period, such as 10s or 1h
+    /// Length of the period, such as 10s or 1h
     #[arg(long, value_name = "TIME", value_parser = units::parse_seconds)]
     period: u64,
 }

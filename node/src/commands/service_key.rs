@@ -28,10 +28,10 @@ const ANSWER_LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Whose cluster gets a new key.
 #[derive(Debug, Args)]
 pub(crate) struct NewServiceKeyArgs {
-    /// The data folder of a node that runs on this machine [default: that of the configuration]
+    /// Data directory of a node running on this machine [default: from the configuration file]
     #[arg(long, env = "AERODB_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The configuration of that node; the key is also written to its service_key_file [default:
+    /// Configuration file of that node. The key is also written to its service_key_file [default:
     /// /etc/aerodb/aerodb.toml]
     #[arg(long, env = "AERODB_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
@@ -50,16 +50,25 @@ pub(super) async fn create(args: &NewServiceKeyArgs, output: CommandOutput) -> a
     };
     let data_dir = args.data_dir.as_deref().or(settings.as_ref().and_then(LocalSettings::data_dir));
     let data_dir = data_dir.ok_or_else(|| {
-        UserError::usage("it is not known where the node of this machine keeps its data")
-            .why("no configuration says so, or this user may not read it")
-            .remedy("run this as root on the machine of a node, or name its data folder with --data-dir")
+        UserError::usage("cannot determine the local node's data directory")
+            .why(
+                "the configuration file is missing, is not readable by this user, or does not \
+                 specify it",
+            )
+            .remedy(
+                "run this command as root on a node's machine, or specify the data directory \
+                 with --data-dir",
+            )
     })?;
     if !data_dir.join("state").is_dir() {
         return Err(UserError::usage(format!(
-            "{} is not the data folder of a node",
+            "{} is not a node's data directory",
             data_dir.display()
         ))
-        .remedy("run this as the user of the node, or as root, and name the folder with --data-dir")
+        .remedy(
+            "run this command as the node's user or as root, and specify the data directory with \
+             --data-dir",
+        )
         .into());
     }
     let key = super::random_service_key();
@@ -68,7 +77,7 @@ pub(super) async fn create(args: &NewServiceKeyArgs, output: CommandOutput) -> a
     write_as(&request, &aerodb_engine::view::api_key_id(&key), &owner, 0o600).map_err(|error| {
         UserError::usage(format!("cannot write to {}", data_dir.display()))
             .why(error.to_string())
-            .remedy("run this as the user of the node, or as root")
+            .remedy("run this command as the node's user or as root")
     })?;
     wait_until_taken(&request, args.timeout).await?;
 
@@ -80,14 +89,20 @@ pub(super) async fn create(args: &NewServiceKeyArgs, output: CommandOutput) -> a
     let kept_in = kept.as_ref().filter(|(_, kept)| kept.is_ok()).map(|(file, _)| *file);
     output.result(&json!({ "key": key, "file": kept_in }), || match kept_in {
         Some(file) => {
-            format!("{key}\nIt is in {}, too: copy that to the other nodes.", file.display())
+            format!(
+                "{key}\nThe key was also written to {}. Copy that file to the other nodes.",
+                file.display()
+            )
         }
-        None => format!("{key}\nIt is shown here only."),
+        None => format!("{key}\nIt will not be shown again."),
     })?;
     if let Some((file, Err(error))) = kept {
-        output.note(format!("it could not be written to {}: {error}", file.display()));
+        output.note(format!("cannot write the key to {}: {error}", file.display()));
     }
-    output.hint("former keys still work: `aerodb api-key list` shows them, `aerodb api-key revoke` ends one");
+    output.hint(
+        "existing keys remain valid: list them with `aerodb api-key list` and revoke them with \
+         `aerodb api-key revoke`",
+    );
     Ok(())
 }
 
@@ -97,9 +112,14 @@ async fn wait_until_taken(request: &Path, timeout: Duration) -> Result<(), UserE
         if begun.elapsed() >= timeout {
             // A node that starts later must not take a key that nobody knows.
             let _ = fs::remove_file(request);
-            return Err(UserError::unavailable("there is no new key: no node has taken it")
-                .why("no node runs on this data folder, or its cluster has no leader")
-                .remedy("start the node, see in its log that it serves, and run this again"));
+            return Err(UserError::unavailable(
+                "the service key was not created: no node processed the request",
+            )
+            .why("no node is running on this data directory, or the cluster has no leader")
+            .remedy(
+                "start the node, wait until its log shows that it is ready, and rerun this \
+                     command",
+            ));
         }
         tokio::time::sleep(ANSWER_LOOK_EVERY).await;
     }
@@ -150,21 +170,24 @@ pub(crate) async fn watch(state: ApiState, data_dir: PathBuf) {
         {
             match add_service_key(&state, &id).await {
                 Ok(()) => {
-                    tracing::warn!("a new service key was made on this machine");
+                    tracing::warn!("a new service key was created from this machine");
                     // It is added once, however often the file is seen.
                     let _ = tokio::fs::remove_file(&request).await;
                 }
                 // Without a leader it is tried again.
                 Err(problem) if problem.code() == Code::InvalidParameter => {
                     tracing::error!(
-                        "{} asks for no service key: {}",
+                        "invalid service key request in {}: {}",
                         request.display(),
                         problem.detail()
                     );
                     refused = Some(id);
                 }
                 Err(problem) => {
-                    tracing::warn!("a new service key waits: {}", problem.detail());
+                    tracing::warn!(
+                        "the service key request is still pending: {}",
+                        problem.detail()
+                    );
                 }
             }
         }

@@ -19,20 +19,20 @@ const ASK_EVERY: Duration = Duration::from_millis(300);
 /// Commands for snapshots.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SnapshotCommand {
-    /// Give the state of now a name; nothing is copied
+    /// Create a named snapshot of the current state without copying data
     Create(SnapshotCreateCommand),
-    /// List the snapshots, with the bytes that each keeps
+    /// List snapshots and the storage that each retains
     List {
         #[command(flatten)]
         connect: ConnectArgs,
     },
     /// Show what has changed since a snapshot
     Diff(SnapshotDiffCommand),
-    /// Bring collections back to what they were, while the cluster goes on
+    /// Restore collections from a snapshot while the cluster stays online
     Restore(SnapshotRestoreCommand),
-    /// Delete a snapshot, and let go of what only it kept
+    /// Delete a snapshot and free the storage that only it retains
     Delete {
-        /// The snapshot's name
+        /// Snapshot name
         name: String,
         #[command(flatten)]
         connect: ConnectArgs,
@@ -42,12 +42,12 @@ pub(crate) enum SnapshotCommand {
 /// The snapshot to make.
 #[derive(Debug, Args)]
 pub(crate) struct SnapshotCreateCommand {
-    /// Its name, such as before-v2
+    /// Snapshot name, such as before-v2
     name: String,
-    /// A collection that it is to have (repeatable) [default: all, and the files]
+    /// Collection to include (repeatable) [default: all collections and files]
     #[arg(long = "collection", short, value_name = "NAME")]
     collections: Vec<String>,
-    /// When it goes, such as 2027-01-31T12:00:00Z [default: when it is deleted]
+    /// Expiration time, such as 2027-01-31T12:00:00Z [default: never]
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
     #[command(flatten)]
@@ -57,11 +57,11 @@ pub(crate) struct SnapshotCreateCommand {
 /// The snapshots to compare.
 #[derive(Debug, Args)]
 pub(crate) struct SnapshotDiffCommand {
-    /// The earlier snapshot
+    /// Earlier snapshot
     name: String,
-    /// The later one [default: what is there now]
+    /// Later snapshot [default: the current state]
     with: Option<String>,
-    /// Only this collection, with its documents
+    /// Compare only this collection, and list its changed documents
     #[arg(long, short, value_name = "NAME")]
     collection: Option<String>,
     #[command(flatten)]
@@ -71,12 +71,12 @@ pub(crate) struct SnapshotDiffCommand {
 /// What is to come back.
 #[derive(Debug, Args)]
 pub(crate) struct SnapshotRestoreCommand {
-    /// The snapshot's name
+    /// Snapshot name
     name: String,
-    /// A collection that comes back (repeatable) [default: all that the snapshot has]
+    /// Collection to restore (repeatable) [default: all in the snapshot]
     #[arg(long = "collection", short, value_name = "NAME")]
     collections: Vec<String>,
-    /// Bring the collection back under this name, beside the one that is there
+    /// Restore the collection under this name and keep the existing one
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
     #[command(flatten)]
@@ -112,7 +112,7 @@ async fn create(command: &SnapshotCreateCommand, output: CommandOutput) -> anyho
     Ok(output.result(&made, || {
         let collections = made["collections"].as_array().map_or(0, Vec::len) as u64;
         format!(
-            "{} is revision {} of {}",
+            "{} is revision {} at {}",
             command.name,
             made["revision"],
             units::plural(collections, "collection")
@@ -211,7 +211,7 @@ async fn restore(command: &SnapshotRestoreCommand, output: CommandOutput) -> any
     Ok(output.result(&job, || {
         let count = |name: &str| units::count(job[name].as_u64().unwrap_or(0));
         format!(
-            "restored: {} documents came back, {} deleted\ntake it back with: aerodb snapshot restore {}",
+            "restored: {} documents written, {} deleted\nto undo, run: aerodb snapshot restore {}",
             count("written"),
             count("deleted"),
             cell(job.get("undo"))
@@ -237,10 +237,10 @@ fn refused(job: &Value) -> UserError {
     };
     let named: Vec<String> = items(&job["problems"], "").iter().map(problem).collect();
     let count = job["problem_count"].as_u64().unwrap_or(0);
-    let what = format!("nothing was restored: {} cannot come back", units::count(count));
+    let what = format!("nothing was restored; problems found: {}", units::count(count));
     UserError::failed(what)
         .why(named.join("\n"))
-        .remedy("mend what is named, or restore beside the collection with --as NAME")
+        .remedy("fix the listed problems, or restore under another name with --as NAME")
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ pub(super) fn read(file: &Path) -> Result<String, UserError> {
     let bytes = input.take(BYTES_MAX + 1).read_to_string(&mut text).map_err(failed)?;
     match bytes as u64 > BYTES_MAX {
         true => Err(UserError::usage(format!(
-            "{} is longer than {}",
+            "{} exceeds the size limit of {}",
             name_of(file),
             units::bytes(BYTES_MAX)
         ))),

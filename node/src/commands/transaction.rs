@@ -21,31 +21,34 @@ const RETRIES_DEFAULT: u32 = 10;
 
 /// The operations, or what decides about them.
 #[derive(Debug, Args)]
-#[command(after_help = r#"A file holds an array of operations, or an object with them:
+#[command(
+    after_help = r#"The file contains an array of operations, or an object that wraps the array:
   [{"op":"patch","collection":"acct","id":"a1","patch":{"$inc":{"n":-5}},"if":{"n":{"$gte":5}}},
    {"op":"patch","collection":"acct","id":"a2","patch":{"$inc":{"n":5}}}]
 
-Read, decide and write, anew whenever somebody else was quicker:
+Read-modify-write, retried automatically after a conflict:
   aerodb transaction --read acct/a1 --read acct/a2 --build \
-    'jq "[.documents[] | {op:\"put\", collection, id, document: (.document | .n = .n / 2)}]"'"#)]
+    'jq "[.documents[] | {op:\"put\", collection, id, document: (.document | .n = .n / 2)}]"'"#
+)]
 pub(crate) struct TransactionCommand {
-    /// A file of JSON with the operations; - for standard input
+    /// JSON file that contains the operations, or - for standard input
     #[arg(value_name = "FILE", required_unless_present = "read", conflicts_with = "read")]
     file: Option<PathBuf>,
-    /// A document that the operations follow from; all are read at one revision (repeatable)
+    /// Document that the operations depend on. All are read at the same revision (repeatable)
     #[arg(long, value_name = "COLLECTION/ID", value_parser = place, requires = "build")]
     read: Vec<DocumentAddress>,
-    /// A shell command that gets {"revision", "documents": [{"collection", "id", "document"}]} on
-    /// its standard input and prints an array of operations; [] changes nothing. It may be run
-    /// several times
+    /// Shell command that reads {"revision", "documents": [{"collection", "id", "document"}]} from
+    /// standard input and prints an array of operations; [] changes nothing. It may run more than
+    /// once
     #[arg(long, value_name = "COMMAND", requires = "read")]
     build: Option<String>,
-    /// How often it is tried again after a conflict. A file is sent again only while a condition of
-    /// it (if, if_exists, if_absent) does not hold; one that names a revision never is [default: 0
-    /// with a file, 10 with --build]
+    /// Maximum number of retries after a conflict. A file is retried only when an if, if_exists or
+    /// if_absent condition fails, and never if it specifies a revision [default: 0 with a file, 10
+    /// with --build]
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
-    /// Makes a repetition of this command return the first answer [default: by chance]
+    /// Idempotency key; repeating the command with it returns the original response [default:
+    /// random]
     #[arg(long, value_name = "KEY", conflicts_with = "read")]
     idempotency_key: Option<String>,
     #[command(flatten)]
@@ -57,7 +60,7 @@ fn place(text: &str) -> Result<DocumentAddress, String> {
         Some((collection, id)) if !collection.is_empty() && !id.is_empty() => {
             Ok(DocumentAddress { collection: collection.to_owned(), id: id.to_owned() })
         }
-        _ => Err("write it like acct/a1".to_owned()),
+        _ => Err("expected COLLECTION/ID, such as acct/a1".to_owned()),
     }
 }
 
@@ -97,15 +100,19 @@ fn show(done: &TransactOutcome, output: CommandOutput) -> anyhow::Result<()> {
 }
 
 fn render(answer: &Value) -> String {
-    let columns =
-        [("op", Align::Left), ("document", Align::Left), ("", Align::Left), ("now", Align::Left)];
+    let columns = [
+        ("op", Align::Left),
+        ("document", Align::Left),
+        ("", Align::Left),
+        ("result", Align::Left),
+    ];
     let mut table = TextTable::new(columns);
     let results = super::items(answer, "results");
     for result in results {
         let id = format!("{}/{}", cell(result.get("collection")), cell(result.get("id")));
         let created = if result["created"] == true { "created" } else { "" };
         let now = match &result["document"] {
-            Value::Null => "not there".to_owned(),
+            Value::Null => "not found".to_owned(),
             document => fields(document),
         };
         table.row([cell(result.get("op")), id, created.to_owned(), now]);
@@ -115,7 +122,7 @@ fn render(answer: &Value) -> String {
         text.push_str(&format!(" at revision {revision}"));
     }
     if let Some(attempts @ 2..) = answer["attempts"].as_u64() {
-        text.push_str(&format!(", at attempt {attempts}"));
+        text.push_str(&format!(", on attempt {attempts}"));
     }
     text
 }
@@ -136,9 +143,11 @@ fn fields(document: &Value) -> String {
 /// The body that a file holds. The node validates its content.
 fn whole(file: &Path) -> Result<Box<RawValue>, UserError> {
     body(&text::read(file)?).map_err(|error| {
-        UserError::usage(format!("{} holds no transaction", text::name_of(file)))
+        UserError::usage(format!("{} does not contain a valid transaction", text::name_of(file)))
             .why(error.to_string())
-            .remedy(r#"write an array of operations: [{"op":"delete","collection":"c","id":"a"}]"#)
+            .remedy(
+                r#"provide an array of operations: [{"op":"delete","collection":"c","id":"a"}]"#,
+            )
     })
 }
 
@@ -166,7 +175,7 @@ fn operations(text: &str) -> Result<Vec<Box<RawValue>>, UserError> {
         Some(_) => serde_json::from_str(text),
     };
     read.map_err(|error| {
-        UserError::failed("what the program printed are no operations; nothing was written")
+        UserError::failed("the --build command did not print valid operations; nothing was written")
             .why(error.to_string())
             .remedy("print an array of operations, and nothing else, to standard output")
     })
@@ -212,11 +221,11 @@ mod tests {
             {"op":"put","collection":"c","id":"a","created":true,"document":{"id":"a","_revision":9,"n":1}},
             {"op":"delete","collection":"c","id":"b","document":null}]});
         let expected = "\
-OP      DOCUMENT           NOW
+OP      DOCUMENT           RESULT
 put     c/a       created  {\"n\":1}
-delete  c/b                not there
+delete  c/b                not found
 
-2 operations at revision 9, at attempt 2";
+2 operations at revision 9, on attempt 2";
         assert_eq!(render(&answer), expected);
     }
 }

@@ -12,11 +12,11 @@ use crate::output::CommandOutput;
 /// The languages that types are written in.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TypesCommand {
-    /// Print the type `Database`, for `createClient<Database>(…)`
+    /// Print the `Database` type for `createClient<Database>(…)`
     #[command(after_help = "Example:
   aerodb types typescript > src/database.types.ts
 
-Fields come from the schemas of the collections; without a schema every field is allowed.")]
+Types are generated from collection schemas. A collection without a schema allows any field.")]
     Typescript {
         #[command(flatten)]
         connect: ConnectArgs,

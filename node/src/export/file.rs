@@ -103,7 +103,7 @@ impl ExportTarget {
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                return Err(cannot("another export is writing it now".to_owned()));
+                return Err(cannot("another export is writing to this file".to_owned()));
             }
             Err(TryLockError::Error(error)) => return Err(cannot(error.to_string())),
         }
@@ -133,7 +133,7 @@ impl ExportTarget {
     /// The file, to be read from its start; standard output cannot be read.
     pub(super) fn into_file(self) -> anyhow::Result<File> {
         let Self::File(writer) = self else {
-            anyhow::bail!("standard output cannot be read again")
+            anyhow::bail!("cannot read back from standard output")
         };
         let mut file = writer.into_inner().map_err(|error| error.into_error())?;
         file.rewind()?;

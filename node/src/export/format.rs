@@ -17,11 +17,11 @@ use crate::output::data_output;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum ExportFormat {
-    /// One document a line
+    /// One document per line
     Jsonl,
-    /// One array
+    /// A single JSON array
     Json,
-    /// A column for each field that any document has; an import makes the same documents of it
+    /// One column per field; importing the file recreates the same documents
     Csv,
 }
 

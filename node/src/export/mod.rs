@@ -31,25 +31,25 @@ const PAGE_DOCUMENTS: usize = 1_000;
 /// Arguments of `aerodb export`.
 #[derive(Debug, Args)]
 pub(crate) struct ExportCommand {
-    /// The name of the collection
+    /// Collection name
     collection: String,
-    /// The form of the file
+    /// Output format
     #[arg(long, short, value_enum, default_value = "jsonl")]
     format: ExportFormat,
-    /// The file; it appears once it is whole, and the same command goes on with one that was
-    /// interrupted [default: standard output]
+    /// Output file. It appears only when complete; rerun the command to resume an interrupted
+    /// export [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Start over instead of resuming an interrupted export
     #[arg(long)]
     restart: bool,
-    /// Only documents that match, such as '{"age": {"$gte": 21}}'
+    /// Export only documents that match this filter, such as '{"age": {"$gte": 21}}'
     #[arg(long, value_name = "JSON")]
     filter: Option<String>,
-    /// Only these fields: a,b.c
+    /// Fields to export: a,b.c
     #[arg(long, value_name = "FIELDS")]
     select: Option<String>,
-    /// As the collection was at a revision, or in a snapshot
+    /// Read the collection as of a revision or snapshot
     #[arg(long, value_name = "REVISION|SNAPSHOT")]
     as_of: Option<AsOf>,
     #[command(flatten)]
@@ -97,7 +97,8 @@ pub(crate) async fn run(command: ExportCommand, output: CommandOutput) -> anyhow
             units::plural(place.written.documents, "document"),
             place.revision.unwrap_or_default(),
         );
-        output.hint(format!("going on after {done}, at revision {at} (--restart starts over)"));
+        output
+            .hint(format!("resuming after {done}, at revision {at} (use --restart to start over)"));
     }
     let target = match (&paths, command.format) {
         (Some(paths), _) => ExportTarget::part(paths, place.written.bytes)?,
@@ -140,7 +141,7 @@ async fn walk(
         };
         if now.revision != place.revision {
             anyhow::bail!(
-                "the pages of the answer are of different revisions: {:?} and {:?}",
+                "the response pages have different revisions: {:?} and {:?}",
                 place.revision,
                 now.revision
             );
@@ -175,9 +176,12 @@ fn gone(error: anyhow::Error, place: &ExportPosition) -> anyhow::Error {
         return error;
     };
     let at = place.revision.unwrap_or_default();
-    UserError::failed(format!("the export cannot be finished at revision {at}: it must start over"))
+    UserError::failed(format!("cannot finish the export at revision {at}; it must be restarted"))
         .why(problem.reason())
-        .remedy("use --restart; a collection that takes long to export needs a longer history (`collection update --history`)")
+        .remedy(
+            "use --restart; for long exports, increase the history retention (`collection update \
+             --history`)",
+        )
         .into()
 }
 
@@ -197,7 +201,7 @@ fn left(
     let done = units::plural(place.written.documents, "document");
     UserError::failed(format!("the export stopped after {done}"))
         .why(error.to_string().replace('\n', "\n       "))
-        .remedy("run the same command again to go on from there, or with --restart to start over")
+        .remedy("rerun the command to resume, or add --restart to start over")
         .with_exit(crate::exit::code_of(&error))
         .into()
 }

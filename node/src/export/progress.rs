@@ -74,11 +74,9 @@ pub(super) fn load_resumable(
     paths: &ExportPaths,
     settings: &ExportSettings,
 ) -> Result<Option<ExportPosition>, UserError> {
-    const REMEDY: &str = "use --restart to start over, or another --out";
+    const REMEDY: &str = "use --restart to start over, or choose another --out";
     let unusable = |why: String| {
-        UserError::usage(format!("cannot go on with {}", paths.part.display()))
-            .why(why)
-            .remedy(REMEDY)
+        UserError::usage(format!("cannot resume {}", paths.part.display())).why(why).remedy(REMEDY)
     };
     let found = std::fs::metadata(&paths.part).map(|part| part.len());
     let state = match std::fs::read(&paths.state) {
@@ -86,7 +84,7 @@ pub(super) fn load_resumable(
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             return match found {
                 Ok(bytes) if bytes > 0 => {
-                    Err(unusable(format!("there is no {} to it", paths.state.display())))
+                    Err(unusable(format!("the progress file {} is missing", paths.state.display())))
                 }
                 _ => Ok(None),
             };
@@ -98,15 +96,20 @@ pub(super) fn load_resumable(
     if kept.settings != *settings {
         let done = units::plural(kept.place.written.documents, "document");
         return Err(UserError::usage(format!(
-            "an earlier export to this file stopped after {done}, and had other settings"
+            "an earlier export to this file stopped after {done} and used different settings"
         ))
-        .why(format!("they were {}", serde_json::to_string(&kept.settings).unwrap_or_default()))
-        .remedy("use the same flags to continue it, --restart to start over, or another --out"));
+        .why(format!(
+            "the earlier settings were {}",
+            serde_json::to_string(&kept.settings).unwrap_or_default()
+        ))
+        .remedy(
+            "use the same flags to resume, use --restart to start over, or choose another --out",
+        ));
     }
     match found {
         Ok(bytes) if bytes >= kept.place.written.bytes => Ok(Some(kept.place)),
         Ok(bytes) => Err(unusable(format!(
-            "it has {bytes} bytes, and {} were written before",
+            "the file has {bytes} bytes, but {} were written earlier",
             kept.place.written.bytes
         ))),
         Err(error) => Err(unusable(error.to_string())),

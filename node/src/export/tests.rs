@@ -192,7 +192,7 @@ async fn an_interrupted_export_goes_on_and_ends_with_the_same_bytes() {
                 .await
                 .unwrap_err();
             assert_eq!(crate::exit::code_of(&error), crate::exit::Exit::Unavailable);
-            assert!(error.to_string().contains("run the same command again"), "{error}");
+            assert!(error.to_string().contains("rerun the command"), "{error}");
             assert_eq!(files(folder.path()), ["out.part", "out.part.json"]);
             // Behind what was noted there may be half a page, by a process that was killed.
             let mut part = std::fs::OpenOptions::new()
@@ -230,7 +230,7 @@ async fn only_the_same_export_is_continued() {
 
     let rest = node(&[LAST]).await;
     let error = export(&rest, &out, &["--filter", "{}"]).await.unwrap_err();
-    assert!(error.to_string().contains("other settings"), "{error}");
+    assert!(error.to_string().contains("different settings"), "{error}");
     assert_eq!((rest.count(), crate::exit::code_of(&error)), (0, crate::exit::Exit::Usage));
 
     // A revision that is gone, or a cursor that is no longer good, is final, and said.
@@ -240,16 +240,16 @@ async fn only_the_same_export_is_continued() {
             export(&FakeNode::start(vec![ScriptedReply::Say(410, "", gone)]).await, &out, &[])
                 .await
                 .unwrap_err();
-        assert!(error.to_string().contains("must start over"), "{error}");
+        assert!(error.to_string().contains("must be restarted"), "{error}");
     }
 
     std::fs::write(folder.path().join("out.part"), "short").unwrap();
     let error = export(&rest, &out, &[]).await.unwrap_err();
-    assert!(error.to_string().contains("it has 5 bytes"), "{error}");
+    assert!(error.to_string().contains("the file has 5 bytes"), "{error}");
     std::fs::remove_file(folder.path().join("out.part.json")).unwrap();
     let error = export(&rest, &out, &[]).await.unwrap_err();
     assert!(
-        error.to_string().contains("there is no"),
+        error.to_string().contains(".part.json is missing"),
         "what is not ours is not overwritten: {error}"
     );
 

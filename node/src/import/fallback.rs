@@ -55,7 +55,7 @@ pub(super) async fn send(
                 Ok(RecordOutcome::Skipped)
             }
             Some(problem) if problem.code() == "already_exists" => {
-                let hint = "--upsert replaces the document, --on-conflict skip leaves it as it is";
+                let hint = "use --upsert to replace the document, or --on-conflict skip to keep it";
                 Ok(RecordOutcome::Refused(format!("{}; {hint}", problem.reason())))
             }
             // Whether this record is at fault or all of them are: the caller decides whether to go

@@ -41,7 +41,7 @@ pub(super) async fn target(
         .await;
     let page = page.map_err(|error| match error.problem() {
         Some(problem) if problem.status == 404 => {
-            let what = format!("there is no collection {collection} to import into");
+            let what = format!("collection {collection} does not exist");
             anyhow::Error::new(
                 UserError::failed(what).why(problem.to_string()).remedy("create it with --create"),
             )

@@ -54,18 +54,18 @@ impl ImportInput {
             Some(format) => format,
             None if is_workbook(&command.file) => {
                 return Err(UserError::usage(format!(
-                    "{} is a workbook, which is not read",
+                    "cannot import {}: spreadsheet workbooks are not supported",
                     command.file.display()
                 ))
                 .remedy("save the sheet as CSV (UTF-8), and import that file"));
             }
             None => {
                 return Err(UserError::usage(format!(
-                    "the form of {} is not clear",
+                    "cannot determine the format of {}",
                     command.file.display()
                 ))
                 .why("its name does not end in .jsonl, .ndjson, .json, .csv or .tsv")
-                .remedy("say --format jsonl, json or csv"));
+                .remedy("specify --format jsonl, json or csv"));
             }
         };
         let unreadable = |error: io::Error| unreadable(&command.file, &error);
@@ -79,12 +79,11 @@ impl ImportInput {
         let piped = match format {
             ImportFormat::Csv => PipedInput::Kept(keep(pipe).map_err(|error| {
                 let folder = std::env::temp_dir();
-                UserError::failed(format!(
-                    "cannot keep what is to be imported in {}",
-                    folder.display()
-                ))
-                .why(error.to_string())
-                .remedy("set TMPDIR to a folder with enough room, or import from a file")
+                UserError::failed(format!("cannot buffer the input in {}", folder.display()))
+                    .why(error.to_string())
+                    .remedy(
+                        "set TMPDIR to a directory with enough disk space, or import from a file",
+                    )
             })?),
             ImportFormat::Json | ImportFormat::Jsonl => {
                 let text: Box<dyn Read + Send> =
@@ -111,7 +110,7 @@ impl ImportInput {
             }
             (None, Some(PipedInput::Once(text))) => {
                 let text = text.lock().unwrap_or_else(PoisonError::into_inner).take();
-                Box::new(text.ok_or_else(|| io::Error::other("a pipe can be read once only"))?)
+                Box::new(text.ok_or_else(|| io::Error::other("a pipe can be read only once"))?)
             }
             (None, None) => Box::new(io::empty()),
         })
@@ -137,7 +136,7 @@ impl FileFacts {
         let path = path.canonicalize()?;
         let metadata = std::fs::metadata(&path)?;
         if metadata.is_dir() {
-            return Err(io::Error::other("it is a folder"));
+            return Err(io::Error::other("it is a directory"));
         }
         if !metadata.is_file() {
             return Ok(None);

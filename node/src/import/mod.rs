@@ -45,7 +45,7 @@ pub(crate) async fn run(command: ImportCommand, output: CommandOutput) -> anyhow
     let (progress, identity) = ImportProgress::open(&input, &plan, &target, &command)?;
     let start = progress.reached().clone();
     if start.offset > 0 {
-        output.hint(format!("going on at line {} (--restart starts over)", start.line));
+        output.hint(format!("resuming at line {} (use --restart to start over)", start.line));
     }
     let report = ImportReport::start(output, &input, &start, plan.notes.clone());
     let stop = stop_on_signal(output);

@@ -13,12 +13,12 @@ use crate::exit::UserError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum ImportFormat {
-    /// JSON objects, one a line or over several lines, or an array of them
+    /// A sequence or an array of JSON objects; an object may span several lines
     Jsonl,
-    /// The same
+    /// Same as jsonl
     Json,
-    /// A table under a row of names; the values of a column are all of one type, and b.c is the
-    /// field c of b
+    /// CSV with a header row. Each column has one type, and a header such as b.c denotes a nested
+    /// field
     Csv,
 }
 
@@ -28,9 +28,9 @@ pub(super) const BATCH_RECORDS_MAX: i64 = 1_000;
 /// Treatment of refused records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OnError {
-    /// Stop there; what came before stays
+    /// Stop the import; earlier records remain imported
     Stop,
-    /// Say which it is and go on
+    /// Report the record and continue
     Skip,
 }
 
@@ -38,75 +38,74 @@ pub(crate) enum OnError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum OnConflict {
-    /// It is a bad record
+    /// Treat the record as an error
     Error,
-    /// Leave the document as it is
+    /// Keep the existing document
     Skip,
-    /// Put the record in its place
+    /// Replace the existing document
     Replace,
 }
 
 /// Arguments of `aerodb import`.
 #[derive(Debug, Args)]
 pub(crate) struct ImportCommand {
-    /// The file; - is standard input
+    /// Input file, or - for standard input
     #[arg(value_name = "FILE")]
     pub(super) file: PathBuf,
-    /// The collection that the records go to
+    /// Collection to import into
     #[arg(long, short, value_name = "NAME")]
     pub(super) collection: String,
-    /// The form of the file [default: by the end of its name]
+    /// Input format [default: inferred from the file extension]
     #[arg(long, short, value_enum)]
     pub(super) format: Option<ImportFormat>,
-    /// The field that becomes the id; numbers become texts, and an `id` that is there already is
-    /// replaced [default: id, or _id as MongoDB and CouchDB export it]
+    /// Field to use as the document ID. Numbers are converted to strings, and an existing `id`
+    /// field is replaced [default: id, or _id in MongoDB and CouchDB exports]
     #[arg(long, value_name = "FIELD")]
     pub(super) id_field: Option<String>,
-    /// How many records go in one request
+    /// Number of records per request
     #[arg(long, value_name = "N", default_value_t = 500)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=BATCH_RECORDS_MAX))]
     pub(super) batch: u16,
-    /// Treatment of refused records
+    /// How to handle rejected records
     #[arg(long, value_enum, default_value = "stop")]
     pub(super) on_error: OnError,
-    /// Treatment of records with an existing id
+    /// How to handle records whose ID already exists
     #[arg(long, value_enum, default_value = "error")]
     on_conflict: OnConflict,
-    /// Replace documents whose id is taken: the same as --on-conflict replace
+    /// Replace documents whose ID already exists; same as --on-conflict replace
     #[arg(long, conflicts_with = "on_conflict")]
     upsert: bool,
-    /// Create the collection if there is none
+    /// Create the collection if it does not exist
     #[arg(long)]
     pub(super) create: bool,
-    /// Begin at the start of the file, instead of going on where an interrupted import stopped
+    /// Start over instead of resuming an interrupted import
     #[arg(long)]
     pub(super) restart: bool,
-    /// Where it is kept how far imports are [default: aerodb/imports in the user's folder for
-    /// states]
+    /// Directory for import progress files [default: aerodb/imports in the user's state directory]
     #[arg(long, env = "AERODB_STATE_DIR", value_name = "DIR")]
     pub(super) state_dir: Option<PathBuf>,
-    /// The encoding of the text, such as windows-1252 or utf-16 [default: UTF-8, or what the file's
-    /// first bytes say]
+    /// Character encoding, such as windows-1252 or utf-16 [default: UTF-8, or detected from the
+    /// first bytes]
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     pub(super) encoding: Option<TextEncoding>,
-    /// CSV: keep every value as text, instead of reading numbers, true and false
+    /// Import every CSV value as a string instead of detecting numbers and booleans
     #[arg(long, help_heading = "CSV")]
     pub(super) csv_strings: bool,
-    /// Separator of values: comma, semicolon, tab, pipe, or any other character [default: detected]
+    /// Field separator: comma, semicolon, tab, pipe or any single character [default: detected]
     #[arg(long, value_name = "CHARACTER", value_parser = separator, help_heading = "CSV")]
     pub(super) separator: Option<u8>,
-    /// Lines above the names of the columns, such as a title [default: as the file shows]
+    /// Number of lines to skip before the header row [default: detected]
     #[arg(long, value_name = "N", help_heading = "CSV")]
     pub(super) skip_lines: Option<u64>,
     /// Decimal separator: point (1,234.5) or comma (1.234,5) [default: detected]
     #[arg(long, value_name = "MARK", value_parser = decimal, help_heading = "CSV")]
     pub(super) decimal: Option<DecimalSeparator>,
-    /// Write dates such as 31.12.2024 (day-first) or 12/31/2024 (month-first) as 2024-12-31
-    /// [default: as they are]
+    /// Convert dates such as 31.12.2024 (day-first) or 12/31/2024 (month-first) to 2024-12-31
+    /// [default: no conversion]
     #[arg(long, value_name = "ORDER", value_parser = dates, help_heading = "CSV")]
     pub(super) dates: Option<DateOrder>,
-    /// The type of a column: text, number, boolean or json; may be given several times [default:
-    /// number, boolean or json where all values of the column are, otherwise text]
+    /// Column type: text, number, boolean or json (repeatable) [default: number, boolean or json if
+    /// every value in the column has that type, otherwise text]
     #[arg(long = "type", value_name = "COLUMN=TYPE", value_parser = column_type, help_heading = "CSV")]
     pub(super) types: Vec<(String, ColumnType)>,
     #[command(flatten)]
@@ -149,8 +148,8 @@ impl ImportCommand {
         ];
         match options.iter().find(|(_, is_given)| *is_given) {
             Some((name, _)) => {
-                Err(UserError::usage(format!("{name} is for CSV, and this is JSON"))
-                    .remedy("leave it out, or say --format csv if the file is a table"))
+                Err(UserError::usage(format!("{name} applies only to CSV, but the input is JSON"))
+                    .remedy("omit it, or specify --format csv if the file is CSV"))
             }
             None => Ok(()),
         }
@@ -170,7 +169,7 @@ impl ImportCommand {
 
 fn encoding(name: &str) -> Result<TextEncoding, String> {
     TextEncoding::by_name(name)
-        .ok_or_else(|| "not a known encoding; try utf-8, utf-16 or windows-1252".to_owned())
+        .ok_or_else(|| "unknown encoding; try utf-8, utf-16 or windows-1252".to_owned())
 }
 
 fn separator(name: &str) -> Result<u8, String> {
@@ -184,7 +183,7 @@ fn separator(name: &str) -> Result<u8, String> {
             [byte] if !matches!(byte, b'"' | b'\r' | b'\n') && !byte.is_ascii_alphanumeric() => {
                 Ok(*byte)
             }
-            _ => Err("say comma, semicolon, tab, pipe, or one character".to_owned()),
+            _ => Err("expected comma, semicolon, tab, pipe or a single character".to_owned()),
         },
     }
 }
@@ -193,7 +192,7 @@ fn decimal(name: &str) -> Result<DecimalSeparator, String> {
     match name.to_ascii_lowercase().as_str() {
         "point" | "dot" | "." => Ok(DecimalSeparator::Point),
         "comma" | "," => Ok(DecimalSeparator::Comma),
-        _ => Err("say point or comma".to_owned()),
+        _ => Err("expected point or comma".to_owned()),
     }
 }
 
@@ -201,7 +200,7 @@ fn dates(name: &str) -> Result<DateOrder, String> {
     match name.to_ascii_lowercase().as_str() {
         "day-first" => Ok(DateOrder::DayFirst),
         "month-first" => Ok(DateOrder::MonthFirst),
-        _ => Err("say day-first or month-first".to_owned()),
+        _ => Err("expected day-first or month-first".to_owned()),
     }
 }
 
@@ -217,7 +216,8 @@ fn column_type(text: &str) -> Result<(String, ColumnType), String> {
         Some((column.to_owned(), found))
     });
     known.ok_or_else(|| {
-        "say COLUMN=TYPE with a type of text, number, boolean or json, such as zip=text".to_owned()
+        "expected COLUMN=TYPE, such as zip=text, where TYPE is text, number, boolean or json"
+            .to_owned()
     })
 }
 

@@ -121,7 +121,8 @@ impl ImportProgress {
     fn begin(&mut self) {
         let Some(path) = &self.path else { return };
         if let Err(error) = write(path, &self.kept, FileDurability::Yes) {
-            tracing::warn!(path = %path.display(), %error, "if this import is interrupted, it cannot be gone on with");
+            tracing::warn!(path = %path.display(), %error, "cannot create the progress file; this import cannot be resumed if it is \
+                 interrupted");
             self.path = None;
         }
     }
@@ -188,7 +189,7 @@ impl ImportProgress {
     pub(super) fn save(&self) {
         let Some(path) = &self.path else { return };
         if let Err(error) = write(path, &self.kept, FileDurability::No) {
-            tracing::warn!(path = %path.display(), %error, "cannot write down how far the import is");
+            tracing::warn!(path = %path.display(), %error, "cannot save the import progress");
         }
     }
 
@@ -198,7 +199,7 @@ impl ImportProgress {
             && let Err(error) = std::fs::remove_file(path)
             && error.kind() != std::io::ErrorKind::NotFound
         {
-            tracing::warn!(path = %path.display(), %error, "cannot remove the progress of an import that is done");
+            tracing::warn!(path = %path.display(), %error, "cannot remove the progress file of the completed import");
         }
     }
 }
@@ -233,27 +234,24 @@ fn continue_at(
         return Ok(ImportStart::anew(reached.clone()));
     }
     let begun = format!("an earlier import of this file stopped at line {}", reached.line);
-    let anew =
-        "use --restart to start over; with --upsert, records that have ids replace what is there";
+    let anew = "use --restart to start over; add --upsert to replace documents with the same IDs";
     if earlier.settings != now.settings {
-        return Err(UserError::usage(format!("{begun}, and had other settings"))
+        return Err(UserError::usage(format!("{begun} and used different settings"))
             .why(format!(
-                "they were {}",
+                "the earlier settings were {}",
                 serde_json::to_string(&earlier.settings).unwrap_or_default()
             ))
-            .remedy(format!("use the same flags to continue it, or {anew}")));
+            .remedy(format!("use the same flags to resume, or {anew}")));
     }
     if !is_read_alike {
-        return Err(UserError::usage(format!(
-            "{begun}, and the values of its columns were of other types"
-        ))
-        .why("documents of one import would not be alike")
-        .remedy(anew));
+        return Err(UserError::usage(format!("{begun} and detected different column types"))
+            .why("resuming would produce documents with inconsistent types")
+            .remedy(anew));
     }
     Err(UserError::usage(format!(
         "{begun}, but the file before that line, the cluster or the collection has changed"
     ))
-    .why("what was imported before cannot be told from what is still to come")
+    .why("the records that were already imported cannot be identified")
     .remedy(anew))
 }
 
@@ -288,7 +286,7 @@ fn place(input: &ImportInput, command: &ImportCommand) -> Option<PathBuf> {
 fn read(path: &Path) -> Result<SavedImport, UserError> {
     let wrong = |why: String| {
         UserError::usage(format!(
-            "cannot read how far the earlier import was, in {}",
+            "cannot read the progress of the earlier import from {}",
             path.display()
         ))
         .why(why)

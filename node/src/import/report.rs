@@ -71,7 +71,7 @@ impl ImportReport {
             _ if !say => return,
             ..=FAILURES_SHOWN_MAX => format!("line {line}: {why}"),
             number if number == FAILURES_SHOWN_MAX + 1 => {
-                "further bad records are counted only".to_owned()
+                "further rejected records are counted but not shown".to_owned()
             }
             _ => return,
         };
@@ -94,8 +94,8 @@ impl ImportReport {
         let is_empty = self.failures > 0 && !self.has_documents() && self.resumed_from.is_none();
         is_empty.then(|| {
             UserError::failed("nothing was imported")
-                .why("every record was refused")
-                .remedy("correct the lines that are named above, and run the same command again")
+                .why("every record was rejected")
+                .remedy("fix the lines listed above and rerun the command")
         })
     }
 
@@ -128,7 +128,7 @@ impl ImportReport {
             );
             if self.already_there > 0 {
                 text.push_str(&format!(
-                    "\n{} already there from the run that was interrupted",
+                    "\n{} already imported by the interrupted run",
                     units::count(self.already_there)
                 ));
             }

@@ -153,7 +153,7 @@ impl BatchSender<'_> {
 
     /// The user pressed Ctrl-C.
     pub(super) fn interrupted(self) -> anyhow::Result<()> {
-        let (line, why) = (self.progress.reached().line, "it was interrupted".to_owned());
+        let (line, why) = (self.progress.reached().line, "interrupted by a signal".to_owned());
         self.leave(StoppedImport { cause: StopCause::Outside, line, why, exit: Exit::Failed })
     }
 

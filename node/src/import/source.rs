@@ -78,23 +78,23 @@ impl ParsePlan {
             columns.names().iter().find(|name| !has_id && name.eq_ignore_ascii_case("id"))
         {
             notes.push(format!(
-                "{name} is a field like the others; --id-field {name} makes it the id"
+                "{name} is imported as a regular field; use --id-field {name} to make it the ID"
             ));
         }
         // Nothing is sent of a file that is in another encoding, or that cannot be read to its end:
         // the types of its columns may change with the correction.
         match (undecoded, broken) {
-            (Some((line, why)), _) if command.on_error == OnError::Stop => Err(UserError::usage(
-                format!("the file cannot be read as text from line {line} on"),
-            )
-            .why(why)),
+            (Some((line, why)), _) if command.on_error == OnError::Stop => {
+                Err(UserError::usage(format!("cannot decode the file as text at line {line}"))
+                    .why(why))
+            }
             (_, Some(broken)) if command.on_error == OnError::Stop => Err(UserError::usage(
-                format!("the file cannot be read from line {} on", broken.line),
+                format!("cannot parse the file at line {}", broken.line),
             )
             .why(broken.why)
             .remedy(
-                "nothing is imported yet: correct that line and run the same command again; with --on-error skip \
-                 the rows above it are imported",
+                "nothing was imported: fix that line and rerun the command, or use --on-error \
+                 skip to import the rows before it",
             )),
             _ => {
                 let manner = in_encoding(&columns.manner(), command);

@@ -40,35 +40,35 @@ impl StoppedImport {
     pub(super) fn advice(self, left: ImportRemainder) -> UserError {
         let Self { cause, line, why, exit } = self;
         let pass_over = if cause == StopCause::Record {
-            "; --on-error skip passes over bad records"
+            "; use --on-error skip to skip invalid records"
         } else {
             ""
         };
         let remedy = match (cause, left) {
             (StopCause::Record | StopCause::File, ImportRemainder::Nothing) => {
-                format!(
-                    "nothing is imported yet: correct that and run the same command again{pass_over}"
-                )
+                format!("nothing was imported: fix the error and rerun the command{pass_over}")
             }
             (StopCause::Record | StopCause::File, ImportRemainder::Resumable) => {
                 format!(
-                    "correct that and run the same command again to go on from there{pass_over}; --restart starts over"
+                    "fix the error and rerun the command to resume{pass_over}; use --restart to \
+                     start over"
                 )
             }
             (StopCause::Record | StopCause::File, ImportRemainder::Piped) => {
                 format!(
-                    "what comes before that line is imported: correct that and import the rest{pass_over}"
+                    "the records before that line were imported: fix the error and import the \
+                     rest{pass_over}"
                 )
             }
             (StopCause::Outside, ImportRemainder::Nothing) => {
-                "nothing is imported yet: run the same command again".to_owned()
+                "nothing was imported: rerun the command".to_owned()
             }
             (StopCause::Outside, ImportRemainder::Resumable) => {
-                "run the same command again to go on from there, or with --restart to start over"
-                    .to_owned()
+                "rerun the command to resume, or add --restart to start over".to_owned()
             }
             (StopCause::Outside, ImportRemainder::Piped) => {
-                "standard input cannot be continued; import from a file to be able to".to_owned()
+                "an import from standard input cannot be resumed; import from a file instead"
+                    .to_owned()
             }
         };
         UserError::failed(format!("the import stopped at line {line}"))

@@ -199,10 +199,7 @@ async fn an_import_goes_on_behind_a_record_that_was_corrected() {
         let text = |bad: &str| format!("{}{bad}\n{}", lines(1, 14), lines(15, 30));
         let file = world.file("a.jsonl", &text(bad));
         let error = world.import(&file, &["--batch", "10"]).await;
-        assert!(
-            error.contains("line 15") && error.contains("run the same command again"),
-            "{error}"
-        );
+        assert!(error.contains("line 15") && error.contains("rerun the command"), "{error}");
         assert_eq!(world.documents(), 14);
         world.file("a.jsonl", &text("{\"good\":1}"));
         assert_eq!(world.import(&file, &["--batch", "7"]).await, "", "also with other batches");
@@ -224,7 +221,7 @@ async fn nothing_is_left_of_an_import_that_stopped_at_its_first_record() {
     let file = world.file("a.csv", "id,v\na,1\n");
     world.store.lock().unwrap().documents.insert("a".into(), "{}".into());
     let error = world.import(&file, &[]).await;
-    assert!(error.contains("nothing is imported yet"), "{error}");
+    assert!(error.contains("nothing was imported: fix"), "{error}");
     assert_eq!(
         world.import(&file, &["--on-conflict", "replace"]).await,
         "",
@@ -265,7 +262,10 @@ async fn import_refuses_an_open_quote_before_it_sends_anything() {
     let world = ImportFixture::new().await;
     let file = world.file("open.csv", "id,zip\na,1\nb,\"2\nc,03\n");
     let error = world.import(&file, &[]).await;
-    assert!(error.contains("from line 3 on") && error.contains("--on-error skip"), "{error}");
+    assert!(
+        error.contains("cannot parse the file at line 3") && error.contains("--on-error skip"),
+        "{error}"
+    );
     assert_eq!(world.documents(), 0);
     let error = world.import(&file, &["--on-error", "skip"]).await;
     assert!(error.contains("stopped at line 3"), "{error}");
@@ -375,7 +375,7 @@ async fn an_import_goes_on_where_the_cluster_went_away() {
     assert_eq!(world.documents(), 10);
     world.store.lock().unwrap().writes_left = None;
     let error = world.import(&file, &["--batch", "7"]).await;
-    assert!(error.contains("other settings") && error.contains("--restart"), "{error}");
+    assert!(error.contains("different settings") && error.contains("--restart"), "{error}");
     assert_eq!(world.import(&file, &["--batch", "10"]).await, "");
     assert_eq!(world.documents(), 25);
     let writes = world

@@ -26,12 +26,12 @@ const KEPT: &str = "info,openraft=warn,aerodb_raft::refusals=debug";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum LogFormat {
-    /// Human on a terminal, JSON otherwise.
+    /// Human-readable on a terminal, JSON otherwise.
     #[default]
     Auto,
-    /// For people.
+    /// Human-readable text.
     Human,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -172,9 +172,10 @@ fn parse(filter: &str) -> Result<EnvFilter, UserError> {
         Err(_) => parsed,
     });
     parsed.map_err(|error| {
-        UserError::usage(format!("the log filter '{filter}' cannot be read"))
-            .why(error.to_string())
-            .remedy("write error, warn, info or debug, or levels by module: info,aerodb_raft=debug")
+        UserError::usage(format!("invalid log filter '{filter}'")).why(error.to_string()).remedy(
+            "use error, warn, info or debug, or per-module levels such as \
+                 info,aerodb_raft=debug",
+        )
     })
 }
 

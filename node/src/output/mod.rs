@@ -19,9 +19,9 @@ pub(crate) use table::{Align, TextTable, cell};
 /// The form of a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OutputFormat {
-    /// Tables and sentences for people.
+    /// Human-readable tables and text.
     Table,
-    /// JSON for programs.
+    /// JSON for scripts.
     Json,
 }
 

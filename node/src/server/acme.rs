@@ -67,24 +67,24 @@ impl AcmeConfig {
         let domains: Vec<_> = domains.split(',').map(domain).collect::<Result<_, _>>()?;
         if domains.len() > DOMAINS_MAX {
             return Err(UserError::usage(format!(
-                "https_domain has {} names, and a certificate {DOMAINS_MAX} at most",
+                "https_domain has {} names, but a certificate allows at most {DOMAINS_MAX}",
                 domains.len()
             )));
         }
         let email = set(&layer.https_email);
         if let Some(email) = email.as_ref().filter(|email| !is_email(email)) {
             return Err(UserError::usage(format!(
-                "https_email is '{email}', which is no mail address"
+                "invalid https_email '{email}': expected an email address"
             ))
-            .remedy("write one like admin@example.com, or leave it out"));
+            .remedy("use an address such as admin@example.com, or omit the setting"));
         }
         let directory = set(&layer.acme_directory).unwrap_or_else(|| DIRECTORY_DEFAULT.to_owned());
         if !Url::parse(&directory).is_ok_and(|url| url.scheme() == "https") {
             return Err(UserError::usage(format!(
-                "acme_directory is '{directory}', which is no https:// address"
+                "invalid acme_directory '{directory}': expected an https:// URL"
             ))
             .remedy(
-                "write the URL of the ACME server's directory, or leave it out for Let's Encrypt",
+                "specify the ACME server's directory URL, or omit the setting to use Let's Encrypt",
             ));
         }
         let all: IpAddr = match clients.is_ipv4() {
@@ -94,18 +94,18 @@ impl AcmeConfig {
         let http_addr = match set(&layer.acme_http_addr) {
             None => SocketAddr::new(all, HTTP_PORT),
             Some(addr) => address::to_bind(&addr).map_err(|why| {
-                UserError::usage("acme_http_addr is not an address")
+                UserError::usage("acme_http_addr is not a valid address")
                     .why(why)
-                    .remedy("write it like 0.0.0.0:80")
+                    .remedy("use an address such as 0.0.0.0:80")
             })?,
         };
         if http_addr.port() == clients.port() {
             return Err(UserError::usage(format!(
-                "http_addr and acme_http_addr both have port {}",
+                "http_addr and acme_http_addr both use port {}",
                 clients.port()
             ))
-            .why("with https_domain clients speak HTTPS, and the ACME server asks over plain HTTP")
-            .remedy("let http_addr have port 443, and acme_http_addr port 80"));
+            .why("with https_domain, clients use HTTPS, but ACME challenges use plain HTTP")
+            .remedy("use port 443 for http_addr and port 80 for acme_http_addr"));
         }
         let ca = layer.acme_ca.clone().filter(|file| !file.as_os_str().is_empty());
         Ok(Some(Self { domains, email, directory, ca, http_addr }))
@@ -127,7 +127,9 @@ impl AcmeConfig {
             None => TrustedCas::of_machine(),
         };
         let tls = cas.client_config(&["h2", "http/1.1"]).map_err(|error| {
-            error.remedy("install the package ca-certificates, or name the CA of the ACME server with acme_ca")
+            error.remedy(
+                "install the ca-certificates package, or specify the ACME server's CA with acme_ca",
+            )
         })?;
         let client = reqwest::Client::builder()
             .tls_backend_preconfigured(tls)
@@ -137,7 +139,7 @@ impl AcmeConfig {
             .timeout(REQUEST_TIME_MAX)
             .build();
         client.map_err(|error| {
-            UserError::failed("cannot make a client for the ACME server").why(error.to_string())
+            UserError::failed("cannot create the ACME client").why(error.to_string())
         })
     }
 }
@@ -145,17 +147,15 @@ impl AcmeConfig {
 /// A name that an ACME server can be asked to prove over HTTP.
 fn domain(text: &str) -> Result<String, UserError> {
     let text = text.trim();
-    let wrong = |why: &str| UserError::usage(format!("https_domain has '{text}': {why}"));
+    let wrong = |why: &str| UserError::usage(format!("invalid https_domain '{text}': {why}"));
     let bare = text.trim_start_matches('[').trim_end_matches(']');
     if bare.parse::<IpAddr>().is_ok() {
-        return Err(wrong("an address, and certificates are ordered for names").remedy(
-            "let a domain lead to the nodes and name that, or set https_cert and https_key",
-        ));
+        return Err(wrong("expected a domain name, not an IP address")
+            .remedy("use a domain that resolves to the nodes, or set https_cert and https_key"));
     }
     if text.contains('*') {
-        return Err(wrong("a wildcard, which cannot be proven over HTTP").remedy(
-            "name each domain, with commas between them, or set https_cert and https_key",
-        ));
+        return Err(wrong("wildcard domains cannot be validated over HTTP")
+            .remedy("list each domain, separated by commas, or set https_cert and https_key"));
     }
     let parsed = Url::parse(&format!("https://{text}")).ok();
     let found = parsed.as_ref().and_then(Url::domain);
@@ -169,7 +169,8 @@ fn domain(text: &str) -> Result<String, UserError> {
     };
     let is_bare = !text.contains([':', '/', '@', '?', '#']);
     found.filter(is_name).filter(|_| is_bare).map(str::to_owned).ok_or_else(|| {
-        wrong("not the name of a domain").remedy("write the name alone, like db.example.com")
+        wrong("not a valid domain name")
+            .remedy("specify only the domain name, such as db.example.com")
     })
 }
 
@@ -186,8 +187,8 @@ fn https_port(advertised: &str) -> u16 {
 /// Opens the port for the ACME server.
 pub(super) async fn listen(config: &AcmeConfig) -> Result<TcpListener, UserError> {
     TcpListener::bind(config.http_addr).await.map_err(|error| {
-        let what = format!("cannot listen for the ACME server on {}", config.http_addr);
-        cannot_listen(what, &error, "acme_http_addr, and let port 80 of the domain lead there")
+        let what = format!("cannot listen for ACME challenges on {}", config.http_addr);
+        cannot_listen(what, &error, "acme_http_addr, and forward port 80 of the domain to it")
     })
 }
 
@@ -225,9 +226,9 @@ async fn take_into_use(
             match tls.set_ordered(&certificate.chain, &certificate.key) {
                 Ok(()) => {
                     let expires = tls.details().map(|details| details.expires_on);
-                    tracing::info!(expires, "the certificate of the cluster is in use");
+                    tracing::info!(expires, "loaded the cluster's certificate");
                 }
-                Err(error) => tracing::error!("the new certificate is not used: {error}"),
+                Err(error) => tracing::error!("cannot load the new certificate: {error}"),
             }
         }
         if ordered.changed().await.is_err() {
@@ -266,13 +267,13 @@ mod tests {
     #[test]
     fn wrong_settings_say_what_to_do() {
         for (domain, says) in [
-            ("10.0.0.1", "let a domain lead to the nodes"),
-            ("[::1]", "let a domain lead to the nodes"),
-            ("*.example.com", "name each domain"),
-            ("https://db.example.com", "write the name alone"),
-            ("db.example.com:443", "write the name alone"),
-            ("db.example.com,", "write the name alone"),
-            ("db_1.example.com", "write the name alone"),
+            ("10.0.0.1", "use a domain that resolves to the nodes"),
+            ("[::1]", "use a domain that resolves to the nodes"),
+            ("*.example.com", "list each domain"),
+            ("https://db.example.com", "only the domain name"),
+            ("db.example.com:443", "only the domain name"),
+            ("db.example.com,", "only the domain name"),
+            ("db_1.example.com", "only the domain name"),
         ] {
             let error = read(with_domain(domain)).unwrap_err();
             assert!(error.contains(says), "{domain}: {error}");

@@ -4,11 +4,11 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 /// Splits `host:port`; an IPv6 host stands in brackets.
 pub(crate) fn split(addr: &str) -> Result<(&str, u16), String> {
-    let wrong = || format!("'{addr}' is not host:port");
+    let wrong = || format!("invalid address '{addr}': expected host:port");
     let (host, port) = addr.rsplit_once(':').ok_or_else(wrong)?;
     let port: u16 = port.parse().map_err(|_| wrong())?;
     if port == 0 {
-        return Err(format!("'{addr}' has port 0, which nobody else could find"));
+        return Err(format!("invalid address '{addr}': the port must not be 0"));
     }
     let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     let fits = match bare {
@@ -29,10 +29,12 @@ pub(crate) fn to_bind(addr: &str) -> Result<SocketAddr, String> {
     }
     let found: Vec<SocketAddr> = addr
         .to_socket_addrs()
-        .map_err(|error| format!("'{addr}' cannot be looked up: {error}"))?
+        .map_err(|error| format!("cannot resolve '{addr}': {error}"))?
         .collect();
     let v4 = found.iter().find(|addr| addr.is_ipv4());
-    v4.or(found.first()).copied().ok_or_else(|| format!("'{addr}' has no address"))
+    v4.or(found.first())
+        .copied()
+        .ok_or_else(|| format!("'{addr}' does not resolve to an IP address"))
 }
 
 /// Whether whatever is sent there stays on this machine. Names other than `localhost` are not

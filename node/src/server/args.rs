@@ -15,129 +15,130 @@ use crate::secret::Secret;
 #[derive(Debug, Default, Args, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct ConfigLayer {
-    /// The number of this node in its cluster, from 1 [default: its place in --peers, by its
-    /// certificate]
+    /// ID of this node in the cluster, starting at 1 [default: its position in --peers, matched by
+    /// its certificate]
     #[arg(long, env = "AERODB_NODE_ID", value_name = "N")]
     pub(crate) node_id: Option<u64>,
-    /// Where this node keeps its data [default: ./aerodb-data]
+    /// Data directory [default: ./aerodb-data]
     #[arg(long, env = "AERODB_DATA_DIR", value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// The address for clients [default: 127.0.0.1:7400]
+    /// Address to listen on for client traffic [default: 127.0.0.1:7400]
     #[arg(long, env = "AERODB_HTTP_ADDR", value_name = "HOST:PORT")]
     pub(crate) http_addr: Option<String>,
-    /// The address for the other nodes [default: 127.0.0.1:7500]
+    /// Address to listen on for peer traffic [default: 127.0.0.1:7500]
     #[arg(long, env = "AERODB_PEER_ADDR", value_name = "HOST:PORT")]
     pub(crate) peer_addr: Option<String>,
-    /// Where clients find this node, if not at --http-addr
+    /// Address to advertise to clients, if different from --http-addr
     #[arg(long, env = "AERODB_ADVERTISE_HTTP", value_name = "HOST:PORT")]
     pub(crate) advertise_http: Option<String>,
-    /// Where the other nodes find this one, if not at --peer-addr
+    /// Address to advertise to other nodes, if different from --peer-addr
     #[arg(long, env = "AERODB_ADVERTISE_PEER", value_name = "HOST:PORT")]
     pub(crate) advertise_peer: Option<String>,
-    /// The machines that the cluster starts with, this one too: db1,db2,db3; or its nodes by
-    /// number: 1=host:port,2=host:port,3=host:port
+    /// Initial cluster members, including this node, as host names (db1,db2,db3) or by node ID
+    /// (1=host:port,2=host:port,3=host:port)
     #[arg(long, env = "AERODB_PEERS", value_name = "LIST")]
     pub(crate) peers: Option<InitialPeers>,
-    /// Join the cluster of this node (or these) if there is no data yet; the cluster gives the node
-    /// its number
+    /// Peer addresses of an existing cluster to join if this node has no data yet. The cluster
+    /// assigns the node ID
     #[arg(long, env = "AERODB_JOIN", value_name = "HOST:PORT", value_delimiter = ',')]
     pub(crate) join: Option<Vec<String>>,
-    /// With --join: stay a read replica, which does not vote
+    /// Join as a non-voting read replica; requires --join
     #[arg(long, env = "AERODB_LEARNER", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub(crate) learner: Option<bool>,
-    /// With --join: take the place of this node, which leaves the cluster once this one has caught
-    /// up
+    /// Node to replace, which is removed once this node has caught up; requires --join
     #[arg(long, env = "AERODB_REPLACE", value_name = "NODE")]
     pub(crate) replace: Option<u64>,
-    /// The folder with the certificates by which this node and the others know each other
-    /// (`aerodb cert node` makes it): ca.crt, node.crt, node.key
+    /// Directory that contains ca.crt, node.crt and node.key for mutual TLS between nodes. Create
+    /// it with `aerodb cert node`
     #[arg(long, env = "AERODB_CERT_DIR", value_name = "DIR")]
     pub(crate) cert_dir: Option<PathBuf>,
-    /// Where the certificates are of a CA that signs for others, too: names in the certificates of
-    /// nodes that may join [default: none]
+    /// Certificate names that are allowed to join, if the CA also signs certificates for other
+    /// purposes [default: none]
     #[arg(long, env = "AERODB_PEER_NAMES", value_name = "NAME", value_delimiter = ',')]
     pub(crate) peer_names: Option<Vec<String>>,
-    /// A file with the secret that nodes need to join such a cluster; the same for all nodes
+    /// File that contains the secret required to join a cluster with such a shared CA. Must be the
+    /// same on all nodes
     #[arg(long, env = "AERODB_JOIN_TOKEN_FILE", value_name = "FILE")]
     pub(crate) join_token_file: Option<PathBuf>,
-    /// The certificate for clients, with which http-addr speaks HTTPS: a PEM file, the CA's own
-    /// certificates behind it
+    /// PEM file with the server certificate followed by its CA chain. Enables HTTPS on --http-addr
     #[arg(long, env = "AERODB_HTTPS_CERT", value_name = "FILE")]
     pub(crate) https_cert: Option<PathBuf>,
-    /// The private key of that certificate
+    /// Private key for --https-cert
     #[arg(long, env = "AERODB_HTTPS_KEY", value_name = "FILE")]
     pub(crate) https_key: Option<PathBuf>,
-    /// The domain that leads to the nodes, such as db.example.com: the cluster gets a certificate
-    /// for it by ACME and renews it, and http-addr speaks HTTPS. Several with commas between them
+    /// Comma-separated domains that resolve to the nodes, such as db.example.com. The cluster
+    /// obtains and renews a certificate through ACME and serves HTTPS on --http-addr
     #[arg(long, env = "AERODB_HTTPS_DOMAIN", value_name = "NAME")]
     pub(crate) https_domain: Option<String>,
-    /// Where the ACME server writes to when something is wrong with that certificate
+    /// Contact email address for notices from the ACME server
     #[arg(long, env = "AERODB_HTTPS_EMAIL", value_name = "ADDRESS")]
     pub(crate) https_email: Option<String>,
-    /// The directory of the ACME server [default: that of Let's Encrypt]
+    /// Directory URL of the ACME server [default: Let's Encrypt]
     #[arg(long, env = "AERODB_ACME_DIRECTORY", value_name = "URL")]
     pub(crate) acme_directory: Option<String>,
-    /// The CA of a private ACME server, as a PEM file [default: the CAs that this machine trusts]
+    /// PEM file with the CA certificate of a private ACME server [default: the system trust store]
     #[arg(long, env = "AERODB_ACME_CA", value_name = "FILE")]
     pub(crate) acme_ca: Option<PathBuf>,
-    /// Where to answer the ACME server, which asks at port 80 of the domain [default: 0.0.0.0:80]
+    /// Address to listen on for ACME HTTP-01 challenges, which arrive on port 80 of the domain
+    /// [default: 0.0.0.0:80]
     #[arg(long, env = "AERODB_ACME_HTTP_ADDR", value_name = "HOST:PORT")]
     pub(crate) acme_http_addr: Option<String>,
     /// Run without TLS; loopback addresses only
     #[arg(long, env = "AERODB_INSECURE", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub(crate) insecure: Option<bool>,
-    /// The failure domain that this node is in (a rack, a data centre); shown in /cluster
+    /// Failure domain of this node, such as a rack or data center; shown in /cluster
     #[arg(long, env = "AERODB_ZONE", value_name = "NAME")]
     pub(crate) zone: Option<String>,
-    /// Origins whose pages may use this node from a browser:
-    /// https://app.example,https://admin.example, or * for all [default: none]
+    /// Allowed CORS origins, such as https://app.example,https://admin.example, or * for all
+    /// [default: none]
     #[arg(long, env = "AERODB_CORS_ORIGINS", value_name = "ORIGIN", value_delimiter = ',')]
     pub(crate) cors_origins: Option<Vec<String>>,
-    /// Proxies in front of this node: their X-Forwarded-For says who the client is. Addresses or
-    /// networks, such as 10.0.0.7,10.1.0.0/16 [default: none]
+    /// IP addresses or networks of proxies whose X-Forwarded-For header is trusted, such as
+    /// 10.0.0.7,10.1.0.0/16 [default: none]
     #[arg(long, env = "AERODB_TRUSTED_PROXIES", value_name = "ADDRESS", value_delimiter = ',')]
     pub(crate) trusted_proxies: Option<Vec<String>>,
-    /// The path below which clients reach this node through a proxy, such as /db for
+    /// Path prefix under which a reverse proxy serves this node, such as /db for
     /// https://app.example/db/ [default: none]
     #[arg(long, env = "AERODB_PATH_PREFIX", value_name = "PATH")]
     pub(crate) path_prefix: Option<String>,
-    /// Private addresses that functions may reach, such as 10.1.0.0/16 [default: none]
+    /// Private networks that functions may connect to, such as 10.1.0.0/16 [default: none]
     #[arg(long, env = "AERODB_PRIVATE_NETWORKS", value_name = "RANGE", value_delimiter = ',')]
     pub(crate) private_networks: Option<Vec<String>>,
-    /// A file with the service key for the first start (or AERODB_SERVICE_KEY in the environment)
+    /// File that contains the initial service key (or set AERODB_SERVICE_KEY)
     #[arg(long, env = "AERODB_SERVICE_KEY_FILE", value_name = "FILE")]
     pub(crate) service_key_file: Option<PathBuf>,
-    /// How often the leader is heard from [default: 200]
+    /// Interval between leader heartbeats, in milliseconds [default: 200]
     #[arg(long, env = "AERODB_HEARTBEAT_MS", value_name = "MS")]
     pub(crate) heartbeat_ms: Option<u64>,
-    /// The shortest wait, after a silence of election-max-ms, before a node stands for election
+    /// Minimum delay before a node starts an election, after election-max-ms without a heartbeat
     /// [default: 250]
     #[arg(long, env = "AERODB_ELECTION_MIN_MS", value_name = "MS")]
     pub(crate) election_min_ms: Option<u64>,
-    /// The longest such wait, and the silence before it [default: 400]
+    /// Maximum delay before a node starts an election, and the time without a heartbeat that
+    /// precedes the delay [default: 400]
     #[arg(long, env = "AERODB_ELECTION_MAX_MS", value_name = "MS")]
     pub(crate) election_max_ms: Option<u64>,
-    /// How long the node goes on serving, not ready, before it stops or is drained: as long as a
-    /// load balancer takes to see it [default: 0]
+    /// Time to keep serving while reporting not ready before a shutdown or drain, so that load
+    /// balancers can react [default: 0]
     #[arg(long, env = "AERODB_DRAIN_WAIT_MS", value_name = "MS")]
     pub(crate) drain_wait_ms: Option<u64>,
-    /// A bound to change, by name, such as query_ms_max=60000 or query_bytes_max=134217728;
-    /// --print-config shows all of them (repeatable; [limits] in the file)
+    /// Override a limit, such as query_ms_max=60000 or query_bytes_max=134217728; --print-config
+    /// lists all limits (repeatable; [limits] in the configuration file)
     #[arg(long = "limit", env = "AERODB_LIMITS", value_name = "NAME=VALUE", value_delimiter = ',')]
     #[serde(skip)]
     pub(crate) limit: Vec<String>,
 
-    /// Bounds by name, from the file.
+    /// Limits by name, from the configuration file.
     #[arg(skip)]
     pub(crate) limits: BTreeMap<String, u64>,
-    /// The service key itself: from the file or the environment, never from a flag, which others
-    /// could read.
+    /// The service key, from the configuration file or the environment. It has no flag, because
+    /// other users can read a process's arguments.
     #[arg(skip)]
     pub(crate) service_key: Option<Secret>,
-    /// Which log lines are written.
+    /// Log filter.
     #[arg(skip)]
     pub(crate) log: Option<String>,
-    /// The form of log lines.
+    /// Log format.
     #[arg(skip)]
     pub(crate) log_format: Option<LogFormat>,
 }

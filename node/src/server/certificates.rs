@@ -83,18 +83,19 @@ impl Certificates {
         let own = peers.as_ref().map(ReloadableValue::current).filter(|own| !own.is_for(host));
         if let (Some(folder), Some(own)) = (&config.cert_dir, own) {
             let (name, file) = (&own.details.name, folder.join(CERTIFICATE_FILE));
-            let what = format!(
-                "the other nodes find this one at {host}, and its certificate is not for that"
-            );
+            let what =
+                format!("this node's certificate is not valid for its advertised host {host}");
             return Err(UserError::usage(what)
-                .why(format!("{} is for {}", file.display(), own.details.names.join(", ")))
-                .remedy(format!("copy this node's own folder here, or make it with `aerodb cert node {name}={host}`"))
+                .why(format!("{} is valid for {}", file.display(), own.details.names.join(", ")))
+                .remedy(format!(
+                    "install this node's own certificate directory, or create it with `aerodb \
+                     cert node {name}={host}`"
+                ))
                 .into());
         }
         let peers = peers.map(Arc::new);
         let clients = ClientCertificate::load(config, peers.as_ref())?;
-        let help =
-            "Days until a certificate of this node expires, by who is shown it: nodes or clients.";
+        let help = "Days until this node's certificate expires, by audience: nodes or clients.";
         let days_left =
             IntGaugeVec::new(Opts::new("aerodb_certificate_days_left", help), &["for"])?;
         registry.register(Box::new(days_left.clone()))?;
@@ -120,11 +121,12 @@ impl Certificates {
                 for (whom, days, on) in &soon {
                     match *days {
                         0.. => tracing::warn!(
-                            "the certificate of this node for {whom} expires on {on}, in {days} days: renew it"
+                            "this node's certificate for {whom} expires on {on}, in {days} days: \
+                             renew it"
                         ),
                         _ => tracing::error!(
-                            "the certificate of this node for {whom} has expired on {on}: it is refused until you renew it, \
-                             which needs no restart"
+                            "this node's certificate for {whom} expired on {on} and is rejected \
+                             until you renew it; no restart is required"
                         ),
                     }
                 }
@@ -148,7 +150,7 @@ impl Certificates {
             if matches!(changed, Ok(true)) && !own.is_for(&self.host) {
                 let names = own.details.names.join(", ");
                 tracing::error!(
-                    "the new certificate is for {names}; the other nodes look for {}",
+                    "the new certificate is valid for {names}, but other nodes connect to {}",
                     self.host
                 );
             }
@@ -184,8 +186,8 @@ fn report(whom: &str, changed: Result<bool, UserError>, details: &CertificateDet
     match changed {
         Ok(false) => {}
         Ok(true) => {
-            tracing::info!(expires = details.expires_on, "the new certificate for {whom} is in use")
+            tracing::info!(expires = details.expires_on, "loaded the new certificate for {whom}")
         }
-        Err(error) => tracing::error!("the changed certificate for {whom} is not used: {error}"),
+        Err(error) => tracing::error!("cannot load the new certificate for {whom}: {error}"),
     }
 }

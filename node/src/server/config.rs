@@ -188,16 +188,19 @@ pub(crate) fn read_file(path: &Path) -> Result<ConfigLayer, UserError> {
     let text = std::fs::read_to_string(path).map_err(|error| {
         UserError::usage(format!("cannot read the configuration file {}", path.display()))
             .why(error.to_string())
-            .remedy("give the path of a TOML file with --config, or leave it out")
+            .remedy("specify a TOML file with --config, or omit the flag")
     })?;
     parse_file(&text, path)
 }
 
 fn parse_file(text: &str, path: &Path) -> Result<ConfigLayer, UserError> {
     toml::from_str(text).map_err(|error| {
-        UserError::usage(format!("the configuration file {} is not right", path.display()))
+        UserError::usage(format!("invalid configuration file {}", path.display()))
             .why(place_and_message(text, &error))
-            .remedy("`aerodb server --print-config` shows every key; keys are the flags with `_` for `-`")
+            .remedy(
+                "`aerodb server --print-config` lists every key; keys are the flag names with \
+                 `_` instead of `-`",
+            )
     })
 }
 
@@ -215,7 +218,7 @@ fn place_and_message(text: &str, error: &toml::de::Error) -> String {
         .and_then(|line| line.split_once('='))
         .map_or("", |(key, _)| key.trim());
     match key {
-        "service_key" => format!("line {}, `service_key`: it is a text in quotes", line + 1),
+        "service_key" => format!("line {}, `service_key`: expected a quoted string", line + 1),
         _ if !key.is_empty() && key.bytes().all(|b| b.is_ascii_lowercase() || b == b'_') => {
             format!("line {}, `{key}`: {message}", line + 1)
         }
@@ -256,11 +259,11 @@ fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
         given => given,
     };
     let node_id = node_id.ok_or_else(|| {
-        UserError::usage("this node has no id")
-            .why("each node of a cluster needs a number of its own that it keeps")
+        UserError::usage("this node has no ID")
+            .why("each node in a cluster needs a unique, permanent ID")
             .remedy(
-                "give --node-id 1 (AERODB_NODE_ID, node_id in the file), or --join with the address of a member; for a single \
-                 node try `aerodb dev`",
+                "specify --node-id 1 (AERODB_NODE_ID, or node_id in the file), or --join with \
+                 the address of a member; for a single node, use `aerodb dev`",
             )
     })?;
     let peer_addr = bind("peer_addr", layer.peer_addr.as_deref().unwrap_or("127.0.0.1:7500"))?;
@@ -345,9 +348,9 @@ fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
 
 fn bind(key: &str, addr: &str) -> Result<SocketAddr, UserError> {
     address::to_bind(addr).map_err(|why| {
-        UserError::usage(format!("{key} is not an address"))
+        UserError::usage(format!("{key} is not a valid address"))
             .why(why)
-            .remedy("write it like 127.0.0.1:7400")
+            .remedy("use an address such as 127.0.0.1:7400")
     })
 }
 
@@ -549,7 +552,7 @@ mod tests {
             assert_eq!((config.node_id, others(config)), (0, String::new()), "{flags:?}");
         }
         let zero = check(&[&dir, "--node-id=0", "--peers=1=127.0.0.1:7500"], "", None);
-        assert!(zero.unwrap_err().contains("node_id is 0"));
+        assert!(zero.unwrap_err().contains("invalid node_id 0"));
     }
 
     #[test]
@@ -578,8 +581,8 @@ mod tests {
         assert_eq!((config.node_id, config.join.len(), config.replace), (0, 2, Some(3)));
         let refusals: [(&[&str], &str); 7] = [
             (&["--join=127.0.0.1:7500"], "itself"),
-            (&["--join=127.0.0.1:7501", "--node-id=4"], "leave out --node-id"),
-            (&["--join=127.0.0.1:7501", "--peers=1=127.0.0.1:7501"], "leave out --peers"),
+            (&["--join=127.0.0.1:7501", "--node-id=4"], "remove --node-id"),
+            (&["--join=127.0.0.1:7501", "--peers=1=127.0.0.1:7501"], "remove --peers"),
             (&["--join=10.0.0.1:7501"], "TLS"),
             (&["--join=nowhere"], "host:port"),
             (&["--node-id=1", "--peers=1=127.0.0.1:7500", "--replace=3"], "--join"),

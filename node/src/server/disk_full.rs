@@ -47,13 +47,13 @@ pub(super) async fn restart_for_full_disk(error: Error) -> Error {
         () = wait_for_stop_signal() => return error,
     }
     let failed = again().env(VARIABLE, "1").exec();
-    error.context(format!("this process cannot start over: {failed}"))
+    error.context(format!("cannot restart the process: {failed}"))
 }
 
 /// Restarts this process for planned work; returns only if that fails.
 pub(super) fn restart() -> Error {
     let failed = again().env_remove(VARIABLE).exec();
-    Error::new(failed).context("this process cannot start over")
+    Error::new(failed).context("cannot restart the process")
 }
 
 /// This process with its arguments, and the program that is installed now.
@@ -77,13 +77,13 @@ pub(super) async fn wait_for_free_space(dir: &Path) {
         dir = %dir.display(),
         free_bytes = free(dir).unwrap_or(0),
         wanted_bytes = wanted(dir),
-        "the disk is full: this node waits for room and then starts again"
+        "the disk is full: the node will restart when disk space is available"
     );
     // A disk that does not say how much room it has is tried.
     while free(dir).is_some_and(|free| free < wanted(dir)) {
         sleep(LOOK).await;
     }
-    tracing::info!("there is room: starting");
+    tracing::info!("disk space is available: starting");
 }
 
 fn free(dir: &Path) -> Option<u64> {

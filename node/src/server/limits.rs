@@ -16,49 +16,53 @@ use crate::similar::similar_name;
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Limits {
-    /// The largest body of a request, whatever it is for; lines of NDJSON streams count for
-    /// themselves. Larger: 413.
+    /// Maximum size of a request body, or of each line of an NDJSON stream. Larger requests return
+    /// 413.
     pub(crate) body_bytes_max: u64,
-    /// The largest document. Larger: 413.
+    /// Maximum size of a document. Larger documents return 413.
     pub(crate) document_bytes_max: u64,
-    /// The largest command that the log takes: one request, with all that it changes. Larger: 413.
+    /// Maximum size of a Raft log command, which holds all changes of one request. Larger commands
+    /// return 413.
     pub(crate) command_bytes_max: u64,
-    /// The longest that a request is worked on before it is answered with 503 or 504.
+    /// Maximum time to process a request before returning 503 or 504.
     pub(crate) request_ms_max: u64,
-    /// The longest that a query runs; one may ask for less (`timeout_ms`). Longer: 400
+    /// Maximum run time of a query; `timeout_ms` can lower it. Slower queries return 400
     /// `query_too_expensive`.
     pub(crate) query_ms_max: u64,
-    /// Memory of a query for ids, groups and sorting, in bytes. More: 400 `query_too_expensive`.
+    /// Maximum memory per query for IDs, grouping and sorting, in bytes. Queries that need more
+    /// return 400 `query_too_expensive`.
     pub(crate) query_bytes_max: u64,
-    /// Requests that are worked on at one time. More: 503 `overloaded`.
+    /// Maximum number of concurrent requests. Additional requests return 503 `overloaded`.
     pub(crate) requests_in_flight_max: u64,
-    /// After how long a request counts as slow, and has a record.
+    /// Duration after which a request is logged as slow.
     pub(crate) slow_request_ms: u64,
-    /// How long requests in flight may take to finish once the node was told to stop.
+    /// Time allowed for in-flight requests to finish during shutdown.
     pub(crate) drain_ms_max: u64,
-    /// Memory for what was read or written last, taken as it is used: half of it for documents,
-    /// half for blocks of files. From a MiB to a TiB.
+    /// Maximum cache size, allocated on demand and split evenly between documents and file blocks.
+    /// From 1 MiB to 1 TiB.
     pub(crate) cache_bytes_max: u64,
-    /// Memory of all calls of functions together, as it is used: a quarter of the machine's by
-    /// default. A call that finds none gets 503 `overloaded`.
+    /// Maximum total memory for function invocations; a quarter of the machine's memory by default.
+    /// When it is exhausted, invocations return 503 `overloaded`.
     pub(crate) function_memory_bytes_max: u64,
-    /// Size of idempotency keys and their answers, in bytes. Above it new keys get 503.
+    /// Maximum total size of idempotency keys and their responses, in bytes. When it is exceeded,
+    /// requests with new keys return 503.
     pub(crate) idempotency_bytes_max: u64,
-    /// How long earlier versions of documents are kept.
+    /// Retention period for earlier versions of documents.
     pub(crate) history_seconds: u64,
-    /// How long changes are kept that the receiver of a trigger has not taken.
+    /// Retention period for changes that a trigger has not yet delivered.
     pub(crate) trigger_history_seconds: u64,
-    /// History of a collection that is kept for such triggers, in bytes.
+    /// Maximum history retained per collection for undelivered trigger changes, in bytes.
     pub(crate) trigger_history_bytes_max: u64,
-    /// How long the content of a file is kept once nothing refers to it.
+    /// Retention period for file content that is no longer referenced.
     pub(crate) unused_content_seconds: u64,
-    /// Bytes that the log may grow before a snapshot lets it be cut.
+    /// Raft log growth, in bytes, that triggers a snapshot and log compaction.
     pub(crate) snapshot_log_bytes: u64,
-    /// Entries that the log may grow before a snapshot lets it be cut.
+    /// Raft log growth, in entries, that triggers a snapshot and log compaction.
     pub(crate) snapshot_log_entries: u64,
-    /// Entries kept behind a snapshot, so that a node that was away for a moment needs none.
+    /// Raft log entries retained after a snapshot, so that a slightly lagging node can catch up
+    /// without a snapshot.
     pub(crate) log_keep_entries: u64,
-    /// Bytes of such entries at most; fewer are kept then.
+    /// Maximum total size of the Raft log entries retained after a snapshot, in bytes.
     pub(crate) log_keep_bytes: u64,
 }
 
@@ -100,24 +104,30 @@ impl Limits {
             let names: Vec<&str> = known.keys().map(String::as_str).collect();
             let similar = similar_name(name, names.iter().copied());
             let question = similar.map_or(String::new(), |one| format!("; did you mean '{one}'?"));
-            return Err(UserError::usage(format!("there is no limit named '{name}'{question}"))
+            return Err(UserError::usage(format!("unknown limit '{name}'{question}"))
                 .remedy(format!("use one of: {}", names.join(", "))));
         }
         if let Some((name, _)) = named.iter().find(|(_, value)| **value == 0) {
-            return Err(UserError::usage(format!("the limit '{name}' is 0"))
-                .why("a bound of nothing lets nothing through")
-                .remedy("leave it out to have the default"));
+            return Err(UserError::usage(format!("the limit '{name}' must not be 0"))
+                .why("a limit of 0 would reject everything")
+                .remedy("omit it to use the default"));
         }
         if let Some(bytes) =
             named.get("cache_bytes_max").filter(|bytes| !CACHE_BYTES.contains(bytes))
         {
-            return Err(UserError::usage(format!("the limit 'cache_bytes_max' is {bytes}"))
-                .why("its memory is laid out at once, if not taken")
-                .remedy(format!("choose {} to {}", CACHE_BYTES.start(), CACHE_BYTES.end())));
+            return Err(UserError::usage(format!(
+                "the limit 'cache_bytes_max' is out of range: {bytes}"
+            ))
+            .why("the cache is sized at startup, although its memory is used on demand")
+            .remedy(format!(
+                "use a value from {} to {}",
+                CACHE_BYTES.start(),
+                CACHE_BYTES.end()
+            )));
         }
         let merged: BTreeMap<String, u64> = known.into_iter().chain(named.clone()).collect();
         let value = serde_json::to_value(merged).and_then(serde_json::from_value);
-        value.map_err(|error| UserError::usage("the limits cannot be read").why(error.to_string()))
+        value.map_err(|error| UserError::usage("invalid limits").why(error.to_string()))
     }
 
     /// Reads `name=value`.
@@ -126,17 +136,15 @@ impl Limits {
             .split_once('=')
             .and_then(|(name, value)| Some((name.trim(), value.trim().parse().ok()?)));
         pair.map(|(name, value)| (name.to_owned(), value)).ok_or_else(|| {
-            UserError::usage(format!("'{text}' is not a limit"))
-                .remedy("write NAME=VALUE with a whole number: body_bytes_max=16777216")
+            UserError::usage(format!("invalid limit '{text}'"))
+                .remedy("use NAME=VALUE with an integer value, such as body_bytes_max=16777216")
         })
     }
 
     /// All bounds by their names.
     pub(crate) fn by_name(&self) -> Result<BTreeMap<String, u64>, UserError> {
         let value = serde_json::to_value(self).and_then(serde_json::from_value);
-        value.map_err(|error| {
-            UserError::failed("the limits cannot be listed").why(error.to_string())
-        })
+        value.map_err(|error| UserError::failed("cannot list the limits").why(error.to_string()))
     }
 }
 

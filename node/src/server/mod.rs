@@ -39,10 +39,10 @@ const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
 /// Arguments of `aerodb server`.
 #[derive(Debug, Args)]
 pub(crate) struct ServerCommand {
-    /// A TOML file with the same keys as the flags, `_` for `-`
+    /// TOML configuration file. Keys are the flag names with `_` instead of `-`
     #[arg(long, env = "AERODB_CONFIG", value_name = "FILE")]
     config: Option<std::path::PathBuf>,
-    /// Show the configuration that results, with secrets hidden, and stop
+    /// Print the effective configuration, with secrets hidden, and exit
     #[arg(long)]
     print_config: bool,
     #[command(flatten)]
@@ -52,20 +52,19 @@ pub(crate) struct ServerCommand {
 /// Arguments of `aerodb dev`.
 #[derive(Debug, Args)]
 pub(crate) struct DevCommand {
-    /// Where the data is kept
+    /// Data directory
     #[arg(long, env = "AERODB_DATA_DIR", value_name = "DIR", default_value = "./aerodb-data")]
     data_dir: std::path::PathBuf,
-    /// The port for clients, on the loopback address
+    /// HTTP port on the loopback interface
     #[arg(long, env = "AERODB_HTTP_PORT", value_name = "PORT", default_value_t = 7400)]
     http_port: u16,
-    /// The port for other nodes, on the loopback address (nobody uses it with one node)
+    /// Peer port on the loopback interface (unused with a single node)
     #[arg(long, env = "AERODB_PEER_PORT", value_name = "PORT", default_value_t = 7500)]
     peer_port: u16,
-    /// Origins whose pages may use this node from a browser, such as http://localhost:3000, or *
-    /// for all
+    /// Allowed CORS origins, such as http://localhost:3000, or * for all
     #[arg(long, env = "AERODB_CORS_ORIGINS", value_name = "ORIGIN", value_delimiter = ',')]
     cors_origins: Option<Vec<String>>,
-    /// Private addresses that functions may reach, such as 10.1.0.0/16 [default: none]
+    /// Private networks that functions may connect to, such as 10.1.0.0/16 [default: none]
     #[arg(long, env = "AERODB_PRIVATE_NETWORKS", value_name = "RANGE", value_delimiter = ',')]
     private_networks: Option<Vec<String>>,
 }
@@ -124,7 +123,7 @@ async fn start(config: ServerConfig, settings: NodeSettings) -> anyhow::Result<(
         logs::start_with_records(&config.log, config.log_format, Some(records.clone()))?;
     panics::judge_in_node(records.clone(), logs::is_silent(&config.log));
     if let Err(error) = opened {
-        tracing::warn!(%error, "records of requests and log lines are not kept");
+        tracing::warn!(%error, "cannot open the log store; request logs and server logs will not be stored");
     }
     for warning in validate::warnings(&config) {
         tracing::warn!("{warning}");

@@ -26,10 +26,10 @@ impl InitialPeers {
         let id: u64 = id
             .trim()
             .parse()
-            .map_err(|_| format!("'{}' is not a node id (a number from 1)", id.trim()))?;
+            .map_err(|_| format!("invalid node ID '{}': expected a positive integer", id.trim()))?;
         match self.0.insert(id, addr.trim().to_owned()) {
             None => Ok(()),
-            Some(_) => Err(format!("node {id} is named twice")),
+            Some(_) => Err(format!("node {id} is listed twice")),
         }
     }
 }
@@ -49,7 +49,8 @@ impl FromStr for InitialPeers {
                 }
                 _ => {
                     return Err(format!(
-                        "'{text}' has nodes with and without a number; write db1,db2,db3 or 1=db1:7500,2=db2:7500"
+                        "'{text}' mixes nodes with and without IDs; use db1,db2,db3 or \
+                         1=db1:7500,2=db2:7500"
                     ));
                 }
             }
@@ -72,7 +73,8 @@ fn with_port(host: &str) -> String {
 pub(super) fn own_number(peers: &BTreeMap<u64, String>, cert_dir: &Path) -> Result<u64, UserError> {
     let file = cert_dir.join(CERTIFICATE_FILE);
     let remedy = format!(
-        "`aerodb cert node` writes a folder for each machine; copy this machine's to {}",
+        "`aerodb cert node` creates a directory for each machine; copy this machine's directory \
+         to {}",
         cert_dir.display()
     );
     let chain = WatchedFile::read(file.clone()).and_then(|file| certificates(&file));
@@ -91,14 +93,19 @@ pub(super) fn own_number(peers: &BTreeMap<u64, String>, cert_dir: &Path) -> Resu
     }
     let listed = peers.values().map(String::as_str).collect::<Vec<_>>().join(", ");
     let what = match fitting.is_empty() {
-        true => "peers does not name this machine",
-        false => "peers names this machine more than once",
+        true => "peers does not list this machine",
+        false => "peers lists this machine more than once",
     };
     Err(UserError::usage(what)
-        .why(format!("peers has {listed}, and {} is for {}", file.display(), own.join(", ")))
+        .why(format!(
+            "peers lists {listed}, and {} is valid for {}",
+            file.display(),
+            own.join(", ")
+        ))
         .remedy(match fitting.is_empty() {
             true => remedy,
-            false => "name each machine once; for several nodes on one, set node_id".to_owned(),
+            false => "list each machine once; to run several nodes on one machine, set node_id"
+                .to_owned(),
         }))
 }
 
@@ -110,7 +117,8 @@ impl<'de> Deserialize<'de> for InitialPeers {
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(
-                    "a text like db1,db2,db3 or 1=host:port,2=host:port, or a table of addresses by node id",
+                    "a string such as db1,db2,db3 or 1=host:port,2=host:port, or a table of \
+                     addresses by node ID",
                 )
             }
 
@@ -142,8 +150,8 @@ mod tests {
         let addresses: Vec<_> = machines.0.values().map(String::as_str).collect();
         assert_eq!(addresses, ["db1:7500", "db2:7600", "[fd00::3]:7500"]);
         for (wrong, why) in [
-            ("1=a:1,b", "with and without a number"),
-            ("x=a:1", "not a node id"),
+            ("1=a:1,b", "with and without IDs"),
+            ("x=a:1", "invalid node ID"),
             ("1=a:1,1=b:1", "twice"),
         ] {
             let error = wrong.parse::<InitialPeers>().unwrap_err();
@@ -166,7 +174,7 @@ mod tests {
         }
         for (peers, folder, says) in [
             ("db1,db3", &*own, "copy this machine's"),
-            ("db1,db2,db2", &own, "name each machine once"),
+            ("db1,db2,db2", &own, "list each machine once"),
             ("db1,db2", folder.path(), "copy this machine's"),
         ] {
             let error = number(peers, folder).unwrap_err();

@@ -25,7 +25,7 @@ pub(crate) fn print(config: &ServerConfig, output: CommandOutput) -> anyhow::Res
 fn to_toml(config: &ServerConfig) -> anyhow::Result<String> {
     let key = match config.service_key {
         Some(_) => HIDDEN,
-        None => "(not set: generated at the first start of the cluster, and shown once)",
+        None => "(not set: generated and shown once when the cluster first starts)",
     };
     Ok(format!("# service_key {key}\n{}", toml::to_string(config)?))
 }

@@ -68,10 +68,10 @@ pub(super) async fn run(
     let lacking = crate::os::lacking_instructions();
     if !lacking.is_empty() {
         return Err(UserError::failed(
-            "this processor lacks instructions that AeroDB is compiled for",
+            "this CPU does not support instructions that AeroDB requires",
         )
         .why(lacking.join(", "))
-        .remedy("in a virtual machine, give it a CPU model that has them, such as `host`")
+        .remedy("in a virtual machine, select a CPU model that supports them, such as `host`")
         .into());
     }
     crate::os::use_small_pages();
@@ -96,9 +96,9 @@ pub(super) async fn run(
     };
     let (registry, fence, stop) = (Registry::new(), Fence::default(), CancellationToken::new());
     let process = prometheus::process_collector::ProcessCollector::for_self();
-    registry.register(Box::new(process)).context("registering the figures of this process")?;
+    registry.register(Box::new(process)).context("registering process metrics")?;
     let processor = ProcessorTime::new().and_then(|time| registry.register(Box::new(time)));
-    processor.context("registering the processor time")?;
+    processor.context("registering the CPU time metric")?;
     let certificates = Certificates::load(&config, &registry)?;
     let https = certificates.clients.as_ref().map(ClientCertificate::server).transpose()?;
     let acme = match (&config.acme, challenges, &certificates.clients) {
@@ -115,18 +115,18 @@ pub(super) async fn run(
     let https_expires_ms = certificates.https_expires_ms.clone();
     tokio::spawn(certificates.watch());
     tokio::spawn(return_freed_memory(config.limits.cache_bytes_max));
-    telemetry.records.register(&registry).context("registering the figures of records")?;
-    telemetry.traces.register(&registry).context("registering the figures of traces")?;
+    telemetry.records.register(&registry).context("registering log metrics")?;
+    telemetry.traces.register(&registry).context("registering trace metrics")?;
     let folder = config.data_dir.join("metrics");
     let metrics = MetricHistory::open(&folder, registry.clone(), MetricLimits::default());
     let metrics = metrics.unwrap_or_else(|error| {
-        tracing::warn!(%error, "the past of metrics is not kept");
+        tracing::warn!(%error, "metric history will not be stored");
         MetricHistory::default()
     });
     let telemetry = Telemetry { metrics, ..telemetry };
     let api_options = ApiOptions { telemetry, node_settings, ..api_options(&config) };
     let front = NodeInfo::new(config.node_id, registry.clone(), api_options, stop.clone());
-    let front = front.context("registering the figures of the API")?;
+    let front = front.context("registering API metrics")?;
     let limits = engine_limits(&config);
     let services = Services {
         env: Arc::new(RocksEnv::new(config.limits.cache_bytes_max as usize / 2)),
@@ -169,14 +169,16 @@ pub(super) async fn run(
         ended = until_it_ends(&handle, &door, wait) => Ok(ended),
         reason = fence.fenced() => Err(ended(reason)),
     };
-    tracing::info!("stopping: requests under way are finished first");
+    tracing::info!("shutting down: waiting for in-flight requests to finish");
     stop.cancel();
     if outcome.is_ok() {
         // The drain comes first: requests under way still need replication.
         serving.await.context("serving clients")??;
         handle.set_serving(false);
         if matches!(outcome, Ok(ShutdownReason::Removed)) {
-            tracing::info!("no request is under way any more: the other nodes remove this one now");
+            tracing::info!(
+                "all in-flight requests have finished: the other nodes are now removing this node"
+            );
             outcome = tokio::select! {
                 reason = fence.fenced() => Err(ended(reason)),
                 () = wait_for_stop_signal() => Ok(ShutdownReason::Stopped),
@@ -194,10 +196,12 @@ pub(super) async fn run(
 pub(super) fn cannot_listen(what: String, error: &std::io::Error, setting: &str) -> UserError {
     let remedy = match error.kind() {
         std::io::ErrorKind::PermissionDenied => format!(
-            "allow the node ports below 1024 (AmbientCapabilities=CAP_NET_BIND_SERVICE in its systemd unit), or choose \
-             another with {setting}"
+            "allow the node to bind ports below 1024 (AmbientCapabilities=CAP_NET_BIND_SERVICE \
+             in its systemd unit), or choose another port with {setting}"
         ),
-        _ => format!("stop what uses the port, or choose another with {setting}"),
+        _ => format!(
+            "stop the process that is using the port, or choose another port with {setting}"
+        ),
     };
     UserError::failed(what).why(error.to_string()).remedy(remedy)
 }
@@ -241,7 +245,7 @@ async fn until_it_ends(handle: &Handle, door: &SwitchService, wait: Duration) ->
             Some(MaintenanceKind::Drain) => {
                 door.close_connections();
                 drained = true;
-                tracing::info!("this node is drained: it stays up, not ready, until it is stopped");
+                tracing::info!("this node is drained: it reports not ready until it is stopped");
             }
             // Done above.
             Some(MaintenanceKind::Pause | MaintenanceKind::Resume) => {}
@@ -255,10 +259,13 @@ async fn pause(handle: &Handle, door: &SwitchService, wait: Duration, is_paused:
     handle.set_paused(is_paused);
     if !is_paused {
         door.set_paused(false);
-        tracing::info!(event = "node_resumed", "this node serves apps again");
+        tracing::info!(event = "node_resumed", "node resumed: serving application traffic");
         return;
     }
-    tracing::info!(event = "node_paused", "this node serves no apps until it is resumed");
+    tracing::info!(
+        event = "node_paused",
+        "node paused: not serving application traffic until it is resumed"
+    );
     tokio::time::sleep(wait).await;
     door.set_paused(true);
     door.close_connections();
@@ -357,14 +364,19 @@ fn not_started(error: StartError, mode: NodeMode) -> anyhow::Error {
     let advice = UserError::failed("the node did not start").why(error.to_string());
     match error {
         StartError::Data { .. } => advice.remedy(
-            "see whether another node runs on this folder. If the data is damaged and most of the other nodes are up, move \
-             the folder away: the node fetches everything from them. Without them it may be the only copy: keep it, and see \
+            "check whether another node is using this directory. If the data is corrupt and a \
+             majority of the other nodes is up, move the directory aside and the node will copy \
+             the data from them. Otherwise it may be the only copy: keep it and see \
              docs/operations/disaster-recovery.md",
         ),
         StartError::OtherNode { id, .. } => advice.remedy(match mode {
-            NodeMode::Dev => "choose another folder with --data-dir; this one is for `aerodb server`".to_owned(),
+            NodeMode::Dev => {
+                "choose another directory with --data-dir; this one belongs to `aerodb server`"
+                    .to_owned()
+            }
             NodeMode::Server => format!(
-                "start it with --node-id {id}, or without --node-id and --peers: the folder knows its node"
+                "start it with --node-id {id}, or omit --node-id and --peers to use the ID \
+                 stored in the data directory"
             ),
         }),
         StartError::Listen { .. } => {
@@ -372,11 +384,13 @@ fn not_started(error: StartError, mode: NodeMode) -> anyhow::Error {
                 NodeMode::Dev => "--peer-port",
                 NodeMode::Server => "--peer-addr",
             };
-            advice.remedy(format!("stop what uses the port, or choose another with {option}"))
+            advice.remedy(format!(
+                "stop the process that is using the port, or choose another port with {option}"
+            ))
         }
-        StartError::OlderProgram(_) => {
-            advice.remedy("the data stays as it is: install the version that ran here before, or a newer one")
-        }
+        StartError::OlderProgram(_) => advice.remedy(
+            "install the version that last ran here, or a newer one; the data is unchanged",
+        ),
         StartError::Refused(_) => advice.with_exit(Exit::Usage),
         StartError::Options(_) | StartError::Raft(_) => advice,
     }
@@ -390,7 +404,7 @@ async fn announce(config: ServerConfig, handle: Handle, key: String, generated: 
     let url = config.url();
     tracing::info!(
         event = "node_started", node = handle.node_id(), url, data = %config.data_dir.display(), version = version::LINE.as_str(),
-        "this node serves"
+        "ready to serve requests"
     );
     if let Some(configured) = &config.service_key {
         warn_of_revoked_key(&handle, configured.expose()).await;
@@ -413,10 +427,13 @@ async fn announce(config: ServerConfig, handle: Handle, key: String, generated: 
         return;
     }
     if let Some(key) = shown {
-        output.note(format!("\nThe service key of this cluster, shown this once:\n\n  {key}\n"));
+        output.note(format!("\nService key for this cluster (shown only once):\n\n  {key}\n"));
     }
     if let Some(admin) = admin.filter(|admin| admin.password.is_some()) {
-        output.note(format!("\nThe first admin of this cluster:\n\n  {}\n", admin.summary_line()));
+        output.note(format!(
+            "\nInitial admin account for this cluster:\n\n  {}\n",
+            admin.summary_line()
+        ));
     }
 }
 
@@ -426,8 +443,9 @@ async fn warn_of_revoked_key(handle: &Handle, key: &str) {
     let Ok(fresh) = handle.read(ReadConsistency::Linearizable, KEYS_TIMEOUT).await else { return };
     if let Ok(false) = fresh.view.has_api_key(&aerodb_engine::view::api_key_id(key)) {
         tracing::warn!(
-            "the service key in this node's configuration is revoked, or of another cluster: commands on this machine are \
-             refused with it. Put a valid one there, or run `aerodb admin new-service-key`"
+            "the service key in this node's configuration is revoked or belongs to another \
+             cluster, so local commands that use it are rejected. Configure a valid key, or run \
+             `aerodb admin new-service-key`"
         );
     }
 }
@@ -442,14 +460,17 @@ async fn first_admin(config: &ServerConfig, key: &str) -> Option<FirstAdmin> {
         if config.mode == NodeMode::Dev
             && let Err(error) = admin::store_mails_locally(&node, key).await
         {
-            tracing::warn!(error = format!("{error:#}"), "mails are not kept");
+            tracing::warn!(
+                error = format!("{error:#}"),
+                "cannot configure email capture for development"
+            );
         }
         FirstAdmin::create(&node, key).await
     };
     created
         .await
         .inspect_err(|error| {
-            tracing::warn!(error = format!("{error:#}"), "the first admin was not created")
+            tracing::warn!(error = format!("{error:#}"), "cannot create the initial admin account")
         })
         .ok()
 }
@@ -462,18 +483,18 @@ fn dev_banner(
     admin: Option<&FirstAdmin>,
 ) -> String {
     let (key_line, token) = match key {
-        Some(key) => (format!("\n  service key   {key}   (shown this once; keep it)"), key),
+        Some(key) => (format!("\n  service key   {key}   (shown only once; save it)"), key),
         // On a restart the user already has the key, so only its variable is named.
         None => (String::new(), "$AERODB_SERVICE_KEY"),
     };
     let admin_line = admin
         .map_or_else(String::new, |admin| format!("\n  admin         {}", admin.summary_line()));
     format!(
-        "\nAeroDB is ready.\n\n  dashboard     {link}\n  API           {url}\n  data          {}{key_line}{admin_line}\n\nTry:\n  \
-         export AERODB_URL={url} AERODB_TOKEN={token}\n  \
-         aerodb collection create notes\n  \
-         curl -s -H \"Authorization: Bearer $AERODB_TOKEN\" -H 'Content-Type: application/json' \\\n       -d '{{\"text\":\"hello\"}}' {url}/api/notes\n\n\
-         Ctrl-C stops it; the data stays.\n",
+        "\nAeroDB is ready.\n\n  dashboard     {link}\n  API           {url}\n  data          \
+         {}{key_line}{admin_line}\n\nTry:\n  export AERODB_URL={url} AERODB_TOKEN={token}\n  \
+         aerodb collection create notes\n  curl -s -H \"Authorization: Bearer $AERODB_TOKEN\" -H \
+         'Content-Type: application/json' \\\n       -d '{{\"text\":\"hello\"}}' \
+         {url}/api/notes\n\nPress Ctrl-C to stop. The data is kept.\n",
         config.data_dir.display()
     )
 }
@@ -501,7 +522,7 @@ async fn listen_for_signals(told: CancellationToken) {
     let (Ok(mut terminate), Ok(mut interrupt)) =
         (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
     else {
-        tracing::warn!("signals cannot be listened for: stop this node with SIGKILL");
+        tracing::warn!("cannot install signal handlers: use SIGKILL to stop this node");
         return;
     };
     for _ in 0..2 {

@@ -197,7 +197,7 @@ fn service_key(config: &ServerConfig, file: &Map<String, Value>) -> NodeSetting 
         source,
         variable: Some(SERVICE_KEY.to_owned()),
         until_ms: None,
-        description: "The service key for the first start of the cluster".to_owned(),
+        description: "Initial service key, used when the cluster first starts".to_owned(),
         is_changeable: false,
         is_secret: true,
         is_set: config.service_key.is_some(),
@@ -351,7 +351,8 @@ mod tests {
         };
         let config = config::resolve(layer, None, &|_| None).unwrap();
         assert_eq!(parse_limit(&config, "query_ms_max", "60000").unwrap(), 60_000);
-        for (text, says) in [("soon", "whole number"), ("0", "is 0"), ("86400001", "86400000")] {
+        for (text, says) in [("soon", "integer"), ("0", "must not be 0"), ("86400001", "86400000")]
+        {
             let error = parse_limit(&config, "query_ms_max", text).unwrap_err().to_string();
             assert!(error.contains(says), "{error}");
         }

@@ -12,7 +12,10 @@ const PROTOCOLS: [&str; 2] = ["h2", "http/1.1"];
 /// Starts to send traces. A node that cannot send them serves all the same.
 pub(super) fn start() -> TraceSender {
     try_start().unwrap_or_else(|error| {
-        tracing::warn!(error = format!("{error:#}"), "traces are not sent");
+        tracing::warn!(
+            error = format!("{error:#}"),
+            "cannot start the trace exporter; traces will not be sent"
+        );
         TraceSender::default()
     })
 }

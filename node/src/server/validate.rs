@@ -62,20 +62,22 @@ pub(crate) fn warnings(config: &ServerConfig) -> Vec<String> {
     let has_https = config.https_cert.is_some() || config.acme.is_some();
     if !config.http_addr.ip().is_loopback() && !has_https {
         warnings.push(format!(
-            "http_addr {} can be reached from other machines, and without TLS: keys and documents travel readable. \
-             Set https_domain, or https_cert and https_key, or put a proxy that terminates TLS in front",
+            "http_addr {} is reachable from other machines without TLS, so keys and documents \
+             are sent in plaintext. Set https_domain, or https_cert and https_key, or use a \
+             proxy that terminates TLS",
             config.http_addr
         ));
     }
     if config.service_key.as_ref().is_some_and(|key| key.expose().len() < SERVICE_KEY_CHARS_MIN) {
         warnings.push(format!(
-            "the service key has fewer than {SERVICE_KEY_CHARS_MIN} characters and can be guessed: use a longer one \
-             wherever it matters"
+            "the service key has fewer than {SERVICE_KEY_CHARS_MIN} characters and can be \
+             guessed: use a longer key in production"
         ));
     }
     if config.mode == NodeMode::Server && config.peers.len() == 2 {
         warnings.push(
-            "a cluster of two nodes stops as soon as either is away; run one or three".to_owned(),
+            "a two-node cluster becomes unavailable if either node fails; run one or three nodes"
+                .to_owned(),
         );
     }
     warnings.extend(config.secret_files.iter().filter_map(|file| exposed_secret(file)));
@@ -93,8 +95,8 @@ fn exposed_secret(file: &Path) -> Option<String> {
     is_exposed.then(|| {
         let file = file.display();
         format!(
-            "{file} holds a secret, and other users of this machine may read or change it (mode {mode:o}): chmod o= \
-             '{file}'"
+            "{file} contains a secret and is accessible to other users (mode {mode:o}); run: \
+             chmod o= '{file}'"
         )
     })
 }
@@ -103,8 +105,8 @@ fn check_identity(config: &ServerConfig) -> Result<(), UserError> {
     let may_lack_id =
         !config.join.is_empty() || (config.peers.is_empty() && config.is_folder_used());
     if (config.node_id == 0 && !may_lack_id) || config.node_id > NODE_ID_MAX {
-        return Err(UserError::usage(format!("node_id is {}", config.node_id))
-            .why(format!("node ids go from 1 to {NODE_ID_MAX}"))
+        return Err(UserError::usage(format!("invalid node_id {}", config.node_id))
+            .why(format!("node IDs range from 1 to {NODE_ID_MAX}"))
             .remedy("number the nodes of the cluster 1, 2, 3"));
     }
     Ok(())
@@ -112,19 +114,24 @@ fn check_identity(config: &ServerConfig) -> Result<(), UserError> {
 
 fn check_addresses(config: &ServerConfig) -> Result<(), UserError> {
     if config.http_addr == config.peer_addr {
-        return Err(UserError::usage(format!("http_addr and peer_addr are both {}", config.http_addr))
-            .why("clients and the other nodes speak different protocols, so each needs a port of its own")
-            .remedy("change the port of one of them"));
+        return Err(UserError::usage(format!(
+            "http_addr and peer_addr are both {}",
+            config.http_addr
+        ))
+        .why("client and peer traffic use different protocols and need separate ports")
+        .remedy("change the port of one of them"));
     }
     for (key, addr) in
         [("advertise_http", &config.advertise_http), ("advertise_peer", &config.advertise_peer)]
     {
         address::split(addr)
-            .map_err(|why| UserError::usage(format!("{key} is not an address")).why(why))?;
+            .map_err(|why| UserError::usage(format!("{key} is not a valid address")).why(why))?;
         if address::is_unspecified(addr) {
             return Err(UserError::usage(format!("{key} is {addr}"))
-                .why("that means every address of this machine; nobody can connect to it by that name")
-                .remedy(format!("set {key} to the name or address that others reach this node by")));
+                .why("other machines cannot connect to a wildcard address")
+                .remedy(format!(
+                    "set {key} to the host name or IP address at which this node is reachable"
+                )));
         }
     }
     Ok(())
@@ -132,62 +139,63 @@ fn check_addresses(config: &ServerConfig) -> Result<(), UserError> {
 
 /// Nothing that is not encrypted leaves the machine between nodes.
 fn check_exposure(config: &ServerConfig) -> Result<(), UserError> {
-    const WHY: &str = "whoever reaches the peer port of a node is a member of the cluster; only certificates keep others out";
-    const REMEDY: &str = "make certificates with `aerodb cert node` and name this node's folder with --cert-dir; without them \
-                          nodes talk over loopback addresses only";
+    const WHY: &str =
+        "without certificates, anyone who can reach the peer port can act as a cluster member";
+    const REMEDY: &str = "create certificates with `aerodb cert node` and specify this node's directory with \
+         --cert-dir; without certificates, nodes can use only loopback addresses";
     if config.https_cert.is_some() != config.https_key.is_some() {
-        return Err(UserError::usage(
-            "https_cert and https_key belong together, and only one of them is set",
-        )
-        .remedy("name the certificate with https_cert and its private key with https_key"));
+        return Err(UserError::usage("https_cert and https_key must be set together")
+            .remedy("specify the certificate with https_cert and its private key with https_key"));
     }
     let has_https = config.https_cert.is_some() || config.acme.is_some();
     if config.https_cert.is_some() && config.acme.is_some() {
         return Err(UserError::usage("https_domain and https_cert are both set")
-            .why("with https_domain the cluster orders the certificate itself")
-            .remedy("leave out https_domain, or https_cert and https_key"));
+            .why("with https_domain, the cluster obtains its own certificate")
+            .remedy("remove either https_domain, or https_cert and https_key"));
     }
     if config.insecure && (config.cert_dir.is_some() || has_https) {
-        return Err(UserError::usage("insecure is set, and certificates too")
-            .why("--insecure means to run without TLS")
-            .remedy("leave --insecure out"));
+        return Err(UserError::usage("insecure cannot be combined with certificates")
+            .why("--insecure disables TLS")
+            .remedy("remove --insecure"));
     }
     if config.insecure && !config.http_addr.ip().is_loopback() {
         return Err(UserError::usage(format!(
             "insecure is set and http_addr {} is not a loopback address",
             config.http_addr
         ))
-        .why("--insecure is for machines that keep everything to themselves")
-        .remedy("listen on 127.0.0.1, or leave --insecure out and set https_cert and https_key"));
+        .why("--insecure is only for nodes that other machines cannot reach")
+        .remedy("listen on 127.0.0.1, or remove --insecure and set https_cert and https_key"));
     }
     let has_tls = config.cert_dir.is_some();
     if !has_tls && !config.peer_addr.ip().is_loopback() {
         let what = format!(
-            "peer_addr {} is not a loopback address, and there is no TLS",
+            "peer_addr {} is not a loopback address, and TLS is not configured",
             config.peer_addr
         );
         return Err(UserError::usage(what).why(WHY).remedy(REMEDY));
     }
     for addr in &config.join {
         address::split(addr).map_err(|why| {
-            UserError::usage("join has an address that is not right")
+            UserError::usage("join contains an invalid address")
                 .why(why)
-                .remedy("write --join host:port")
+                .remedy("use --join host:port")
         })?;
         if !has_tls && !address::is_loopback(addr) {
-            let what = format!("join names {addr}, not a loopback address, and there is no TLS");
+            let what =
+                format!("join address {addr} is not a loopback address, and TLS is not configured");
             return Err(UserError::usage(what).why(WHY).remedy(REMEDY));
         }
     }
     for (id, addr) in &config.peers {
         address::split(addr).map_err(|why| {
-            UserError::usage(format!("the address of node {id} in peers is not right"))
+            UserError::usage(format!("invalid address for node {id} in peers"))
                 .why(why)
-                .remedy("write 1=host:port")
+                .remedy("use the form 1=host:port")
         })?;
         if !has_tls && !address::is_loopback(addr) {
             let what = format!(
-                "node {id} in peers is at {addr}, not a loopback address, and there is no TLS"
+                "the address of node {id} in peers, {addr}, is not a loopback address, and TLS \
+                 is not configured"
             );
             return Err(UserError::usage(what).why(WHY).remedy(REMEDY));
         }
@@ -199,79 +207,77 @@ fn check_exposure(config: &ServerConfig) -> Result<(), UserError> {
 fn check_join(config: &ServerConfig) -> Result<(), UserError> {
     if config.node_id != 0 {
         return Err(UserError::usage(format!(
-            "this node is to join a cluster, and to be node {}",
+            "--join cannot be combined with --node-id {}",
             config.node_id
         ))
-        .why("the cluster gives a node that joins its number")
-        .remedy(
-            "leave out --node-id, or leave out --join if the node is one of the first members",
-        ));
+        .why("the cluster assigns an ID to a joining node")
+        .remedy("remove --node-id, or remove --join if this node is an initial member"));
     }
     if !config.peers.is_empty() {
-        return Err(UserError::usage(
-            "this node is to join a cluster, and to begin one with peers",
-        )
-        .remedy("leave out --peers; for one of the first members, leave out --join"));
+        return Err(UserError::usage("--join cannot be combined with --peers")
+            .remedy("remove --peers, or remove --join if this node is an initial member"));
     }
     if config.others_to_join().next().is_none() && !config.is_folder_used() {
         return Err(UserError::usage(format!(
-            "this node would join itself: it is at {}",
+            "this node cannot join itself at {}",
             config.advertise_peer
         ))
-        .remedy("give --join the peer address of another node, or --peer-addr a port of its own"));
+        .remedy(
+            "set --join to the peer address of another node, or use a different port for \
+             --peer-addr",
+        ));
     }
     Ok(())
 }
 
 fn check_peers(config: &ServerConfig) -> Result<(), UserError> {
     if config.learner || config.replace.is_some() {
-        return Err(UserError::usage(
-            "--learner and --replace are for a node that joins a cluster",
-        )
-        .remedy("add --join with the address of a member, or leave them out"));
+        return Err(UserError::usage("--learner and --replace require --join")
+            .remedy("add --join with the address of a member, or remove these flags"));
     }
     if config.peers.is_empty() {
-        return Err(UserError::usage("this node does not know which nodes its cluster has")
-            .why("a cluster starts from a list that all of its first nodes share")
+        return Err(UserError::usage("no initial cluster members are configured")
+            .why("all initial members must start with the same member list")
             .remedy(format!(
-                "give --peers 1=host:port,2=host:port,3=host:port with this node in it; for a single node \
-                 --peers {}={}, or `aerodb dev`",
+                "specify --peers 1=host:port,2=host:port,3=host:port, including this node; for a \
+                 single node, use --peers {}={} or `aerodb dev`",
                 config.node_id, config.advertise_peer
             )));
     }
     if config.peers.keys().any(|id| *id == 0 || *id > NODE_ID_MAX) {
-        return Err(UserError::usage("peers has a node with an id that is not allowed")
-            .why("ids begin at 1"));
+        return Err(
+            UserError::usage("peers contains an invalid node ID").why("node IDs start at 1")
+        );
     }
     let Some(own) = config.peers.get(&config.node_id) else {
         return Err(UserError::usage(format!(
             "peers does not list node {}, which is this node",
             config.node_id
         ))
-        .why("every node starts from the same list, with itself in it")
+        .why("every initial member must start with the same list, which includes itself")
         .remedy("use the same --peers on all nodes, and check --node-id"));
     };
     if *own != config.advertise_peer {
         return Err(UserError::usage(format!(
-            "peers has this node at {own}, but the others are told to find it at {}",
+            "peers lists this node at {own}, but it advertises {}",
             config.advertise_peer
         ))
-        .why("both must be the same, else the nodes look for each other in two places")
-        .remedy("change peers, or set advertise_peer (it follows peer_addr unless given)"));
+        .why("the addresses must match so that all nodes connect to the same one")
+        .remedy("change peers, or set advertise_peer (which defaults to peer_addr)"));
     }
     let distinct: BTreeSet<&String> = config.peers.values().collect();
     if distinct.len() != config.peers.len() {
         return Err(UserError::usage("two nodes in peers have the same address")
-            .remedy("give each node its own"));
+            .remedy("give each node a unique address"));
     }
     Ok(())
 }
 
 fn check_timing(config: &ServerConfig) -> Result<(), UserError> {
     if config.heartbeat_ms < HEARTBEAT_MS_MIN {
-        return Err(UserError::usage(format!("heartbeat_ms is {}", config.heartbeat_ms))
-            .why("a leader that has to be heard from so often does little else")
-            .remedy(format!("use {HEARTBEAT_MS_MIN} or more; 200 is the default")));
+        return Err(UserError::usage(format!("heartbeat_ms is too low: {}", config.heartbeat_ms))
+            .why("the leader would spend most of its time sending heartbeats")
+            .remedy(format!("use at least {HEARTBEAT_MS_MIN}; the default is 200")));
     }
     let silence_min_ms = config.election_max_ms.saturating_add(config.election_min_ms);
     if config.election_min_ms <= config.heartbeat_ms
@@ -281,9 +287,13 @@ fn check_timing(config: &ServerConfig) -> Result<(), UserError> {
             "election_min_ms is {}, election_max_ms {} and heartbeat_ms {}",
             config.election_min_ms, config.election_max_ms, config.heartbeat_ms
         ))
-        .why("a few late heartbeats would already start an election: it begins after a silence of both together")
+        .why(
+            "a few late heartbeats would trigger an election, which starts after election_min_ms \
+             plus election_max_ms without a heartbeat",
+        )
         .remedy(format!(
-            "let election_min_ms be more than heartbeat_ms, and with election_max_ms at least {SILENCE_HEARTBEATS_MIN} times it"
+            "set election_min_ms above heartbeat_ms, and election_min_ms plus election_max_ms to \
+             at least {SILENCE_HEARTBEATS_MIN} times heartbeat_ms"
         )));
     }
     if config.election_max_ms <= config.election_min_ms {
@@ -291,8 +301,8 @@ fn check_timing(config: &ServerConfig) -> Result<(), UserError> {
             "election_max_ms is {} and election_min_ms is {}",
             config.election_max_ms, config.election_min_ms
         ))
-        .why("each node waits a random time between the two, so that they do not all stand at once")
-        .remedy("let election_max_ms be greater; twice election_min_ms is the default"));
+        .why("each node waits a random time between the two values to avoid split votes")
+        .remedy("set election_max_ms above election_min_ms"));
     }
     Ok(())
 }
@@ -306,27 +316,27 @@ pub(super) fn check_limits(limits: &Limits) -> Result<(), UserError> {
         }
         false => Ok(()),
     };
-    let carried = "a command travels between nodes in one piece";
+    let carried = "a command is replicated as a single message";
     beyond("command_bytes_max", limits.command_bytes_max, COMMAND_BYTES_MAX, carried)?;
-    let within = "a document travels in one command: raise command_bytes_max with it";
+    let within = "a document must fit in one command: also raise command_bytes_max";
     beyond("document_bytes_max", limits.document_bytes_max, limits.command_bytes_max, within)?;
     beyond(
         "query_ms_max",
         limits.query_ms_max,
         QUERY_MS_MAX,
-        "what a query reads cannot be freed before it ends",
+        "data that a query reads cannot be freed until the query ends",
     )?;
     beyond(
         "query_bytes_max",
         limits.query_bytes_max,
         QUERY_BYTES_MAX,
-        "many queries run at one time",
+        "many queries can run concurrently",
     )?;
     beyond(
         "body_bytes_max",
         limits.body_bytes_max,
         BODY_BYTES_MAX,
-        "a node keeps no more of all bodies together",
+        "this is the node's memory limit for all request bodies combined",
     )
 }
 
@@ -339,11 +349,11 @@ fn check_origins(config: &ServerConfig) -> Result<(), UserError> {
     };
     match config.cors_origins.iter().find(|origin| !sound(origin)) {
         None => Ok(()),
-        Some(origin) => Err(UserError::usage(format!(
-            "'{origin}' in cors_origins is not an origin"
-        ))
-        .why("browsers name an origin by scheme, host and port, in lower case and without a path")
-        .remedy("write it like https://app.example or http://localhost:3000, or * for all")),
+        Some(origin) => Err(UserError::usage(format!("invalid origin '{origin}' in cors_origins"))
+            .why("an origin consists of a lowercase scheme, host and optional port, with no path")
+            .remedy(
+                "use an origin such as https://app.example or http://localhost:3000, or * for all",
+            )),
     }
 }
 
@@ -372,16 +382,18 @@ fn check_path_prefix(config: &ServerConfig) -> Result<(), UserError> {
         return Ok(());
     }
     if !is_path_prefix(prefix) {
-        return Err(UserError::usage(format!("path_prefix: '{prefix}' is not a path"))
-            .remedy("write it like /db, with letters, digits and `-_.~` between slashes"));
+        return Err(UserError::usage(format!("path_prefix: '{prefix}' is not a valid path"))
+            .remedy(
+                "use a path such as /db, with only letters, digits and `-_.~` between slashes",
+            ));
     }
     let first = prefix.split('/').nth(1).unwrap_or_default();
     match API_PATHS.contains(&first) {
         false => Ok(()),
         true => {
             Err(UserError::usage(format!("path_prefix: '{prefix}' cannot begin with /{first}"))
-                .why("that is a path of the API itself")
-                .remedy("choose another path, or have the proxy take it out of requests"))
+                .why("that path is reserved by the API")
+                .remedy("choose another prefix, or configure the proxy to strip it from requests"))
         }
     }
 }
@@ -393,8 +405,9 @@ fn check_networks(config: &ServerConfig) -> Result<(), UserError> {
     ] {
         for network in networks {
             if let Err(shape) = network.parse::<IpNetwork>() {
-                let advice = UserError::usage(format!("'{network}' in {key} is not an address"));
-                return Err(advice.remedy(format!("write {shape}")));
+                let advice =
+                    UserError::usage(format!("invalid IP address or network '{network}' in {key}"));
+                return Err(advice.remedy(format!("use {shape}")));
             }
         }
     }
@@ -404,16 +417,16 @@ fn check_networks(config: &ServerConfig) -> Result<(), UserError> {
 fn check_service_key(config: &ServerConfig) -> Result<(), UserError> {
     let Some(key) = &config.service_key else { return Ok(()) };
     if key.expose().is_empty() || !secret::is_header_safe(key.expose()) {
-        return Err(UserError::usage("the service key cannot be sent")
-            .why("a key has printable ASCII characters and no spaces")
-            .remedy("leave it out at the first start and one is generated and shown"));
+        return Err(UserError::usage("invalid service key")
+            .why("a key must contain only printable ASCII characters and no spaces")
+            .remedy("omit it on the first start to generate a key"));
     }
     if key.expose().len() > KEY_BYTES_MAX {
         return Err(UserError::usage(format!(
             "the service key has more than {KEY_BYTES_MAX} characters"
         ))
-        .why("no request with it would be accepted")
-        .remedy("take a shorter one; 32 random characters are plenty"));
+        .why("requests with this key would be rejected")
+        .remedy("use a shorter key; 32 random characters are enough"));
     }
     Ok(())
 }

@@ -101,7 +101,7 @@ impl BackgroundCluster {
             ready = self.wait_ready() => ready,
             _ = supervisor.wait() => {
                 let said = log_tail::tail(&self.log(), written).join("\n       ");
-                Err(UserError::failed("the nodes ended right after their start")
+                Err(UserError::failed("the nodes exited immediately after starting")
                     .why(said)
                     .remedy(format!("see {}", self.log().display()))
                     .into())
@@ -162,7 +162,7 @@ impl BackgroundCluster {
         }
         match lock::holder(&self.dir) {
             None => Ok(()),
-            Some(process) => Err(UserError::failed(format!("process {process} does not end"))),
+            Some(process) => Err(UserError::failed(format!("process {process} did not exit"))),
         }
     }
 

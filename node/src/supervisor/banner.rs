@@ -66,14 +66,11 @@ impl Banner<'_> {
             missing => {
                 let list: String =
                     missing.iter().map(|(url, why)| format!("  {url}: {why}\n")).collect();
-                format!("\nNot all of the {count} are ready yet; it goes on trying.\n{list}\n")
+                format!("\nNot all of the {count} are ready yet; still waiting.\n{list}\n")
             }
         };
         text.push_str(&indent(&self.nodes().to_string()));
-        text.push_str(&format!(
-            "\n\n  data  {}  (logs: node-N/server.log in it)\n",
-            self.dir.display()
-        ));
+        text.push_str(&format!("\n\n  data  {}  (logs: node-N/server.log)\n", self.dir.display()));
         text.push_str(&format!("  key   {}\n", self.key_line()));
         if let Some(admin) = &self.admin {
             text.push_str(&format!(
@@ -83,7 +80,7 @@ impl Banner<'_> {
             ));
         }
         text.push_str(&format!(
-            "\n{}\n\nCtrl-C stops the cluster; the same command starts it again.",
+            "\n{}\n\nPress Ctrl-C to stop the cluster. Run the same command to start it again.",
             self.next_steps()
         ));
         text
@@ -109,21 +106,21 @@ impl Banner<'_> {
 
     fn key_line(&self) -> String {
         if self.key_works == Some(false) {
-            return "the cluster in this folder has another key, from an earlier start; use that one, or start over in \
-                    another folder (--dir)"
+            return "the cluster in this directory uses a different key from an earlier start; use \
+                 that key, or start over in another directory (--dir)"
                 .to_owned();
         }
         match self.key {
-            ServiceKeySource::Given(_) => {
-                "the service key is what AERODB_SERVICE_KEY says".to_owned()
-            }
+            ServiceKeySource::Given(_) => "the service key is set by AERODB_SERVICE_KEY".to_owned(),
             ServiceKeySource::Generated(key) => {
                 format!(
-                    "{}\n        the service key: it may do everything, and is shown only this once",
+                    "{}\n        this service key grants full access and is shown only once",
                     key.expose()
                 )
             }
-            ServiceKeySource::Kept => "the service key is the one from the first start".to_owned(),
+            ServiceKeySource::Kept => {
+                "the service key is unchanged since the first start".to_owned()
+            }
         }
     }
 
@@ -148,7 +145,9 @@ impl Banner<'_> {
         steps.push("aerodb query notes".to_owned());
         if self.plan.nodes >= 3 {
             steps.push(
-                "kill -9 PID  (of any node: the others go on, nothing is lost, and it is started again)".to_owned(),
+                "kill -9 PID  (any node: the others keep serving, no data is lost, and the node \
+                 restarts)"
+                    .to_owned(),
             );
         }
         format!("Try next, in another terminal:\n  {}", steps.join("\n  "))
@@ -215,6 +214,6 @@ mod tests {
     fn a_key_that_does_not_fit_is_not_recommended() {
         let (text, _) =
             check(&ServiceKeySource::Generated(Secret::new("aero_sk_new")), Some(false));
-        assert!(text.contains("another key") && !text.contains("aero_sk_new"), "{text}");
+        assert!(text.contains("a different key") && !text.contains("aero_sk_new"), "{text}");
     }
 }

@@ -37,7 +37,7 @@ impl NodeEvent {
         match self {
             Self::Started { again: false, .. } => {}
             Self::Started { id, pid, again: true } => {
-                output.note(format!("node {id} was started again (pid {pid})"))
+                output.note(format!("node {id} restarted (pid {pid})"))
             }
             Self::Died { id, pid, how, tail, restart_in, .. } => {
                 output.note(format!("node {id} (pid {pid}) {how}; {}", next(*restart_in)));
@@ -80,8 +80,8 @@ impl NodeEvent {
 
 fn next(restart_in: Option<Duration>) -> String {
     match restart_in {
-        Some(wait) => format!("the others go on, and it is started again in {}", millis(wait)),
-        None => "it is not started again; the others go on".to_owned(),
+        Some(wait) => format!("the other nodes keep running; restarting it in {}", millis(wait)),
+        None => "it will not be restarted; the other nodes keep running".to_owned(),
     }
 }
 

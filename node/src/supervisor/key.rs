@@ -20,9 +20,9 @@ impl ServiceKeySource {
     pub(super) fn find(initialised: bool, given: Option<String>) -> Result<Self, UserError> {
         match given.map(|key| Secret::new(&key)).filter(|key| !key.expose().is_empty()) {
             Some(key) if !secret::is_header_safe(key.expose()) => {
-                Err(UserError::usage("AERODB_SERVICE_KEY cannot be sent")
-                    .why("a key has printable ASCII characters and no spaces")
-                    .remedy("unset it and one is generated and shown"))
+                Err(UserError::usage("invalid AERODB_SERVICE_KEY")
+                    .why("a key must contain only printable ASCII characters and no spaces")
+                    .remedy("unset it to generate a key"))
             }
             Some(key) => Ok(Self::Given(key)),
             None if initialised => Ok(Self::Kept),

@@ -18,7 +18,7 @@ pub(super) struct FolderLock {
 pub(super) fn take(dir: &Path) -> Result<FolderLock, UserError> {
     let path = dir.join(FILE);
     let wrong = |why: String| {
-        UserError::failed(format!("cannot lock the folder {}", dir.display())).why(why)
+        UserError::failed(format!("cannot lock directory {}", dir.display())).why(why)
     };
     let mut file = OpenOptions::new()
         .read(true)
@@ -34,10 +34,10 @@ pub(super) fn take(dir: &Path) -> Result<FolderLock, UserError> {
             // The owner's name is helpful but not required.
             let _ = file.read_to_string(&mut owner);
             return Err(wrong(format!(
-                "another `aerodb cluster up` (process {}) runs a cluster in it",
+                "another `aerodb cluster up` (process {}) is running a cluster in it",
                 owner.trim()
             ))
-            .remedy("stop that one, or choose another folder with --dir and other ports"));
+            .remedy("stop that process, or use different ports and another directory (--dir)"));
         }
         Err(TryLockError::Error(error)) => return Err(wrong(error.to_string())),
     }

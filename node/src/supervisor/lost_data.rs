@@ -46,15 +46,15 @@ impl LostData {
         let gone = self.gone();
         if self.is_all() {
             return format!(
-                "{gone}: the next start makes a new cluster, without the old documents"
+                "{gone}: the next start creates a new cluster without the old documents"
             );
         }
         if self.leaves_majority() {
             return format!("{gone}: the next start copies the data from the other nodes");
         }
         format!(
-            "{gone}, and too few nodes have their data to go on: put the folders back, or choose \
-             another folder with --dir"
+            "{gone}, and too few nodes have data to form a quorum: restore the directories, or \
+             choose another directory with --dir"
         )
     }
 
@@ -63,12 +63,12 @@ impl LostData {
         let gone = self.gone();
         match self.leaves_majority() {
             true => format!(
-                "{gone} while the nodes run: stop them and start them again, which copies the data \
-                 from the other nodes"
+                "{gone} while the nodes are running: restart the nodes to copy the data from the \
+                 other nodes"
             ),
             false => format!(
-                "{gone} while the nodes run, and with them go the documents: save these with \
-                 `aerodb backup create` before you stop the nodes"
+                "{gone} while the nodes are running, and the documents will be lost: run `aerodb \
+                 backup create` before you stop the nodes"
             ),
         }
     }
@@ -76,9 +76,9 @@ impl LostData {
     fn gone(&self) -> String {
         let ids: Vec<String> = self.lost.iter().map(u16::to_string).collect();
         match &*ids {
-            [id] => format!("the data folder of node {id} is gone"),
+            [id] => format!("the data directory of node {id} is missing"),
             [first @ .., last] => {
-                format!("the data folders of nodes {} and {last} are gone", first.join(", "))
+                format!("the data directories of nodes {} and {last} are missing", first.join(", "))
             }
             [] => String::new(),
         }
@@ -101,20 +101,23 @@ mod tests {
         let all = find().unwrap();
         assert!(all.can_start() && all.is_all());
         let said = all.while_stopped();
-        assert!(said.starts_with("the data folders of nodes 1, 2 and 3 are gone: "), "{said}");
+        assert!(
+            said.starts_with("the data directories of nodes 1, 2 and 3 are missing: "),
+            "{said}"
+        );
 
         std::fs::create_dir_all(data(3)).unwrap();
         let most = find().unwrap();
         assert!(!most.can_start());
         let said = most.while_stopped();
-        assert!(said.starts_with("the data folders of nodes 1 and 2 are gone, "), "{said}");
+        assert!(said.starts_with("the data directories of nodes 1 and 2 are missing, "), "{said}");
         assert!(most.while_running().contains("aerodb backup create"));
 
         std::fs::create_dir_all(data(1)).unwrap();
         let one = find().unwrap();
         assert!(one.can_start() && !one.is_all());
         let said = one.while_stopped();
-        assert!(said.starts_with("the data folder of node 2 is gone: "), "{said}");
+        assert!(said.starts_with("the data directory of node 2 is missing: "), "{said}");
 
         std::fs::create_dir_all(data(2)).unwrap();
         assert!(find().is_none());

@@ -43,22 +43,22 @@ use restart_loop::StopTokens;
 /// Arguments of `aerodb cluster up`.
 #[derive(Debug, Args)]
 pub(crate) struct UpCommand {
-    /// How many nodes [default: 3, or what the folder was made with]
+    /// Number of nodes [default: 3, or the size of the existing cluster in --dir]
     #[arg(long, env = "AERODB_NODES", value_name = "N")]
     nodes: Option<u16>,
-    /// Where the nodes keep their data and logs
+    /// Directory for the nodes' data and logs
     #[arg(long, env = "AERODB_DIR", value_name = "DIR", default_value = "./aerodb-cluster")]
     dir: PathBuf,
-    /// The first node's port for clients; the others follow [default: 7401]
+    /// HTTP port of the first node; the others use consecutive ports [default: 7401]
     #[arg(long, env = "AERODB_HTTP_PORT", value_name = "PORT")]
     http_port: Option<u16>,
-    /// The first node's port for the other nodes; the others follow [default: 7501]
+    /// Peer port of the first node; the others use consecutive ports [default: 7501]
     #[arg(long, env = "AERODB_PEER_PORT", value_name = "PORT")]
     peer_port: Option<u16>,
-    /// Leave a node that died as it is
+    /// Do not restart nodes that exit
     #[arg(long, env = "AERODB_NO_RESTART")]
     no_restart: bool,
-    /// How long the nodes may take to get ready before that is said
+    /// Time to wait before reporting that nodes are not ready
     #[arg(long, env = "AERODB_READY_TIMEOUT", value_name = "TIME", default_value = "60s", value_parser = units::parse_duration)]
     ready_timeout: Duration,
     #[command(flatten)]
@@ -129,9 +129,9 @@ pub(crate) async fn up(command: UpCommand, output: CommandOutput) -> anyhow::Res
 fn make_dir(dir: &Path) -> Result<PathBuf, UserError> {
     let made = std::fs::create_dir_all(dir).and_then(|()| dir.canonicalize());
     made.map_err(|error| {
-        UserError::failed(format!("cannot make the folder {}", dir.display()))
+        UserError::failed(format!("cannot create directory {}", dir.display()))
             .why(error.to_string())
-            .remedy("choose another with --dir")
+            .remedy("choose another directory with --dir")
     })
 }
 
@@ -174,7 +174,7 @@ impl ClusterSupervisor {
                             self.give_up_if_hopeless(&fates, &event)?;
                         }
                     }
-                    None => return Err(UserError::failed("all nodes have ended").why("--no-restart leaves them as they are").into()),
+                    None => return Err(UserError::failed("all nodes have exited").why("--no-restart prevents them from being restarted").into()),
                 },
             }
         }
@@ -208,8 +208,9 @@ impl ClusterSupervisor {
     async fn first_admin(&self, key: &Secret) -> Option<FirstAdmin> {
         let node = LocalNode::plain(self.plan.http_addr(1));
         let created = FirstAdmin::create(&node, key.expose()).await;
-        let created = created
-            .inspect_err(|error| self.output.hint(format!("there is no admin yet: {error:#}")));
+        let created = created.inspect_err(|error| {
+            self.output.hint(format!("cannot create the initial admin account: {error:#}"))
+        });
         created.ok()
     }
 
@@ -224,10 +225,10 @@ impl ClusterSupervisor {
         // time.
         if hopeless || *code == Some(2) {
             return Err(UserError::failed(format!(
-                "node {id} does not start, and trying again would not help"
+                "node {id} failed to start and will not be retried"
             ))
             .why(if tail.is_empty() {
-                "it said nothing".to_owned()
+                "it produced no output".to_owned()
             } else {
                 tail.join("\n       ")
             })
@@ -247,7 +248,7 @@ impl ClusterSupervisor {
             tokio::select! {
                 joined = keepers.join_next() => if joined.is_none() { break },
                 () = signals.stop() => {
-                    self.output.hint("killing the nodes at once");
+                    self.output.hint("killing the nodes immediately");
                     self.stop.at_once.cancel();
                 }
             }
@@ -257,6 +258,6 @@ impl ClusterSupervisor {
             let _ = event.print(self.output);
         }
         self.output
-            .hint(format!("all nodes have stopped; the data stays in {}", self.dir.display()));
+            .hint(format!("all nodes have stopped; the data remains in {}", self.dir.display()));
     }
 }

@@ -6,11 +6,10 @@ use clap::Args;
 /// What a developer sets for the nodes of a local cluster.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct SharedNodeSettings {
-    /// Origins whose pages may use the nodes from a browser, such as http://localhost:3000, or *
-    /// for all
+    /// Allowed CORS origins, such as http://localhost:3000, or * for all
     #[arg(long, env = "AERODB_CORS_ORIGINS", value_name = "ORIGIN", value_delimiter = ',')]
     cors_origins: Option<Vec<String>>,
-    /// Private addresses that functions may reach, such as 10.1.0.0/16 [default: none]
+    /// Private networks that functions may connect to, such as 10.1.0.0/16 [default: none]
     #[arg(long, env = "AERODB_PRIVATE_NETWORKS", value_name = "RANGE", value_delimiter = ',')]
     private_networks: Option<Vec<String>>,
 }

@@ -34,7 +34,7 @@ impl ClusterLayout {
         let wrong = |why: String| {
             UserError::usage(format!("cannot read {}", path.display()))
                 .why(why)
-                .remedy("mend the file, or choose another folder with --dir")
+                .remedy("fix the file, or choose another directory with --dir")
         };
         match std::fs::read_to_string(&path) {
             Ok(text) => toml::from_str(&text).map(Some).map_err(|error| wrong(error.to_string())),
@@ -68,10 +68,10 @@ impl ClusterLayout {
         for (flag, given, kept) in given {
             if let Some(given) = given.filter(|given| *given != kept) {
                 return Err(UserError::usage(format!(
-                    "{flag} is {given}, but the cluster in this folder was made with {kept}"
+                    "{flag} is {given}, but the cluster in this directory was created with {kept}"
                 ))
-                .why("nodes know each other by their addresses, which are in their data")
-                .remedy(format!("leave {flag} out, or choose another folder with --dir")));
+                .why("the nodes' addresses are stored in their data")
+                .remedy(format!("omit {flag}, or choose another directory with --dir")));
             }
         }
         found.check()
@@ -81,18 +81,20 @@ impl ClusterLayout {
         if self.nodes == 0 || self.nodes > NODES_MAX {
             return Err(UserError::usage(format!("--nodes is {}", self.nodes))
                 .why(format!("a local cluster has 1 to {NODES_MAX} nodes"))
-                .remedy("3 is what survives the loss of one"));
+                .remedy("use 3 nodes to tolerate the failure of one"));
         }
         let (http, peer) = (u32::from(self.http_port), u32::from(self.peer_port));
         let nodes = u32::from(self.nodes);
         if http == 0 || peer == 0 || http.max(peer) + nodes - 1 > u32::from(u16::MAX) {
-            return Err(UserError::usage("the ports leave the range from 1 to 65535")
-                .remedy("choose lower first ports with --http-port and --peer-port"));
+            return Err(UserError::usage("the ports are outside the range 1 to 65535")
+                .remedy("choose lower starting ports with --http-port and --peer-port"));
         }
         if http < peer + nodes && peer < http + nodes {
-            return Err(UserError::usage("the ports for clients and those for nodes overlap")
-                .why(format!("each node takes one of both, from {http} and from {peer} upwards"))
-                .remedy(format!("let --http-port and --peer-port be at least {nodes} apart")));
+            return Err(UserError::usage("the HTTP and peer port ranges overlap")
+                .why(format!(
+                    "each node uses one port from each range, starting at {http} and {peer}"
+                ))
+                .remedy(format!("set --http-port and --peer-port at least {nodes} apart")));
         }
         Ok(self)
     }
@@ -103,7 +105,8 @@ impl ClusterLayout {
             UserError::failed(format!("cannot write {FILE} in {}", dir.display())).why(why)
         };
         let text = toml::to_string(self).map_err(|error| wrong(error.to_string()))?;
-        let head = "# The cluster in this folder, as `aerodb cluster up` made it. The nodes' data has these ports in it.\n";
+        let head =
+            "# Written by `aerodb cluster up`. These ports are also stored in the nodes' data.\n";
         let write = || -> std::io::Result<()> {
             let mut file = tempfile::NamedTempFile::new_in(dir)?;
             file.write_all(format!("{head}{text}").as_bytes())?;
@@ -176,7 +179,7 @@ mod tests {
         let error = ClusterLayout::merge_flags(found, Some(5), None, None).unwrap_err().to_string();
         assert!(
             error.contains("--nodes is 5")
-                && error.contains("made with 3")
+                && error.contains("created with 3")
                 && error.contains("--dir"),
             "{error}"
         );

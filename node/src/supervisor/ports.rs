@@ -23,11 +23,14 @@ pub(super) fn check_free(plan: &ClusterLayout) -> Result<(), UserError> {
 }
 
 fn taken(id: u16, purpose: &str, flag: &str, addr: &str, error: &io::Error) -> UserError {
-    let what = format!("node {id} cannot have {addr} for {purpose}");
+    let what = format!("node {id} cannot listen on {addr} for {purpose}");
     if error.kind() == io::ErrorKind::AddrInUse {
         UserError::failed(what)
-            .why("something listens there already; it may be another cluster of yours")
-            .remedy(format!("stop that (`ss -ltnp` shows who it is), or use other ports ({flag}) with another --dir"))
+            .why("the address is already in use, possibly by another local cluster")
+            .remedy(format!(
+                "stop the process that is using it (see `ss -ltnp`), or use other ports ({flag}) \
+                 with another --dir"
+            ))
     } else {
         UserError::failed(what)
             .why(error.to_string())

@@ -155,7 +155,7 @@ fn start(options: &Options) -> io::Result<(Child, u32)> {
     command.process_group(0).kill_on_drop(true);
     os::die_with_parent(&mut command);
     let child = command.spawn()?;
-    let pid = child.id().ok_or_else(|| io::Error::other("it ended at once"))?;
+    let pid = child.id().ok_or_else(|| io::Error::other("the process exited immediately"))?;
     Ok((child, pid))
 }
 
@@ -197,14 +197,14 @@ fn describe(status: io::Result<ExitStatus>) -> (String, Option<i32>) {
     use std::os::unix::process::ExitStatusExt;
     match status {
         Ok(status) => match (status.code(), status.signal()) {
-            (Some(0), _) => ("ended by itself".to_owned(), Some(0)),
+            (Some(0), _) => ("exited normally".to_owned(), Some(0)),
             (Some(code), _) => (format!("failed with exit code {code}"), Some(code)),
             (None, Some(signal)) => {
-                (format!("was ended by signal {signal}{}", signal_name(signal)), None)
+                (format!("was terminated by signal {signal}{}", signal_name(signal)), None)
             }
             (None, None) => ("ended".to_owned(), None),
         },
-        Err(error) => (format!("was lost: {error}"), None),
+        Err(error) => (format!("could not be monitored: {error}"), None),
     }
 }
 

@@ -34,11 +34,11 @@ impl ClientTls {
         let now = UnixTime::now().as_secs() as i64;
         match made.details.expires < now {
             true => Err(UserError::usage(format!(
-                "the certificate {} has expired on {}",
+                "the certificate {} expired on {}",
                 files[0].path.display(),
                 made.details.expires_on
             ))
-            .remedy("renew it, and put the new files in the place of these")),
+            .remedy("renew it and replace the files")),
             false => Ok(made),
         }
     }
@@ -84,7 +84,7 @@ pub(super) fn server_config(
     let builder =
         ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let builder = builder
-        .map_err(|error| UserError::failed("TLS cannot be set up").why(error.to_string()))?;
+        .map_err(|error| UserError::failed("cannot initialize TLS").why(error.to_string()))?;
     let mut config = builder.with_no_client_auth().with_cert_resolver(certificates);
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config))

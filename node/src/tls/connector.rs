@@ -69,10 +69,7 @@ impl Connector for TlsConnector {
                 if let Some(why) = handshake_reason(error)
                     && refusals.is_new(format!("{dialled}: {why}"))
                 {
-                    tracing::warn!(
-                        to = dialled,
-                        "no connection to the peer port of another node: {why}"
-                    );
+                    tracing::warn!(to = dialled, "cannot connect to a peer: {why}");
                 }
             })
         }));
@@ -137,7 +134,7 @@ async fn accept(listener: TcpListener, port: Arc<PeerAcceptor>) {
         let (stream, remote) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "a peer's connection could not be accepted");
+                tracing::warn!(%error, "cannot accept a peer connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -149,7 +146,8 @@ async fn accept(listener: TcpListener, port: Arc<PeerAcceptor>) {
             if !oldest.is_finished() {
                 oldest.abort();
                 let why = format!(
-                    "more than {HANDSHAKES_MAX} connections are in their handshake; the oldest was closed"
+                    "more than {HANDSHAKES_MAX} handshakes are in progress; closed the oldest \
+                     connection"
                 );
                 if port.refusals.is_new(why.clone()) {
                     tracing::warn!("{why}");
@@ -176,7 +174,7 @@ async fn handshake(port: Arc<PeerAcceptor>, stream: TcpStream, remote: String) {
             let _ = to.send((stream, remote)).await;
         }
         Err(Some(why)) => port.refusals.log(&RemotePeer { addr: remote.into(), name: None }, &why),
-        Err(None) => tracing::debug!(remote, "a connection ended during its handshake"),
+        Err(None) => tracing::debug!(remote, "a connection closed during the TLS handshake"),
     }
 }
 
@@ -192,9 +190,7 @@ pub(super) async fn shake_hands(
     };
     match timeout(HANDSHAKE_TIME_MAX, accepting).await {
         Ok(accepted) => accepted.map(Into::into).map_err(|error| handshake_reason(&error)),
-        Err(_) => {
-            Err(Some(format!("it has not finished the handshake within {HANDSHAKE_TIME_MAX:?}")))
-        }
+        Err(_) => Err(Some(format!("the TLS handshake timed out after {HANDSHAKE_TIME_MAX:?}"))),
     }
 }
 
@@ -203,7 +199,7 @@ fn opened(mut stream: TlsStream<TcpStream>, remote: &str) -> io::Result<BoxedIo>
     let socket = std::net::TcpStream::from(stream.get_ref().0.as_fd().try_clone_to_owned()?);
     *stream.get_mut().0 = TcpStream::from_std(socket)?;
     let name = peer_name(stream.get_ref().1)
-        .ok_or_else(|| io::Error::other("the other side has no name"))?;
+        .ok_or_else(|| io::Error::other("the peer's certificate has no name"))?;
     Ok(BoxedIo::new(stream, remote).certified(&name))
 }
 

@@ -91,8 +91,8 @@ impl DomainTls {
         if warned.is_none_or(|warned| warned.elapsed() >= WARN_INTERVAL) {
             *warned = Some(Instant::now());
             tracing::warn!(
-                "clients ask for https://{domain}, and the cluster has no certificate for it yet: another line of this log \
-                 says why"
+                "clients are requesting https://{domain}, but the cluster has no certificate for \
+                 it yet; see the other log entries for the cause"
             );
         }
     }
@@ -120,10 +120,10 @@ fn local_certificate(path: &Path) -> Result<Arc<CertifiedKey>, UserError> {
         return Ok(kept);
     }
     let made = rcgen::generate_simple_self_signed([LOCAL_NAME.to_owned()])
-        .map_err(|error| UserError::failed("TLS cannot be set up").why(error.to_string()))?;
+        .map_err(|error| UserError::failed("cannot initialize TLS").why(error.to_string()))?;
     let text = made.cert.pem() + &made.signing_key.serialize_pem();
     if let Err(error) = replace_file(path, &text) {
-        tracing::warn!(%error, "commands on this machine need --url and --ca");
+        tracing::warn!(%error, "cannot write the local certificate; commands on this machine need --url and --ca");
     }
     read(&text)
 }

@@ -51,7 +51,8 @@ impl PeerTls {
         loaded.map_err(|error| match error.has_remedy() {
             true => error,
             false => error.remedy(format!(
-                "`aerodb cert node` writes a folder for each node; copy this node's to {}",
+                "`aerodb cert node` creates a directory for each node; copy this node's \
+                 directory to {}",
                 folder.display()
             )),
         })
@@ -71,7 +72,8 @@ impl PeerTls {
             let is_about_time = is_about_time(error);
             if is_about_time {
                 tracing::error!(
-                    "the other nodes refuse this one: {}; renew its certificate, which needs no restart",
+                    "other nodes will reject this node: {}; renew its certificate (no restart is \
+                     required)",
                     reason(error)
                 );
             }
@@ -96,7 +98,7 @@ impl PeerTls {
             is_ca_shared |= !named.starts_with(&OWN_CA.to_lowercase());
             let wrong = |error: rustls::Error| {
                 UserError::usage(format!(
-                    "{} holds a certificate that no CA can have",
+                    "{} contains an invalid CA certificate",
                     ca.path.display()
                 ))
                 .why(error.to_string())
@@ -107,7 +109,7 @@ impl PeerTls {
         let own = Arc::new(certified_key(certificate, key)?);
         let details = CertificateDetails::of(&own.cert[0]).map_err(UserError::usage)?;
         let broken = |error: &dyn std::fmt::Display| {
-            UserError::failed("TLS cannot be set up").why(error.to_string())
+            UserError::failed("cannot initialize TLS").why(error.to_string())
         };
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider());
         let verifier = verifier.build().map_err(|error| broken(&error))?;
@@ -116,12 +118,13 @@ impl PeerTls {
             verifier.verify_client_cert(&own.cert[0], &own.cert[1..], UnixTime::now()).map(drop);
         if let Some(error) = verified.err().filter(|error| !accepts(error)) {
             return Err(UserError::usage(format!(
-                "no other node would accept the certificate {}",
+                "other nodes would reject the certificate {}",
                 certificate.path.display()
             ))
             .why(reason(&error))
             .remedy(format!(
-                "make another with `aerodb cert node`, and copy its folder here, {CA_FILE} too"
+                "create a new one with `aerodb cert node`, and copy its directory here, \
+                 including {CA_FILE}"
             )));
         }
         let server = server(verifier, &own).map_err(|error| broken(&error))?;

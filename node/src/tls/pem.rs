@@ -89,9 +89,9 @@ fn common_name(name: &X509Name<'_>) -> String {
 /// The certificates in a file, at least one.
 pub(crate) fn certificates(file: &WatchedFile) -> Result<Vec<CertificateDer<'static>>, UserError> {
     let wrong = |why: String| {
-        UserError::usage(format!("{} holds no certificate", file.path.display()))
+        UserError::usage(format!("no usable certificate in {}", file.path.display()))
             .why(why)
-            .remedy("name a file in PEM form, with -----BEGIN CERTIFICATE----- in it")
+            .remedy("specify a PEM file that contains -----BEGIN CERTIFICATE-----")
     };
     let found = match file.bytes.first() {
         Some(&DER_FIRST) => vec![CertificateDer::from(file.bytes.clone())],
@@ -100,7 +100,7 @@ pub(crate) fn certificates(file: &WatchedFile) -> Result<Vec<CertificateDer<'sta
             .map_err(|e| wrong(e.to_string()))?,
     };
     if found.is_empty() {
-        return Err(wrong("there is none in it".to_owned()));
+        return Err(wrong("the file contains no certificates".to_owned()));
     }
     for certificate in &found {
         CertificateDetails::of(certificate).map_err(wrong)?;
@@ -115,26 +115,26 @@ pub(crate) fn certified_key(
 ) -> Result<CertifiedKey, UserError> {
     let chain = certificates(certificate)?;
     let wrong = |why: &str| {
-        UserError::usage(format!("{} holds no private key", key.path.display()))
+        UserError::usage(format!("no usable private key in {}", key.path.display()))
             .why(why)
-            .remedy("name a file in PEM form, with -----BEGIN PRIVATE KEY----- in it")
+            .remedy("specify a PEM file that contains -----BEGIN PRIVATE KEY-----")
     };
     let private = match key.bytes.first() {
         Some(&DER_FIRST) => PrivateKeyDer::try_from(key.bytes.clone()).map_err(wrong)?,
         _ => PrivateKeyDer::from_pem_slice(&key.bytes).map_err(|error| {
             match key.bytes.windows(9).any(|part| part == b"ENCRYPTED") {
-                true => wrong("it is protected by a password, and a node has nobody to ask for it"),
+                true => wrong("password-protected keys are not supported"),
                 false => wrong(&error.to_string()),
             }
         })?,
     };
     CertifiedKey::from_der(chain, private, &super::provider()).map_err(|error| match error {
         Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => UserError::usage(format!(
-            "the key {} is not that of {}",
+            "the key {} does not match the certificate {}",
             key.path.display(),
             certificate.path.display()
         ))
-        .remedy("take both files from the same folder that `aerodb cert node` has written"),
+        .remedy("use both files from the same directory created by `aerodb cert node`"),
         other => wrong(&other.to_string()),
     })
 }

@@ -14,21 +14,21 @@ pub(crate) fn handshake_reason(error: &io::Error) -> Option<String> {
 pub(crate) fn reason(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(certificate) => about_certificate(certificate),
-        Error::NoCertificatesPresented => "it has shown no certificate".to_owned(),
+        Error::NoCertificatesPresented => "it presented no certificate".to_owned(),
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "it does not speak TLS: give all nodes certificates".to_owned()
+            "it is not using TLS: configure certificates on all nodes".to_owned()
         }
         Error::AlertReceived(alert) => match alert {
             AlertDescription::CertificateExpired => {
-                "it says that this node's certificate has expired".to_owned()
+                "it reports that this node's certificate has expired".to_owned()
             }
             AlertDescription::UnknownCA => {
                 "it does not trust the CA of this node's certificate".to_owned()
             }
             AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-                "it does not accept this node's certificate".to_owned()
+                "it rejected this node's certificate".to_owned()
             }
-            other => format!("it has ended the handshake ({other:?})"),
+            other => format!("it aborted the handshake ({other:?})"),
         },
         other => other.to_string(),
     }
@@ -53,9 +53,11 @@ fn about_certificate(error: &CertificateError) -> String {
             "its certificate has expired".to_owned()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "its certificate is not valid yet: compare the clocks".to_owned()
+            "its certificate is not valid yet: check the clocks of both machines".to_owned()
         }
-        CertificateError::UnknownIssuer => "its certificate is not from a CA in ca.crt".to_owned(),
+        CertificateError::UnknownIssuer => {
+            "its certificate is not signed by a CA in ca.crt".to_owned()
+        }
         CertificateError::NotValidForNameContext { expected, presented } => {
             // They come as `DnsName("db1")`.
             let bare = |name: &String| {
@@ -69,6 +71,6 @@ fn about_certificate(error: &CertificateError) -> String {
                 expected.to_str()
             )
         }
-        other => format!("its certificate is not accepted: {other}"),
+        other => format!("its certificate was rejected: {other}"),
     }
 }

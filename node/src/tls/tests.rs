@@ -114,7 +114,7 @@ async fn tls_refuses_strangers_with_the_reason() {
             .unwrap()
             .with_root_certificates(roots)
     };
-    refused(&tls, client(trusting().with_no_client_auth()), Some("it has shown no certificate"))
+    refused(&tls, client(trusting().with_no_client_auth()), Some("it presented no certificate"))
         .await;
 
     let stranger = TlsFixture::new();
@@ -127,7 +127,8 @@ async fn tls_refuses_strangers_with_the_reason() {
             <PrivateKeyDer<'_> as rustls::pki_types::pem::PemObject>::from_pem_slice(&key).unwrap();
         trusting().with_client_auth_cert(chain, key).unwrap()
     };
-    refused(&tls, client(own(&foreign)), Some("its certificate is not from a CA in ca.crt")).await;
+    refused(&tls, client(own(&foreign)), Some("its certificate is not signed by a CA in ca.crt"))
+        .await;
 
     let expired =
         cluster.authority.issue_expired(cluster.folder.path(), &"old=127.0.0.1".parse().unwrap());
@@ -137,7 +138,7 @@ async fn tls_refuses_strangers_with_the_reason() {
         stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
         let _ = stream.read(&mut [0; 64]).await;
     };
-    refused(&tls, plain, Some("it does not speak TLS: give all nodes certificates")).await;
+    refused(&tls, plain, Some("it is not using TLS: configure certificates on all nodes")).await;
     refused(&tls, |stream| async move { drop(stream) }, None).await;
 }
 
@@ -182,7 +183,7 @@ fn expired_certificates_for_clients_replace_no_other() {
     cluster.authority.issue_expired(cluster.folder.path(), &subject);
     assert!(!tls.refresh().unwrap(), "it may be half of a change");
     let error = tls.refresh().unwrap_err().to_string();
-    assert!(error.contains("has expired on"), "{error}");
+    assert!(error.contains("expired on"), "{error}");
     assert_eq!(tls.current().details.expires, valid_until);
 
     let started = load(&folder);

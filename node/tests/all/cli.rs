@@ -70,7 +70,7 @@ fn cli_exit_codes() {
         &[],
         &["query", "c", "--filter", "{a}", "--url", &nobody],
         2,
-        &["not JSON", "single quotes"],
+        &["not valid JSON", "single quotes"],
         &[],
     );
     check(

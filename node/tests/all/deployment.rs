@@ -157,11 +157,11 @@ fn configuration_in_the_guide_fits_all_machines() {
         assert_eq!(config["peers"]["3"], "db3:7500");
     }
     for (machines, own, says) in [
-        ("db1,db2,db3", "db4", "peers does not name this machine"),
+        ("db1,db2,db3", "db4", "peers does not list this machine"),
         ("db1,db2,db2", "db1", "two nodes in peers have the same address"),
-        ("db1,db2,db2", "db2", "name each machine once"),
-        ("db1,db 2,db3", "db1", "the address of node 2 in peers is not right"),
-        ("", "db1", "no id"),
+        ("db1,db2,db2", "db2", "list each machine once"),
+        ("db1,db 2,db3", "db1", "invalid address for node 2 in peers"),
+        ("", "db1", "no ID"),
     ] {
         let refused = print(machines, own);
         assert_eq!(refused.status.code(), Some(2), "{machines}: {}", text(&refused));

@@ -78,5 +78,5 @@ fn quickstart_runs_three_nodes_with_data_until_it_is_told_to_stop() {
     let refused = user.aerodb(&["quickstart"]);
     let said = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(1), "{said}");
-    assert!(said.contains("the data folders of nodes 1 and 2 are gone"), "{said}");
+    assert!(said.contains("the data directories of nodes 1 and 2 are missing"), "{said}");
 }

@@ -42,8 +42,8 @@ pub(in crate::backup) async fn bring_back(
     let view = unpacked(command, folder.path().join("state"), output).await?;
     let Some(collection) = view.collection(&name) else {
         let known: Vec<_> = view.collections().iter().map(|known| known.name.clone()).collect();
-        return Err(UserError::usage(format!("the backup has no collection {name}"))
-            .remedy(format!("it has {}", known.join(", ")))
+        return Err(UserError::usage(format!("collection {name} is not in the backup"))
+            .remedy(format!("specify one of: {}", known.join(", ")))
             .into());
     };
     let definition = CollectionBodies::of(&collection)?;
@@ -59,7 +59,9 @@ pub(in crate::backup) async fn bring_back(
     });
     Ok(output.result(&value, || {
         let documents = units::plural(documents, "document");
-        format!("{new_name} has {documents} of the backup (revision {revision}, of {time})")
+        format!(
+            "restored {documents} into {new_name} from the backup (revision {revision} at {time})"
+        )
     })?)
 }
 

@@ -89,7 +89,7 @@ impl ClusterBackups {
 
     fn text(&self) -> String {
         if self.backups.is_empty() {
-            return "there is no finished backup yet".to_owned();
+            return "no backup has completed yet".to_owned();
         }
         let mut table = TextTable::new([
             ("time", Align::Left),
@@ -111,11 +111,15 @@ impl ClusterBackups {
             _ if self.log_has_gap => {
                 let until = self.log_until.as_deref().unwrap_or("the newest backup");
                 format!(
-                    "{table}\n\nThe log has a gap after {until}: later moments need a new backup"
+                    "{table}\n\nThe log has a gap after {until}: point-in-time recovery resumes \
+                     with the next backup"
                 )
             }
             Some(until) => {
-                format!("{table}\n\nThe log goes on until {until}: restore --at any time")
+                format!(
+                    "{table}\n\nPoint-in-time recovery is available until {until}: use restore \
+                     --at"
+                )
             }
             None => table.to_string(),
         }
@@ -129,7 +133,10 @@ fn text(clusters: &[ClusterBackups]) -> String {
     }
     let parts =
         clusters.iter().map(|one| format!("cluster {}\n\n{}\n\n", one.cluster_id, one.text()));
-    format!("{}To restore one of them, name it with --cluster", parts.collect::<String>())
+    format!(
+        "{}To restore one of these clusters, select it with --cluster",
+        parts.collect::<String>()
+    )
 }
 
 #[cfg(test)]

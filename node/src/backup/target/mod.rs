@@ -34,11 +34,11 @@ pub(super) use state::restore;
 /// Backups that a cluster has made by itself.
 #[derive(Debug, Args)]
 pub(crate) struct TargetArgs {
-    /// Where the cluster keeps its backups: a folder, or s3://, gs:// or az:// with a bucket. The
-    /// keys are those that the tools of these services find in the environment
+    /// Backup destination: a directory, or an s3://, gs:// or az:// bucket URL. Credentials are
+    /// read from the provider's standard environment variables
     #[arg(long, value_name = "TARGET")]
     pub(super) from: Option<String>,
-    /// The cluster whose backups are meant, where the target has those of several
+    /// Cluster ID, if the destination contains backups of several clusters
     #[arg(long, value_name = "ID")]
     pub(super) cluster: Option<String>,
 }
@@ -87,12 +87,13 @@ impl TargetArgs {
         match (&self.cluster, &clusters[..]) {
             (Some(wanted), found) if found.contains(wanted) => Ok(target.place(wanted)),
             (None, [only]) => Ok(target.place(only)),
-            (None, []) => Err(UserError::usage(format!("there are no backups in {text}"))
-                .remedy("name the same target as `aerodb backup schedule`")),
+            (None, []) => Err(UserError::usage(format!("no backups found in {text}")).remedy(
+                "specify the destination that was configured with `aerodb backup schedule`",
+            )),
             (wanted, found) => {
                 let what = match wanted {
-                    Some(wanted) => format!("{text} has no backups of the cluster {wanted}"),
-                    None => format!("{text} has backups of several clusters"),
+                    Some(wanted) => format!("{text} contains no backups of cluster {wanted}"),
+                    None => format!("{text} contains backups of several clusters"),
                 };
                 let mut lines = Vec::new();
                 for id in found {
@@ -103,12 +104,12 @@ impl TargetArgs {
                                 [first, last].map(|name| restorable_time(name.time_ms));
                             format!("backups from {first} to {last}")
                         }
-                        _ => "no finished backup".to_owned(),
+                        _ => "no completed backup".to_owned(),
                     };
                     lines.push(format!("\n         {id}  {span}"));
                 }
                 Err(UserError::usage(what)
-                    .remedy(format!("name one with --cluster:{}", lines.concat())))
+                    .remedy(format!("select one with --cluster:{}", lines.concat())))
             }
         }
     }
@@ -124,10 +125,10 @@ impl TargetArgs {
         let older: Vec<_> = backups.iter().copied().filter(|name| point.follows(name)).collect();
         if older.is_empty() {
             let first = backups.first().map_or_else(
-                || "there is no finished backup yet".to_owned(),
-                |first| format!("the first backup is {}", describe(first)),
+                || "no backup has completed yet".to_owned(),
+                |first| format!("the earliest backup is {}", describe(first)),
             );
-            return Err(UserError::usage("that moment cannot be restored").why(first));
+            return Err(UserError::usage("cannot restore to that point in time").why(first));
         }
         let mut found = FoundBackup::new(place, BackupManifest::default(), keys);
         found.older = older;
@@ -155,16 +156,16 @@ impl FoundBackup {
             let header = manifest.header.clone().unwrap_or_default();
             if header.feature_level > aerodb_proto::FEATURE_LEVEL {
                 return Err(UserError::failed(format!(
-                    "the backup is of AeroDB {}, which is newer than this one",
+                    "the backup was created by AeroDB {}, which is newer than this binary",
                     header.version
                 ))
-                .remedy("use the same version, or a newer one"));
+                .remedy("use that version or a newer one"));
             }
             self.manifest = manifest;
             self.damaged.store(false, Ordering::Relaxed);
             return Ok(());
         }
-        Err(UserError::failed("no backup is whole").why(self.faults.join("; ")))
+        Err(UserError::failed("no intact backup found").why(self.faults.join("; ")))
     }
 
     /// Remembers that an object of this backup is damaged. A wrong key is no damage.
@@ -176,7 +177,7 @@ impl FoundBackup {
     }
 
     fn pass_over(&mut self, name: &BackupName, fault: &str) {
-        self.faults.push(format!("the backup of {} is damaged: {fault}", describe(name)));
+        self.faults.push(format!("the backup of {} is corrupt: {fault}", describe(name)));
     }
 
     /// Makes a state in the new folder `state`, of an older backup if this one is damaged, and says
@@ -195,7 +196,7 @@ impl FoundBackup {
                         if !self.faults.is_empty() {
                             let good = describe(&BackupName::of(&self.manifest));
                             let faults = self.faults.join("\n");
-                            output.note(format!("{faults}\nThe backup of {good} was used instead"));
+                            output.note(format!("{faults}\nUsing the backup of {good} instead"));
                         }
                         return Ok(engine);
                     }
@@ -217,7 +218,7 @@ impl FoundBackup {
     pub(super) fn check_key(&self) -> Result<(), UserError> {
         match self.is_encrypted() && self.keys.is_none() {
             true => Err(UserError::usage("the backup is encrypted")
-                .remedy("name the file with its secret key: --key-file")),
+                .remedy("specify the secret key file with --key-file")),
             false => Ok(()),
         }
     }
@@ -230,7 +231,7 @@ impl FoundBackup {
 
 /// A backup in words.
 fn describe(backup: &BackupName) -> String {
-    format!("revision {} of {}", backup.revision, restorable_time(backup.time_ms))
+    format!("revision {} at {}", backup.revision, restorable_time(backup.time_ms))
 }
 
 fn failed(error: Error) -> UserError {

@@ -44,10 +44,11 @@ pub(in crate::backup) async fn verify(
     }
     let name = super::describe(&BackupName::of(&found.manifest));
     check_objects(&found).await.map_err(|error| {
-        UserError::failed(format!("the backup of {name} is not good")).why(format!("{error:#}"))
+        UserError::failed(format!("the backup of {name} failed verification"))
+            .why(format!("{error:#}"))
     })?;
     check_later_log(&found).await.map_err(|error| {
-        UserError::failed(format!("the log after the backup of {name} is damaged"))
+        UserError::failed(format!("the log after the backup of {name} is corrupt"))
             .why(format!("{error:#}"))
     })?;
     let mut checked = vec!["checksums"];
@@ -55,9 +56,10 @@ pub(in crate::backup) async fn verify(
         found.check_key()?;
         let scratch = command.scratch.clone().unwrap_or_else(std::env::temp_dir);
         unpack::check_room(&scratch, header.content_bytes)
-            .map_err(|error| error.remedy("name another folder with --scratch"))?;
+            .map_err(|error| error.remedy("specify another directory with --scratch"))?;
         restores(found, scratch).await.map_err(|error| {
-            UserError::failed(format!("the backup of {name} is not good")).why(format!("{error:#}"))
+            UserError::failed(format!("the backup of {name} failed verification"))
+                .why(format!("{error:#}"))
         })?;
         checked.push("restore");
     }
@@ -66,9 +68,9 @@ pub(in crate::backup) async fn verify(
         "objects": header.parts, "content_bytes": header.content_bytes,
     });
     Ok(output.result(&value, || {
-        let and_restores = if checked.len() > 1 { ", and it restores" } else { "" };
+        let and_restores = if checked.len() > 1 { " and the test restore succeeded" } else { "" };
         let bytes = units::bytes(header.content_bytes);
-        format!("the backup of {name} is good: every checksum holds{and_restores} ({bytes})")
+        format!("verified the backup of {name}: all checksums match{and_restores} ({bytes})")
     })?)
 }
 
@@ -144,9 +146,12 @@ async fn restores(found: FoundBackup, scratch: PathBuf) -> anyhow::Result<()> {
         let (runtime, output) = (&runtime, None);
         let assembly = StateAssembly { backup, point, files, runtime, bar, output };
         let engine = assembly.make(&folder.path().join("state"))?;
-        let digest = engine.view()?.collections_digest().context("reading what was restored")?;
+        let digest = engine.view()?.collections_digest().context("reading the restored data")?;
         let expected = &found.manifest.digest;
-        ensure!(digest == *expected, "its documents have the digest {digest}, not {expected}");
+        ensure!(
+            digest == *expected,
+            "the restored documents have digest {digest}, expected {expected}"
+        );
         Ok(())
     };
     tokio::task::spawn_blocking(work).await?

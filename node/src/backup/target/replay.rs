@@ -44,8 +44,10 @@ impl FromStr for RestorePoint {
         let time = text.parse::<jiff::Timestamp>().ok();
         let Some(time_ms) = time.and_then(|time| u64::try_from(time.as_millisecond()).ok()) else {
             return Err(match text.parse::<jiff::civil::DateTime>() {
-                Ok(time) => format!("the time zone is missing: for UTC, write {time}Z"),
-                Err(_) => "a time such as 2026-12-20T09:41:00Z, or a revision".to_owned(),
+                Ok(time) => format!("missing time zone: for UTC, use {time}Z"),
+                Err(_) => {
+                    "expected a timestamp such as 2026-12-20T09:41:00Z, or a revision".to_owned()
+                }
             });
         };
         Ok(Self::Time(time_ms))
@@ -74,12 +76,12 @@ struct ReplayCursor {
 impl ReplayCursor {
     /// The entry as it is to be applied; `None` once the moment is reached.
     fn take(&mut self, entry: LogEntry) -> anyhow::Result<Option<ApplyEntry>> {
-        let log_id = entry.log_id.context("an entry of the log without a number")?;
+        let log_id = entry.log_id.context("a log entry has no index")?;
         // Whatever the entry holds: segments go on behind a backup.
         if matches!(self.point, RestorePoint::Backup(backup) if log_id.index > backup.index) {
             return Ok(None);
         }
-        let bytes = match entry.payload.context("an entry of a newer version")? {
+        let bytes = match entry.payload.context("a log entry was written by a newer version")? {
             log_entry::Payload::Blank(_) => {
                 return Ok(Some(ApplyEntry { log_id, payload: ApplyPayload::Blank }));
             }
@@ -192,9 +194,9 @@ pub(super) fn replay(
 fn log_damage(fault: &Error, engine: &Engine) -> UserError {
     let meta = engine.meta();
     let (revision, time) = (meta.revision, time(meta.last_clock_ms()));
-    UserError::failed(format!("the log is damaged after revision {revision} of {time}"))
+    UserError::failed(format!("the log is corrupt after revision {revision} at {time}"))
         .why(fault.to_string())
-        .remedy(format!("restore that state: the same command with --at {revision}"))
+        .remedy(format!("to restore up to that revision, rerun the command with --at {revision}"))
 }
 
 /// The content of an object. Blocks.
@@ -221,10 +223,10 @@ mod tests {
     fn time_without_a_zone_is_refused_with_one_in_utc() {
         for text in ["2026-12-22 08:53:00", "2026-12-22T08:53"] {
             let error = text.parse::<RestorePoint>().unwrap_err();
-            assert!(error.contains("zone is missing"), "{error}");
+            assert!(error.contains("missing time zone"), "{error}");
             assert!(error.ends_with(" 2026-12-22T08:53:00Z"), "{error}");
         }
-        assert!("yesterday".parse::<RestorePoint>().unwrap_err().contains("a time such as"));
+        assert!("yesterday".parse::<RestorePoint>().unwrap_err().contains("a timestamp such as"));
     }
 
     #[test]

@@ -108,7 +108,10 @@ impl StateAssembly<'_> {
         let limits = Limits { document_cache_bytes_max: CACHE_BYTES, ..Limits::default() };
         let engine = Engine::open(env, state, limits)?;
         let reached = engine.meta().applied.map_or(0, |last| last.index);
-        ensure!(reached == manifest.ranges_index, "the ranges hold the state of another moment");
+        ensure!(
+            reached == manifest.ranges_index,
+            "the backed-up ranges do not match the log index in the manifest"
+        );
         self.go_on(&engine)?;
         if self.files != UserFiles::LeftOut {
             self.fetch_files(&engine, state)?;
@@ -161,7 +164,7 @@ impl StateAssembly<'_> {
         let next = backups.iter().find(|backup| backup.index > reaches);
         let has_gap = next.is_some() || self.goes_on_behind(reaches)?;
         match (self.point, next) {
-            (RestorePoint::Backup(_), _) => Err(anyhow!("its part of the log is not whole")),
+            (RestorePoint::Backup(_), _) => Err(anyhow!("the backup's log is incomplete")),
             (RestorePoint::Last, _) => {
                 if let Some(output) = self.output.filter(|_| has_gap) {
                     let last = describe(&last);
@@ -170,30 +173,34 @@ impl StateAssembly<'_> {
                 }
                 Ok(())
             }
-            (_, Some(next)) => Err(UserError::usage("that moment lies in a gap of the log")
-                .why(format!("the target was away from {} on", describe(&last)))
-                .remedy(format!("go back to that, or to {} or later", describe(next)))
-                .into()),
-            (_, None) if has_gap => {
-                Err(UserError::usage("that moment lies behind a gap of the log")
+            (_, Some(next)) => {
+                Err(UserError::usage("that point in time falls in a gap in the log")
                     .why(format!(
-                        "no backup was made since the gap, which begins at {}",
+                        "the backup destination was unavailable after {}",
                         describe(&last)
                     ))
-                    .remedy("go back to that: leave out --at")
+                    .remedy(format!("restore to that point, or to {} or later", describe(next)))
+                    .into())
+            }
+            (_, None) if has_gap => {
+                Err(UserError::usage("that point in time is after a gap in the log")
+                    .why(format!(
+                        "no backup has been created since the gap, which begins after {}",
+                        describe(&last)
+                    ))
+                    .remedy("omit --at to restore to the start of the gap")
                     .into())
             }
             (RestorePoint::Revision(_), None) => {
-                Err(UserError::usage("the target does not reach that far")
-                    .why(format!("it ends with {}", describe(&last)))
+                Err(UserError::usage("that revision is not in the backup destination")
+                    .why(format!("the latest available is {}", describe(&last)))
                     .into())
             }
             (_, None) => {
                 if let Some(output) = self.output {
                     let last = describe(&last);
-                    let remark = format!(
-                        "that time is after the last write in the target: restoring {last}"
-                    );
+                    let remark =
+                        format!("that time is after the last backed-up write: restoring {last}");
                     self.bar.suspend(|| output.note(remark));
                 }
                 Ok(())
@@ -220,7 +227,8 @@ impl StateAssembly<'_> {
             let content = fetch(place, &object, self.backup, self.runtime)?;
             if self.files == UserFiles::Restored {
                 let path = unpack::content_path(&format!("content/{name}"), state)?;
-                let path = path.with_context(|| format!("{object} has no name of a file"))?;
+                let path =
+                    path.with_context(|| format!("invalid file name in backup object {object}"))?;
                 File::create_new(path)?.write_all(&content)?;
             }
             Ok(())

@@ -47,8 +47,8 @@ impl FromStr for CertificateSubject {
                 && !bare.starts_with(['.', '-'])
                 && bare.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
             if !is_address && !is_name {
-                let hint = if bare.contains(':') { ": leave out the port" } else { "" };
-                return Err(format!("'{host}' is neither a host name nor an address{hint}"));
+                let hint = if bare.contains(':') { ": omit the port" } else { "" };
+                return Err(format!("'{host}' is not a valid host name or IP address{hint}"));
             }
             if !hosts.contains(&bare) {
                 hosts.push(bare);
@@ -69,9 +69,15 @@ impl Authority {
     /// Makes the first CA of a cluster in `dir`.
     pub(crate) fn create(dir: &Path, days: u32) -> Result<Self, UserError> {
         if dir.join(CA_FILE).exists() || dir.join(CA_KEY_FILE).exists() {
-            return Err(UserError::usage(format!("{} has a CA already", dir.display()))
-                .why("nodes trust the CA that signed their certificates; another one would make another cluster")
-                .remedy("make certificates with `aerodb cert node`, or change the CA with `aerodb cert ca --next`"));
+            return Err(UserError::usage(format!("{} already contains a CA", dir.display()))
+                .why(
+                    "nodes trust only the CA that signed their certificates, so a new CA would \
+                     form a separate cluster",
+                )
+                .remedy(
+                    "create certificates with `aerodb cert node`, or change the CA with `aerodb \
+                     cert ca --next`",
+                ));
         }
         Self::make(dir, days, "")
     }
@@ -79,16 +85,19 @@ impl Authority {
     /// The CA in `dir`.
     pub(crate) fn open(dir: &Path) -> Result<Self, UserError> {
         let file = WatchedFile::read(dir.join(CA_FILE))
-            .map_err(|error| error.remedy("make a CA with `aerodb cert ca`"))?;
+            .map_err(|error| error.remedy("create a CA with `aerodb cert ca`"))?;
         let newest = certificates(&file)?.swap_remove(0);
         let path = dir.join(CA_KEY_FILE);
         let key = fs::read_to_string(&path).map_err(|error| {
             UserError::usage(format!("cannot read the CA's key {}", path.display()))
                 .why(error.to_string())
-                .remedy("certificates are made where the CA was made: name its folder with --dir")
+                .remedy(
+                    "issuing certificates requires the CA's key: specify the CA directory with \
+                     --dir",
+                )
         })?;
         let key = KeyPair::from_pem(&key).map_err(|error| {
-            UserError::usage(format!("{} holds no private key", path.display()))
+            UserError::usage(format!("no usable private key in {}", path.display()))
                 .why(error.to_string())
         })?;
         let issuer = Issuer::from_ca_cert_der(&newest, key).map_err(failed)?;
@@ -185,7 +194,7 @@ impl Authority {
 }
 
 fn failed(error: rcgen::Error) -> UserError {
-    UserError::failed("the certificate could not be made").why(error.to_string())
+    UserError::failed("cannot create the certificate").why(error.to_string())
 }
 
 /// Valid from yesterday on, because clocks differ.
@@ -204,7 +213,7 @@ fn make_private(folder: &Path) -> Result<(), UserError> {
     fs::create_dir_all(folder)
         .and_then(|()| fs::set_permissions(folder, Permissions::from_mode(0o700)))
         .map_err(|error| {
-            UserError::failed(format!("cannot make the folder {}", folder.display()))
+            UserError::failed(format!("cannot create directory {}", folder.display()))
                 .why(error.to_string())
         })
 }

@@ -14,34 +14,33 @@ use crate::units;
 /// Settings of a collection.
 #[derive(Debug, Args)]
 pub(super) struct CollectionSettingsArgs {
-    /// How long earlier versions and changes are kept, such as 10m or 7d; a new collection keeps
-    /// them for an hour
+    /// Retention period for earlier versions and changes, such as 10m or 7d. New collections retain
+    /// them for one hour
     #[arg(long, value_name = "TIME", value_parser = units::parse_seconds)]
     history: Option<u64>,
-    /// How many revisions back they are kept, at most; none for no such bound
+    /// Maximum number of revisions of history to retain, or none for no limit
     #[arg(long, value_name = "N", value_parser = bound)]
     history_revisions: Option<OptionalBound>,
-    /// How many bytes of them are kept, at most; none for no such bound
+    /// Maximum size of the retained history in bytes, or none for no limit
     #[arg(long, value_name = "BYTES", value_parser = bound)]
     history_bytes: Option<OptionalBound>,
-    /// Reject writes that would grow the documents beyond this many bytes; none for no quota
+    /// Reject writes that would grow the documents beyond this many bytes, or none for no quota
     #[arg(long, value_name = "BYTES", value_parser = bound)]
     quota_bytes: Option<OptionalBound>,
-    /// A file with the JSON Schema (2020-12) of the documents; - for standard input
+    /// File that contains the JSON Schema (2020-12) for documents, or - for standard input
     #[arg(long, value_name = "FILE")]
     schema: Option<PathBuf>,
-    /// Treatment of documents that do not fit the schema [default: strict]
-    #[arg(long, value_enum, value_name = "HOW")]
+    /// How to handle documents that violate the schema [default: strict]
+    #[arg(long, value_enum, value_name = "MODE")]
     validation: Option<Validation>,
-    /// A field that holds ids of documents of a collection, and what happens when one is deleted:
-    /// author_id:users:cascade (repeatable; together they are all references that the collection
-    /// has)
+    /// Foreign key, given as field, referenced collection and on-delete action:
+    /// author_id:users:cascade (repeatable; replaces all existing references)
     #[arg(long = "reference", value_name = "FIELD:COLLECTION[:restrict|cascade|set_null]", value_parser = reference)]
     references: Vec<ReferenceArg>,
-    /// Refuse queries that no index bounds, so that none looks at every document
+    /// Reject queries that require a full collection scan
     #[arg(long)]
     no_full_scans: bool,
-    /// What of its documents the audit log tells [default: none]
+    /// Document operations to record in the audit log [default: none]
     #[arg(long, value_enum, value_name = "WHAT")]
     audit: Option<AuditArg>,
 }
@@ -50,11 +49,11 @@ pub(super) struct CollectionSettingsArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "snake_case")]
 enum AuditArg {
-    /// Nothing
+    /// Do not record document operations
     None,
-    /// Who writes which documents
+    /// Record writes
     Writes,
-    /// Also who reads them
+    /// Record reads and writes
     ReadsAndWrites,
 }
 
@@ -62,11 +61,11 @@ enum AuditArg {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 enum Validation {
-    /// It is refused
+    /// Reject the write
     Strict,
-    /// It is taken, and the answer says so
+    /// Accept the write and return a warning
     Warn,
-    /// Nobody looks
+    /// Do not validate
     Off,
 }
 
@@ -79,7 +78,7 @@ fn bound(text: &str) -> Result<OptionalBound, String> {
         return Ok(OptionalBound(None));
     }
     let number = text.parse::<u64>().ok().filter(|number| *number > 0);
-    let number = number.ok_or("write a whole number of at least 1, or none")?;
+    let number = number.ok_or("expected a positive integer or none")?;
     Ok(OptionalBound(Some(number)))
 }
 
@@ -107,8 +106,10 @@ fn reference(text: &str) -> Result<ReferenceArg, String> {
                 on_delete,
             })
         }
-        _ => Err("write the field and the collection that it leads to, such as author_id:users"
-            .to_owned()),
+        _ => {
+            Err("expected a field and the collection it references, such as author_id:users"
+                .to_owned())
+        }
     }
 }
 
@@ -209,9 +210,9 @@ impl CollectionSettingsArgs {
 /// The schema that a file holds, as it is written there. Whether it is one is the node's to judge.
 fn schema(file: &Path) -> Result<Box<RawValue>, UserError> {
     serde_json::from_str(&text::read(file)?).map_err(|error| {
-        UserError::usage(format!("{} holds no JSON", text::name_of(file)))
+        UserError::usage(format!("{} is not valid JSON", text::name_of(file)))
             .why(error.to_string())
-            .remedy(r#"write a schema such as {"type":"object","properties":{"age":{"type":"integer"}}}"#)
+            .remedy(r#"provide a schema such as {"type":"object","properties":{"age":{"type":"integer"}}}"#)
     })
 }
 

@@ -13,9 +13,9 @@ pub(crate) const NAME: &str = "compile-function";
 /// The component to compile.
 #[derive(Debug, Args)]
 pub(crate) struct CompileCommand {
-    /// The component
+    /// WebAssembly component to compile
     from: PathBuf,
-    /// Where the result goes
+    /// Output file
     to: PathBuf,
 }
 

@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// The function to deploy.
 #[derive(Debug, Args)]
 #[command(
-    after_help = r#"TypeScript, and JavaScript with imports, is bundled by the esbuild that the project has installed.
+    after_help = r#"TypeScript files and JavaScript files with imports are bundled with the project's installed esbuild.
 
 Examples:
   aerodb function deploy hello.js --access public
@@ -34,7 +34,8 @@ Examples:
   aerodb function deploy report.js --schedule "0 3 * * *" --time-zone Europe/Oslo"#
 )]
 pub(crate) struct DeployCommand {
-    /// JavaScript or TypeScript (or the folder of its index.ts), or a WebAssembly component (.wasm)
+    /// JavaScript or TypeScript file, directory that contains index.ts, or WebAssembly component
+    /// (.wasm)
     file: PathBuf,
     #[command(flatten)]
     settings: FunctionSettingsArgs,
@@ -45,28 +46,29 @@ pub(crate) struct DeployCommand {
 /// How a function is called. Absent settings stay unchanged.
 #[derive(Debug, Default, Args)]
 pub(super) struct FunctionSettingsArgs {
-    /// Name of the function [default: the file's name, or its folder's]
+    /// Function name [default: the file or directory name]
     #[arg(long)]
     name: Option<String>,
     /// Allowed callers: public, key, user, or roles separated by commas
     #[arg(long, value_name = "WHO")]
     access: Option<String>,
-    /// A variable that it has (repeatable)
+    /// Set an environment variable (repeatable)
     #[arg(long, value_name = "NAME=VALUE")]
     env: Vec<String>,
-    /// A file with variables, NAME=VALUE on each line: for secrets
+    /// File of environment variables, one NAME=VALUE per line. Use this for secrets
     #[arg(long, value_name = "FILE")]
     env_file: Option<PathBuf>,
-    /// Call it for changes of this collection: orders, or orders:insert,update,delete (repeatable)
+    /// Invoke the function when this collection changes: orders, or orders:insert,update,delete
+    /// (repeatable)
     #[arg(long, value_name = "COLLECTION[:EVENTS]")]
     on_change: Vec<String>,
-    /// Call it for each new user
+    /// Invoke the function when a user signs up
     #[arg(long)]
     on_sign_up: bool,
-    /// Call it at these times: minute, hour, day, month, day of week (repeatable)
+    /// Invoke the function on a cron schedule: minute, hour, day, month, day of week (repeatable)
     #[arg(long, value_name = "CRON")]
     schedule: Vec<String>,
-    /// The time zone of the schedules
+    /// Time zone for the schedules
     #[arg(long, value_name = "ZONE", default_value = "UTC")]
     time_zone: String,
 }
@@ -79,7 +81,7 @@ pub(super) async fn run(command: DeployCommand, output: CommandOutput) -> anyhow
     let (name, deployed) = deploy(&file, built, &command.settings, &client, output).await?;
     Ok(output.result(&deployed, || {
         let version = cell(deployed.get("version"));
-        format!("{name} is deployed, version {version}. Call it: aerodb function invoke {name}")
+        format!("deployed {name}, version {version}. To invoke it: aerodb function invoke {name}")
     })?)
 }
 
@@ -101,7 +103,8 @@ pub(super) async fn deploy(
         Ok(answer) => answer,
         Err(_) => {
             output.hint(
-                "All nodes compile it. The first function in JavaScript takes a minute or more, later ones none.",
+                "Compiling on all nodes. The first JavaScript function takes a minute or more; \
+                 later ones need no compilation.",
             );
             sending.await
         }
@@ -188,7 +191,9 @@ impl FunctionSettingsArgs {
         for pair in lines.chain(self.env.iter().map(String::as_str)) {
             let Some((name, value)) = pair.split_once('=') else {
                 // Not with the line itself, which may be a secret.
-                return Err(UserError::usage("a variable is written NAME=VALUE").into());
+                return Err(
+                    UserError::usage("invalid environment variable: expected NAME=VALUE").into()
+                );
             };
             env.insert(name.trim().to_owned(), unquoted(value).into());
         }

@@ -21,7 +21,7 @@ const LOOK: Duration = Duration::from_millis(300);
   aerodb dev &
   aerodb function dev hello.ts --env GREETING=Hello")]
 pub(crate) struct FunctionDevCommand {
-    /// JavaScript or TypeScript, or the folder of its index.ts
+    /// JavaScript or TypeScript file, or directory that contains index.ts
     file: PathBuf,
     #[command(flatten)]
     settings: FunctionSettingsArgs,

@@ -41,7 +41,7 @@ const found = new Map();
 
 async function download({ path }) {
   const answer = await fetch(path, { signal: AbortSignal.timeout(DOWNLOAD_MS_MAX) });
-  if (!answer.ok) throw new Error(`${path} answered ${answer.status}`);
+  if (!answer.ok) throw new Error(`${path} returned HTTP ${answer.status}`);
   found.set(path, answer.url);
   const type = answer.headers.get("content-type") ?? "";
   const extension = /\.([a-z]+)$/.exec(new URL(answer.url).pathname)?.[1];

@@ -17,7 +17,7 @@ const CALL_TIME: Duration = Duration::from_secs(900);
 /// The call to make.
 #[derive(Debug, Args)]
 pub(crate) struct InvokeCommand {
-    /// The function's name, and a path below it if it knows one: hello/there
+    /// Function name, optionally followed by a path: hello/there
     name: String,
     /// Request body: text, JSON, or @FILE [default: none]
     #[arg(long, short)]
@@ -60,8 +60,8 @@ pub(super) async fn run(command: InvokeCommand, output: CommandOutput) -> anyhow
         false => {
             let name = command.name.split('/').next().unwrap_or_default();
             let only = request_id.map(|id| format!(" --request-id {id}")).unwrap_or_default();
-            Err(UserError::failed(format!("{name} answered {status}"))
-                .remedy(format!("see what it printed: aerodb function logs {name}{only}"))
+            Err(UserError::failed(format!("{name} returned {status}"))
+                .remedy(format!("check the function's logs: aerodb function logs {name}{only}"))
                 .into())
         }
     }

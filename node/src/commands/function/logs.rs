@@ -17,15 +17,15 @@ const LINES_MAX: u64 = 1_000;
 /// The lines to show.
 #[derive(Debug, Args)]
 pub(crate) struct LogsCommand {
-    /// The function's name
+    /// Function name
     name: String,
-    /// Go on with what comes next, until Ctrl-C
+    /// Stream new entries until Ctrl-C
     #[arg(long, short)]
     follow: bool,
-    /// How many lines
+    /// Maximum number of lines to show
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
     limit: u64,
-    /// Only of the call with this id (`x-request-id` of its answer)
+    /// Filter by request ID (the `x-request-id` response header)
     #[arg(long, value_name = "ID")]
     request_id: Option<String>,
     #[command(flatten)]

@@ -24,26 +24,26 @@ const FUNCTIONS: &str = "/admin/functions";
 /// Commands for functions.
 #[derive(Debug, Subcommand)]
 pub(crate) enum FunctionCommand {
-    /// Write a function to begin with
+    /// Create a function from a template
     New(new::NewCommand),
-    /// Deploy a file: JavaScript or TypeScript, or a WebAssembly component
+    /// Deploy a JavaScript or TypeScript file, or a WebAssembly component
     Deploy(deploy::DeployCommand),
-    /// Deploy a file on each save, and show what the function prints
+    /// Redeploy a function on every save and stream its logs
     Dev(dev::FunctionDevCommand),
-    /// List all functions, and what they did
+    /// List functions and their invocation statistics
     List {
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Call a function and print its answer
+    /// Invoke a function and print its response
     Invoke(invoke::InvokeCommand),
-    /// Show what a function printed lately, on all nodes
+    /// Show a function's recent logs from all nodes
     Logs(logs::LogsCommand),
-    /// Call a former version again
+    /// Roll back to an earlier version
     Rollback {
-        /// The function's name
+        /// Function name
         name: String,
-        /// The version [default: the one before the present one]
+        /// Version to activate [default: the previous version]
         #[arg(long)]
         version: Option<u64>,
         #[command(flatten)]
@@ -51,7 +51,7 @@ pub(crate) enum FunctionCommand {
     },
     /// Delete a function, with all its versions and triggers
     Delete {
-        /// The function's name
+        /// Function name
         name: String,
         #[command(flatten)]
         connect: ConnectArgs,
@@ -76,7 +76,7 @@ pub(crate) async fn run(command: FunctionCommand, output: CommandOutput) -> anyh
             let call = ApiRequest::post(format!("{}/rollback", path(&name))).json(&body)?;
             let now: Value = connect.query_client(Some(deploy::TIME))?.send(&call).await?.json()?;
             Ok(output.result(&now, || {
-                format!("{name} is at version {} again", cell(now.get("version")))
+                format!("rolled back {name} to version {}", cell(now.get("version")))
             })?)
         }
         FunctionCommand::Delete { name, connect } => {

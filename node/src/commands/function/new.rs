@@ -12,9 +12,9 @@ use crate::output::CommandOutput;
 /// The function to write.
 #[derive(Debug, Args)]
 pub(crate) struct NewCommand {
-    /// The function's name: of the file NAME.js, or of the folder for Python and Rust
+    /// Function name. Creates NAME.js, or a directory for Python and Rust
     name: String,
-    /// Template
+    /// Template to use
     #[arg(long, short, value_enum, default_value = "javascript")]
     template: Template,
 }
@@ -22,19 +22,19 @@ pub(crate) struct NewCommand {
 /// A function to begin with.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Template {
-    /// Answers a request
+    /// Responds to an HTTP request
     Javascript,
-    /// Uses packages from npm, and reads documents as its caller may
+    /// Uses npm packages and reads documents with the caller's permissions
     Packages,
-    /// Runs for every change of a collection
+    /// Runs on every change to a collection
     Database,
-    /// Runs by schedule
+    /// Runs on a schedule
     Schedule,
-    /// Takes signed webhooks of others
+    /// Receives signed webhooks
     Webhook,
-    /// In Python, built by componentize-py
+    /// Python function, built with componentize-py
     Python,
-    /// In Rust, built by cargo
+    /// Rust function, built with cargo
     Rust,
 }
 
@@ -69,7 +69,7 @@ pub(super) fn run(command: &NewCommand, output: CommandOutput) -> anyhow::Result
         .map(|(path, text)| (PathBuf::from(named(path)), text))
         .collect();
     if let Some((path, _)) = files.iter().find(|(path, _)| path.exists()) {
-        return Err(UserError::failed(format!("{} is there already", path.display()))
+        return Err(UserError::failed(format!("{} already exists", path.display()))
             .remedy("choose another name")
             .into());
     }
@@ -81,6 +81,6 @@ pub(super) fn run(command: &NewCommand, output: CommandOutput) -> anyhow::Result
     }
     let file = files.first().map(|(path, _)| path.display().to_string()).unwrap_or_default();
     Ok(output.result(&json!({ "file": file }), || {
-        format!("{file} is written. Its first lines say how to deploy it.")
+        format!("created {file}. See the comment at the top of the file for how to deploy it.")
     })?)
 }

@@ -60,7 +60,7 @@ impl SourceFile {
                 INDEX.iter().map(|name| path.join(name)).find(|path| path.is_file()).ok_or_else(
                     || {
                         UserError::usage(format!("{} has no index.ts or index.js", path.display()))
-                            .remedy("name the function's file")
+                            .remedy("specify the function's entry file")
                     },
                 )?
             }
@@ -74,10 +74,10 @@ impl SourceFile {
             "wasm" => SourceKind::Component,
             _ => {
                 return Err(UserError::usage(format!(
-                    "{} is neither .js, .ts nor .wasm",
+                    "unsupported file type {}: expected .js, .ts or .wasm",
                     path.display()
                 ))
-                .why("a function is JavaScript or TypeScript, or a WebAssembly component")
+                .why("a function must be JavaScript, TypeScript or a WebAssembly component")
                 .into());
             }
         };
@@ -130,19 +130,22 @@ async fn bundle(file: &Path) -> anyhow::Result<Bundle> {
         .kill_on_drop(true)
         .spawn();
     let mut node = node.map_err(|error| {
-        UserError::failed(format!("{} cannot be bundled", file.display()))
-            .why(format!("it has imports or types, and node does not start: {error}"))
-            .remedy("install Node.js, or deploy a file that is bundled already")
+        UserError::failed(format!("cannot bundle {}", file.display()))
+            .why(format!("imports and TypeScript require Node.js, which failed to start: {error}"))
+            .remedy("install Node.js, or deploy a file that is already bundled")
     })?;
     if let Some(mut stdin) = node.stdin.take() {
         stdin.write_all(BUNDLE.as_bytes()).await?;
     }
     let output = node.wait_with_output().await?;
-    let failed = || UserError::failed(format!("{} cannot be bundled", file.display()));
+    let failed = || UserError::failed(format!("cannot bundle {}", file.display()));
     match output.status.code() {
         Some(0) => Ok(serde_json::from_slice(&output.stdout)?),
         Some(NO_ESBUILD) => Err(failed()
-            .why("it has imports or types, and esbuild is not installed in its folder or above")
+            .why(
+                "imports and TypeScript require esbuild, which is not installed in the \
+                 function's directory or its parents",
+            )
             .remedy("npm install --save-dev esbuild")
             .into()),
         _ => Err(failed().why(String::from_utf8_lossy(&output.stderr).trim()).into()),

@@ -36,10 +36,11 @@ pub(super) async fn wait(
 
 /// The error of an index that documents stand against.
 pub(super) fn failed(collection: &str, name: &str, why: &Value) -> UserError {
-    UserError::failed(format!("index {name} of {collection} failed, and is not used"))
+    UserError::failed(format!("index {name} of {collection} failed to build and is not used"))
         .why(cell(Some(why)))
         .remedy(format!(
-            "mend the documents, `aerodb index drop {collection} {name}`, and create it again"
+            "fix the documents, run `aerodb index drop {collection} {name}`, and create the \
+             index again"
         ))
 }
 

@@ -33,7 +33,8 @@ pub(in crate::commands) fn render(indexes: &[Value]) -> String {
     let of_texts = indexes.iter().filter(|index| !index["replacement"]["failure"].is_null());
     let of_texts = of_texts.map(|index| {
         format!(
-            "\n{} cannot follow the schema's date-time fields: {}. Change that, then set the schema again",
+            "\n{} cannot be rebuilt for the schema's date-time fields: {}. Fix this, then set \
+             the schema again",
             cell(index.get("name")),
             cell(index["replacement"].get("failure"))
         )
@@ -110,7 +111,7 @@ fn kind(index: &Value) -> String {
     let reference = index["reference"].is_object().then_some("reference");
     let text = index["text"]["language"].as_str().map(|language| format!("text, {language}"));
     let text = text.as_deref();
-    let place = index["place"].is_string().then_some("places");
+    let place = index["place"].is_string().then_some("geospatial");
     let vector = index["vector"].is_object().then_some("vectors");
     unique
         .into_iter()

@@ -126,7 +126,7 @@ impl PolicyTests {
                 if let Some(unknown) =
                     expected.iter().find(|name| !self.callers.contains_key(*name))
                 {
-                    return Err(place(format!("{unknown:?} is not among `callers`")));
+                    return Err(place(format!("{unknown:?} is not defined in `callers`")));
                 }
                 for (name, who) in &callers {
                     let after = if operation == AccessOperation::Insert {
@@ -169,7 +169,7 @@ impl PolicyTests {
             let read = |policy: &serde_json::Value| {
                 let read = prepare::policy(policy.to_string().as_bytes(), &Limits::default());
                 read.map_err(|error| {
-                    format!("a policy of {name:?}: {}: {}", error.path, error.message)
+                    format!("invalid policy for {name:?}: {}: {}", error.path, error.message)
                 })
             };
             let policies: Vec<_> =
@@ -191,7 +191,7 @@ impl PolicyTests {
 }
 
 fn no_collection(name: &str) -> String {
-    format!("{name:?} is not among `collections`")
+    format!("{name:?} is not defined in `collections`")
 }
 
 impl PolicyTestRow {
@@ -210,7 +210,7 @@ impl PolicyTestRow {
                     .ok_or_else(|| format!("{:?} has no document {id:?}", self.collection))
             }
             (None, Some(document)) => value(document),
-            _ => Err("name a document by `id`, or write it in `document`".to_owned()),
+            _ => Err("specify either `id` or `document`".to_owned()),
         }
     }
 

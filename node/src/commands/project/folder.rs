@@ -121,15 +121,21 @@ impl ProjectFolder {
     pub(super) fn open(path: &Path) -> Result<Self, UserError> {
         let marker = path.join(MARKER);
         let text = fs::read(&marker).map_err(|error| {
-            UserError::usage(format!("{} is not the folder of a project", path.display()))
+            UserError::usage(format!("{} is not a project directory", path.display()))
                 .why(format!("{}: {error}", marker.display()))
-                .remedy("name another folder; `aerodb project pull FOLDER` fills an empty one")
+                .remedy(
+                    "specify another directory, or initialize an empty one with `aerodb project \
+                     pull FOLDER`",
+                )
         })?;
         let format = parsed(&marker, &text)?["format"].as_u64();
         if format != Some(FORMAT) {
-            return Err(UserError::usage(format!("{} has another format", marker.display()))
-                .why(format!("this program reads format {FORMAT}"))
-                .remedy("use a newer program, or pull into an empty folder"));
+            return Err(UserError::usage(format!(
+                "{} has an unsupported format",
+                marker.display()
+            ))
+            .why(format!("this version of aerodb reads format {FORMAT}"))
+            .remedy("upgrade aerodb, or pull into an empty directory"));
         }
         let mut found = Vec::new();
         for (entry, name) in entries(path)? {
@@ -154,7 +160,7 @@ impl ProjectFolder {
             if let Some(other) = known.insert((file.kind, &*file.name, is_code), file) {
                 let (one, other) = (file.path.display(), other.path.display());
                 return Err(UserError::usage(format!(
-                    "{one} and {other} are about the same thing"
+                    "{one} and {other} define the same resource"
                 ))
                 .remedy("remove one of them"));
             }
@@ -165,8 +171,11 @@ impl ProjectFolder {
         match lonely {
             Some(((_, name, is_code), file)) => {
                 let missing = if *is_code { "settings (.json)" } else { "code (.js or .wasm)" };
-                Err(UserError::usage(format!("{} stands alone", file.path.display()))
-                    .why(format!("the function {name} has no file with its {missing}")))
+                Err(UserError::usage(format!(
+                    "{} is missing its companion file",
+                    file.path.display()
+                ))
+                .why(format!("function {name} has no file for its {missing}")))
             }
             None => Ok(()),
         }
@@ -215,9 +224,11 @@ impl ProjectFolder {
         for (file, value) in setup {
             let (kind, name) = file.split_once('/').unwrap_or((file, ""));
             if !KINDS.contains(&kind) || name.is_empty() {
-                return Err(UserError::usage(format!("the cluster has a file {file:?}"))
-                    .why("this program does not know what it is about")
-                    .remedy("use the program of the cluster's version"));
+                return Err(UserError::usage(format!(
+                    "the cluster returned an unknown project file {file:?}"
+                ))
+                .why("this version of aerodb does not support that resource type")
+                .remedy("use the same version of aerodb as the cluster"));
             }
             let path = self.path.join(kind);
             let stem = file_name(name, taken.entry(kind).or_default());
@@ -321,13 +332,13 @@ mod tests {
         };
         for (file, content, expected) in [
             ("queries/a.json", "{\r\n  \"a\": 1,\r\n  \"a\": 2\r\n}", "line 3"),
-            ("queries/a.JSON", "{}", "call it a.json"),
-            ("queries/a.txt", "", "call it a.json"),
-            ("Queries/a.json", "{}", "call it queries"),
-            ("colections/a.json", "{}", "no file of a project"),
-            ("functions/b.json", "{}", "stands alone"),
-            ("functions/hello.wasm", "", "the same thing"),
-            ("collections/%6Eotes.json", "{}", "the same thing"),
+            ("queries/a.JSON", "{}", "rename it to a.json"),
+            ("queries/a.txt", "", "rename it to a.json"),
+            ("Queries/a.json", "{}", "rename it to queries"),
+            ("colections/a.json", "{}", "not a valid project file"),
+            ("functions/b.json", "{}", "missing its companion file"),
+            ("functions/hello.wasm", "", "the same resource"),
+            ("collections/%6Eotes.json", "{}", "the same resource"),
         ] {
             let error = error_with(file, content).unwrap_err();
             assert!(error.contains(expected), "{file}: {error}");

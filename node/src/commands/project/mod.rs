@@ -24,25 +24,25 @@ const TIME: Duration = Duration::from_secs(600);
 /// Commands for projects.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ProjectCommand {
-    /// Write the setup of the cluster into a folder
+    /// Write the cluster's project configuration to a directory
     Pull {
         #[command(flatten)]
         project: ProjectArgs,
     },
-    /// Show what push would change; exit code 1 if there is something
+    /// Show what push would change. Exits with code 1 if there are differences
     Diff {
         #[command(flatten)]
         project: ProjectArgs,
         #[command(flatten)]
         choice: push::PushChoiceArgs,
     },
-    /// Give the cluster the setup in a folder: all of it, or nothing
+    /// Apply the configuration in a directory to the cluster atomically
     Push {
         #[command(flatten)]
         project: ProjectArgs,
         #[command(flatten)]
         choice: push::PushChoiceArgs,
-        /// Do not ask before something is lost
+        /// Skip the confirmation prompt for destructive changes
         #[arg(long, short)]
         yes: bool,
     },
@@ -51,7 +51,7 @@ pub(crate) enum ProjectCommand {
 /// The folder, and the cluster.
 #[derive(Debug, Args)]
 pub(crate) struct ProjectArgs {
-    /// The folder of the project
+    /// Project directory
     #[arg(default_value = "aerodb")]
     folder: PathBuf,
     #[command(flatten)]

@@ -19,13 +19,15 @@ const SECRET: &str = "AERODB_SECRET_";
 
 /// What of the folder counts.
 #[derive(Debug, Args)]
-#[command(after_help = "Secrets come from the variables that the files name, such as \
-$AERODB_SECRET_MAIL_PASSWORD. The cluster keeps those that are not set.")]
+#[command(
+    after_help = "Secrets are read from the environment variables named in the files, such as \
+     $AERODB_SECRET_MAIL_PASSWORD. If a variable is not set, the cluster keeps its current value."
+)]
 pub(crate) struct PushChoiceArgs {
-    /// Remove what has no file, with all that it holds; settings stay
+    /// Delete resources that have no file, including their data. Settings are kept
     #[arg(long)]
     delete: bool,
-    /// Leave a file or a folder alone, such as settings/auth or webhooks (repeatable)
+    /// Exclude a file or directory, such as settings/auth or webhooks (repeatable)
     #[arg(long, value_name = "PATH")]
     except: Vec<String>,
 }
@@ -60,9 +62,9 @@ impl LocalSetup {
                     members.insert("code".to_owned(), code);
                 }
                 Some(_) => {
-                    let what = format!("{} has a member `code`", folder.place(file));
+                    let what = format!("{} must not contain a `code` field", folder.place(file));
                     return Err(UserError::usage(what)
-                        .why("the code is in the file beside it")
+                        .why("function code belongs in a separate file next to it")
                         .into());
                 }
                 // The cluster says what is wrong.
@@ -115,7 +117,7 @@ impl LocalSetup {
                 member => format!("{place}: {member}: {}", one.message),
             }
         });
-        UserError::failed("the cluster refuses this project, and nothing was changed")
+        UserError::failed("the cluster rejected the project; nothing was changed")
             .why(mistakes.collect::<Vec<_>>().join("\n       "))
             .into()
     }
@@ -156,7 +158,7 @@ pub(super) async fn diff(
     let differences = local.send(&client, choice, true).await?;
     let count = differences.changes.len();
     output.result(&differences, || match count {
-        0 => format!("the cluster has what {} says", project.folder.display()),
+        0 => format!("No changes: the cluster matches {}", project.folder.display()),
         _ => differences.table().to_string(),
     })?;
     local.print_warnings(&differences, output);
@@ -164,7 +166,7 @@ pub(super) async fn diff(
         output.hint(format!("! {danger}"));
     }
     for name in &differences.missing_secrets {
-        output.hint(format!("push needs {name}: the cluster does not have this secret"));
+        output.hint(format!("push requires {name}: this secret is not set in the cluster"));
     }
     match count {
         0 => Ok(()),
@@ -186,12 +188,12 @@ pub(super) async fn push(
     let planned = local.send(&client, choice, true).await?;
     local.print_warnings(&planned, output);
     if planned.changes.is_empty() {
-        let same = || format!("the cluster has what {} says already", project.folder.display());
+        let same = || format!("No changes: the cluster matches {}", project.folder.display());
         return Ok(output.result(&planned, same)?);
     }
     if !planned.missing_secrets.is_empty() {
         return Err(UserError::usage("nothing was changed: secrets are missing")
-            .why("the cluster does not have them, and no variable does")
+            .why("they are not set in the cluster or in the environment")
             .remedy(format!("set {}", planned.missing_secrets.join(", ")))
             .into());
     }
@@ -204,11 +206,11 @@ pub(super) async fn push(
         }) else {
             continue;
         };
-        output.hint(format!("uploading the code of {name}, which all nodes compile"));
+        output.hint(format!("uploading {name} and compiling it on all nodes"));
         upload(&client, name, source).await.map_err(|error| {
             let place = local.folder.place(&change.file);
             let exit = error.exit();
-            let what = format!("the code beside {place} was not taken, and nothing was changed");
+            let what = format!("cannot upload the code for {place}; nothing was changed");
             UserError::failed(what).why(error.to_string()).with_exit(exit)
         })?;
     }
@@ -217,7 +219,8 @@ pub(super) async fn push(
     let done = if done.changes.is_empty() { planned } else { done };
     for name in done.checked_collections() {
         output.hint(format!(
-            "documents of {name} from before may still be checked: aerodb collection describe {name}"
+            "existing documents in {name} may still be undergoing validation: aerodb collection \
+             describe {name}"
         ));
     }
     Ok(output.result(&done, || {
@@ -244,11 +247,11 @@ fn confirm(
     for danger in &dangers {
         output.note(format!("! {danger}"));
     }
-    match output.confirm("Push all the same?")? {
+    match output.confirm("Push anyway?")? {
         true => Ok(()),
         false => Err(UserError::usage("nothing was changed")
-            .why("it was not confirmed")
-            .remedy("answer y, or give --yes")
+            .why("the operation was not confirmed")
+            .remedy("enter y or pass --yes")
             .into()),
     }
 }

@@ -60,8 +60,10 @@ pub(super) fn files_of(kind: &'static str, folder: &Path) -> Result<Vec<FoundFil
             return Err(misplaced(&path, &file, names.iter().map(String::as_str)));
         };
         let name = thing_name(stem).ok_or_else(|| {
-            UserError::usage(format!("{} is no file of a project", path.display()))
-                .why("`%` in a name begins two hexadecimal digits, such as %2F for `/`")
+            UserError::usage(format!("{} is not a valid project file", path.display())).why(
+                "`%` in a file name must be followed by two hexadecimal digits, such as %2F \
+                     for `/`",
+            )
         })?;
         found.push(FoundFile { kind, name, ending, path });
     }
@@ -72,9 +74,8 @@ pub(super) fn files_of(kind: &'static str, folder: &Path) -> Result<Vec<FoundFil
 pub(super) fn parsed(path: &Path, text: &[u8]) -> Result<Value, UserError> {
     // Editors on Windows begin a file with a mark.
     let text = text.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(text);
-    let wrong = |why: String| {
-        UserError::usage(format!("{} cannot be read as JSON", path.display())).why(why)
-    };
+    let wrong =
+        |why: String| UserError::usage(format!("{} is not valid JSON", path.display())).why(why);
     json::parse(text, &json::STORED).map_err(|error| wrong(error.to_string()))?;
     serde_json::from_slice(text).map_err(|error| wrong(error.to_string()))
 }
@@ -86,10 +87,12 @@ pub(super) fn misplaced<'a>(
     names: impl Iterator<Item = &'a str>,
 ) -> UserError {
     let names: Vec<&str> = names.collect();
-    let error = UserError::usage(format!("{} is no file of a project", path.display()));
+    let error = UserError::usage(format!("{} is not a valid project file", path.display()));
     match names.iter().find(|known| known.eq_ignore_ascii_case(name)) {
-        Some(known) => error.why("letter case counts").remedy(format!("call it {known}")),
-        None => error.remedy(format!("move it elsewhere, or call it {}", names.join(" or "))),
+        Some(known) => {
+            error.why("file names are case-sensitive").remedy(format!("rename it to {known}"))
+        }
+        None => error.remedy(format!("move it elsewhere, or rename it to {}", names.join(" or "))),
     }
 }
 

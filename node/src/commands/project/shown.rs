@@ -53,7 +53,7 @@ pub(super) struct SetupMember {
 impl SetupDifferences {
     /// A row for each file and each member that differs.
     pub(super) fn table(&self) -> TextTable {
-        let names = ["action", "file", "member", "cluster", "folder"];
+        let names = ["action", "file", "field", "cluster", "local"];
         let mut table = TextTable::new(names.map(|name| (name, Align::Left)));
         let value =
             |value: &Option<Value>| value.as_ref().map(Value::to_string).unwrap_or_default();
@@ -70,7 +70,7 @@ impl SetupDifferences {
                 table.row([action, file, &more, "", ""]);
             }
             if change.new_secret && change.action == "change" {
-                table.row([action, file, "a secret", "another value", ""]);
+                table.row([action, file, "a secret", "new value", ""]);
             } else if change.new_secret && change.members.is_empty() {
                 table.row([action, file, "", "", ""]);
             }
@@ -116,11 +116,11 @@ mod tests {
         }))
         .unwrap();
         let expected = "\
-ACTION  FILE           MEMBER    CLUSTER        FOLDER
+ACTION  FILE           FIELD     CLUSTER      LOCAL
 create  collections/a
 delete  collections/b
-change  webhooks/c     /url      \"https://a\"    \"https://b\"
-change  webhooks/c     a secret  another value";
+change  webhooks/c     /url      \"https://a\"  \"https://b\"
+change  webhooks/c     a secret  new value";
         assert_eq!(differences.table().to_string(), expected);
         assert!(differences.checked_collections().is_empty());
         assert_eq!(

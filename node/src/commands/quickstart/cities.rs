@@ -32,15 +32,15 @@ pub(super) async fn import(client: &ClusterClient, output: CommandOutput) -> any
     if there >= cities.len() as u64 {
         return Ok(there);
     }
-    output.hint(format!("Importing {} cities of the world", units::count(cities.len() as u64)));
+    output.hint(format!("Importing {} world cities", units::count(cities.len() as u64)));
     for batch in cities.chunks(BATCH_DOCUMENTS_MAX) {
         let call = ApiRequest::post("/rest/v1/cities")
             .header("prefer", "resolution=ignore-duplicates,return=minimal")
             .raw_json(format!("[{}]", batch.join(",")))
             .idempotency_key(random_key());
-        client.send(&call).await.context("the cities could not be imported")?;
+        client.send(&call).await.context("cannot import the sample data")?;
     }
-    count(client).await?.context("the collection of the cities was dropped meanwhile")
+    count(client).await?.context("the cities collection was dropped during the import")
 }
 
 fn text() -> std::io::Result<String> {

@@ -38,32 +38,32 @@ impl fmt::Display for QuickstartHints<'_> {
             "
 {state}: {count} with {documents} of the world's cities, at {urls}
 
-The dashboard: a link that signs in once. Afterwards: {aerodb} quickstart link{folder}
+Dashboard (one-time sign-in link). For a new link: {aerodb} quickstart link{folder}
    {link}
 
-First, in each terminal that you use, the key and where the nodes are:
+First, set the service key and node URLs in each terminal:
    export AERODB_TOKEN=$(cat {key})
    export AERODB_URL={urls}
 
-1. Query any node; here the second:
+1. Query any node, such as the second:
    {aerodb} query cities --url {second} --filter '{{\"country\":\"NO\"}}' --order population.desc --limit 5
    curl -H \"Authorization: Bearer $AERODB_TOKEN\" {second}/api/cities/3143244
 
-2. Watch the cluster, best in a second terminal; Ctrl-C ends it:
+2. Watch the cluster from a second terminal (Ctrl-C to stop):
    while sleep 1; do clear; {aerodb} cluster status; done
 
-3. Make another node the leader; nothing acknowledged is lost and requests in flight go on:
+3. Transfer leadership. No acknowledged write is lost, and in-flight requests continue:
    {aerodb} cluster promote {next}
 
-4. Kill the leader; another takes over in about a second, and the killed one is started again:
+4. Kill the leader. Another node takes over in about a second, and the killed node restarts:
    kill -9 $({aerodb} quickstart leader-pid{folder})
-   Then query again (1): everything is still there.
+   Then repeat step 1: all data is still there.
 
-To stop:        {aerodb} quickstart stop{folder}      (the data stays; {aerodb} quickstart{folder} goes on with it)
+To stop:        {aerodb} quickstart stop{folder}      (keeps the data; restart with {aerodb} quickstart{folder})
 To start over:  stop, then rm -r {dir}
 
 The cities are from GeoNames, under CC BY 4.0.",
-            state = if self.ran_before { "The nodes run already" } else { "AeroDB runs" },
+            state = if self.ran_before { "AeroDB is already running" } else { "AeroDB is running" },
             count = units::plural(nodes, "node"),
             documents = units::count(self.documents),
             urls = self.urls.join(","),

@@ -32,23 +32,23 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// What is done with the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum QuickstartAction {
-    /// Start the nodes, import the data, and say what to try; safe to run again
+    /// Start the nodes, import the sample data and print next steps; safe to rerun
     Up,
-    /// Stop the nodes; their data stays
+    /// Stop the nodes and keep their data
     Stop,
-    /// Print a link to the dashboard that signs in once
+    /// Print a one-time sign-in link for the dashboard
     Link,
-    /// Print the process that leads now
+    /// Print the process ID of the current leader
     LeaderPid,
 }
 
 /// Arguments of `aerodb quickstart`.
 #[derive(Debug, Args)]
 pub(crate) struct QuickstartCommand {
-    /// What to do
+    /// Action to perform
     #[arg(value_enum, default_value = "up", value_name = "ACTION")]
     action: QuickstartAction,
-    /// Where the nodes keep their data, logs and service key
+    /// Directory for the nodes' data, logs and service key
     #[arg(
         long,
         env = "AERODB_QUICKSTART_DIR",
@@ -56,10 +56,10 @@ pub(crate) struct QuickstartCommand {
         default_value = "./aerodb-quickstart"
     )]
     dir: PathBuf,
-    /// The first node's port for clients; the others follow [default: 7401]
+    /// HTTP port of the first node; the others use consecutive ports [default: 7401]
     #[arg(long, env = "AERODB_QUICKSTART_HTTP_PORT", value_name = "PORT")]
     http_port: Option<u16>,
-    /// The first node's port for the other nodes; the others follow [default: 7501]
+    /// Peer port of the first node; the others use consecutive ports [default: 7501]
     #[arg(long, env = "AERODB_QUICKSTART_PEER_PORT", value_name = "PORT")]
     peer_port: Option<u16>,
     #[command(flatten)]
@@ -80,8 +80,9 @@ pub(crate) async fn run(command: QuickstartCommand, output: CommandOutput) -> an
             let cluster = running(&command)?;
             let leader = leader(&client(&cluster, &key(&cluster)?)?).await;
             let process = leader.and_then(|leader| cluster.node_process(leader));
-            let process = process
-                .ok_or_else(|| UserError::unavailable("no node leads right now: try again"))?;
+            let process = process.ok_or_else(|| {
+                UserError::unavailable("the cluster currently has no leader; try again")
+            })?;
             Ok(output.result(&json!({"leader": leader, "pid": process}), || process.to_string())?)
         }
     }
@@ -102,7 +103,8 @@ async fn up(command: &QuickstartCommand, output: CommandOutput) -> anyhow::Resul
         let flags = command.settings.flags();
         if !flags.is_empty() {
             output.hint(format!(
-                "The nodes run already: {} counts from their next start (aerodb quickstart stop)",
+                "The nodes are already running: {} takes effect after a restart (aerodb \
+                 quickstart stop)",
                 flags.join(" ")
             ));
         }
@@ -135,14 +137,15 @@ async fn up(command: &QuickstartCommand, output: CommandOutput) -> anyhow::Resul
 async fn stop(command: &QuickstartCommand, output: CommandOutput) -> anyhow::Result<()> {
     let dir = hints::short(&command.dir);
     let Some(cluster) = BackgroundCluster::running(&command.dir)? else {
-        return Ok(output.result(&json!({"stopped": false}), || format!("nothing runs in {dir}"))?);
+        return Ok(output
+            .result(&json!({"stopped": false}), || format!("no cluster is running in {dir}"))?);
     };
     output.hint("stopping the nodes …");
     cluster.stop().await?;
     let value = json!({"stopped": true});
     Ok(output.result(&value, || match cluster.lost_data() {
         Some(lost) => format!("stopped; {}", lost.while_stopped()),
-        None => format!("stopped; the data stays in {dir}"),
+        None => format!("stopped; the data remains in {dir}"),
     })?)
 }
 
@@ -153,8 +156,8 @@ fn check_processor() -> Result<(), UserError> {
         return Ok(());
     }
     Err(UserError::failed(format!(
-        "AeroDB is compiled for {}, which this processor lacks: use a newer machine, or give the \
-         virtual machine a CPU model that has them, such as `host`",
+        "AeroDB requires {}, which this CPU does not support: use a newer machine, or set the \
+         virtual machine's CPU model to one that does, such as `host`",
         lacking.join(" and ")
     )))
 }
@@ -163,7 +166,8 @@ fn running(command: &QuickstartCommand) -> Result<BackgroundCluster, UserError> 
     let dir = hints::short(&command.dir);
     BackgroundCluster::running(&command.dir)?.ok_or_else(|| {
         UserError::unavailable(format!(
-            "nothing runs in {dir}: start it with `aerodb quickstart`, or name its folder with --dir"
+            "no cluster is running in {dir}: start one with `aerodb quickstart`, or specify its \
+             directory with --dir"
         ))
     })
 }
@@ -176,8 +180,8 @@ fn key(cluster: &BackgroundCluster) -> Result<Secret, UserError> {
     }
     if cluster.is_initialised() {
         return Err(UserError::usage(format!(
-            "the cluster in {} has a service key that is not in its folder: write that to {}, or \
-             choose another folder with --dir",
+            "the service key of the cluster in {} is not in its directory: write the key to {}, \
+             or choose another directory with --dir",
             hints::short(&cluster.dir),
             hints::short(&path)
         )));
@@ -193,7 +197,9 @@ fn key(cluster: &BackgroundCluster) -> Result<Secret, UserError> {
     write().map_err(|error| {
         let dir = hints::short(&cluster.dir);
         let why = error.kind();
-        UserError::failed(format!("cannot write to {dir} ({why}): choose another with --dir"))
+        UserError::failed(format!(
+            "cannot write to {dir} ({why}): choose another directory with --dir"
+        ))
     })?;
     Ok(key)
 }

@@ -16,9 +16,8 @@ use crate::units;
 /// # Errors
 /// When it cannot be run, ends with another code than 0, or prints what is too long or no text.
 pub(super) async fn ask(command: &str, seen: &ReadSet) -> Result<String, UserError> {
-    let failed = |why: String| {
-        UserError::failed("the program that --build names failed; nothing was written").why(why)
-    };
+    let failed =
+        |why: String| UserError::failed("the --build command failed; nothing was written").why(why);
     let run = async {
         // A loop that ends, by Ctrl-C too, leaves no program behind.
         let mut child = Command::new("sh")
@@ -51,10 +50,10 @@ pub(super) async fn ask(command: &str, seen: &ReadSet) -> Result<String, UserErr
     };
     let (printed, status) = run.await.map_err(|error| failed(error.to_string()))?;
     match status {
-        None => Err(failed(format!("it printed more than {}", units::bytes(BYTES_MAX)))),
-        Some(status) if !status.success() => Err(failed(format!("it ended with {status}"))),
+        None => Err(failed(format!("its output exceeds {}", units::bytes(BYTES_MAX)))),
+        Some(status) if !status.success() => Err(failed(format!("it terminated with {status}"))),
         Some(_) => String::from_utf8(printed)
-            .map_err(|error| failed(format!("what it printed is no text: {error}"))),
+            .map_err(|error| failed(format!("its output is not valid UTF-8: {error}"))),
     }
 }
 
@@ -72,7 +71,7 @@ mod tests {
         assert_eq!(check("cat").await.unwrap(), r#"{"revision":7,"documents":[]}"#);
         assert_eq!(check("echo '[]'").await.unwrap(), "[]\n");
         assert!(check("echo '[]'; exit 3").await.unwrap_err().contains("exit status: 3"));
-        assert!(check("printf '\\377'").await.unwrap_err().contains("no text"));
+        assert!(check("printf '\\377'").await.unwrap_err().contains("not valid UTF-8"));
         assert!(check("/no/such/program").await.unwrap_err().contains("exit status: 127"));
     }
 }

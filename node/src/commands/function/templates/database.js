@@ -1,9 +1,9 @@
-// Runs for every change of a collection:
+// Runs on every change to a collection:
 //
 //   aerodb function deploy NAME.js --on-change orders:insert,update
 //
-// A call that fails is made again with the same `ce-id`: as `Idempotency-Key` it makes sure that what
-// the function writes is written once.
+// A failed invocation is retried with the same `ce-id` header. Pass it as the `Idempotency-Key` so
+// that the function's write is applied only once.
 
 const url = Deno.env.get("SUPABASE_URL");
 const key = Deno.env.get("SUPABASE_SERVICE_ROLE_KEY");
@@ -19,6 +19,6 @@ Deno.serve(async (request) => {
     },
     body: JSON.stringify({ type, table, document: (record ?? old_record).id }),
   });
-  if (!written.ok) throw new Error(`not written: ${written.status} ${await written.text()}`);
+  if (!written.ok) throw new Error(`write failed: ${written.status} ${await written.text()}`);
   return new Response("done");
 });

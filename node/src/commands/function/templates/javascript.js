@@ -1,5 +1,5 @@
 // Deploy it:   aerodb function deploy NAME.js
-// Call it:     aerodb function invoke NAME --data '{"name":"Ada"}'
+// Invoke it:   aerodb function invoke NAME --data '{"name":"Ada"}'
 //              supabase.functions.invoke("NAME", { body: { name: "Ada" } })
 
 Deno.serve(async (request) => {

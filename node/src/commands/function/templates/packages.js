@@ -1,4 +1,4 @@
-// With packages from npm, which are bundled when it is deployed:
+// Uses npm packages, which are bundled when you deploy the function:
 //
 //   npm install @supabase/supabase-js esbuild
 //   aerodb function deploy NAME.js
@@ -6,7 +6,7 @@
 import { createClient } from "@supabase/supabase-js";
 
 Deno.serve(async (request) => {
-  // With the caller's own token, policies apply as they do to the caller.
+  // Forward the caller's token so that row-level security policies apply to the caller.
   const authorization = request.headers.get("Authorization") ?? "";
   const supabase = createClient(Deno.env.get("SUPABASE_URL"), Deno.env.get("SUPABASE_ANON_KEY"), {
     global: { headers: { Authorization: authorization } },

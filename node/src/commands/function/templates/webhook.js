@@ -1,24 +1,24 @@
-// Takes webhooks of others, signed as Standard Webhooks define (https://www.standardwebhooks.com): those of
-// AeroDB, Svix, Resend, OpenAI and more.
+// Receives webhooks signed according to Standard Webhooks (https://www.standardwebhooks.com), such
+// as those from AeroDB, Svix, Resend and OpenAI.
 //
 //   aerodb function deploy NAME.js --access public --env WEBHOOK_SECRET=whsec_...
 //
-// Its address is /functions/v1/NAME of a node.
+// The endpoint is /functions/v1/NAME on any node.
 
-const SECONDS_OFF_MAX = 300;
+const CLOCK_SKEW_SECONDS_MAX = 300;
 
 Deno.serve(async (request) => {
   const body = await request.text();
-  if (!(await isSigned(request.headers, body))) return new Response("the signature is wrong", { status: 401 });
+  if (!(await isSigned(request.headers, body))) return new Response("invalid signature", { status: 401 });
   const event = JSON.parse(body);
-  // The same id comes again if this answer is lost.
+  // If this response is lost, the sender retries with the same ID.
   console.log("webhook", request.headers.get("webhook-id"), event.type);
   return new Response("done");
 });
 
 async function isSigned(headers, body) {
   const [id, sentAt] = [headers.get("webhook-id"), headers.get("webhook-timestamp")];
-  if (!(Math.abs(Date.now() / 1000 - Number(sentAt)) < SECONDS_OFF_MAX)) return false;
+  if (!(Math.abs(Date.now() / 1000 - Number(sentAt)) < CLOCK_SKEW_SECONDS_MAX)) return false;
   const secret = bytes((Deno.env.get("WEBHOOK_SECRET") ?? "").replace(/^whsec_/, ""));
   const key = await crypto.subtle.importKey("raw", secret, { name: "HMAC", hash: "SHA-256" }, false, ["verify"]);
   const signed = new TextEncoder().encode(`${id}.${sentAt}.${body}`);

@@ -1,4 +1,4 @@
-# A function in Python. Build it, then deploy it:
+# A Python function. To build and deploy it:
 #
 #   pip install componentize-py
 #   componentize-py --wit-path function.wit --world function componentize app --output NAME.wasm
@@ -17,7 +17,7 @@ class IncomingHandler(exports.IncomingHandler):
     def handle(self, request: IncomingRequest, response_out: ResponseOutparam) -> None:
         name = (read_json(request) or {}).get("name", "world")
         print("greeting", name)
-        answer(response_out, 200, {"message": f"Hello, {name}!"})
+        respond(response_out, 200, {"message": f"Hello, {name}!"})
 
 
 def read_json(request: IncomingRequest):
@@ -27,13 +27,13 @@ def read_json(request: IncomingRequest):
         while True:
             try:
                 parts.append(stream.blocking_read(65536))
-            except Err:  # The end of the stream.
+            except Err:  # End of stream.
                 break
     IncomingBody.finish(body)
     return json.loads(b"".join(parts) or b"null")
 
 
-def answer(response_out: ResponseOutparam, status: int, value) -> None:
+def respond(response_out: ResponseOutparam, status: int, value) -> None:
     response = OutgoingResponse(Fields.from_list([("content-type", b"application/json")]))
     response.set_status_code(status)
     body = response.body()

@@ -1,22 +1,22 @@
-//! What the services of the API share.
+//! Functionality shared by all API services.
 //!
-//! - [`state`]: the cluster, its limits and the permits of this node
-//! - [`caller`]: the caller of a request, and what its key or token admits
-//! - [`request`]: parts of a request: authentication, body, parameters, preconditions
-//! - [`access`]: documents as a caller may see and change them
-//! - [`feed`]: the change feed within a node
-//! - [`outbox`]: jobs that must happen after a write, such as mails
-//! - [`audit`]: entries of the audit log
-//! - [`catalog_change`]: several changes of collections, indexes and policies, all or none
-//! - [`slow_queries`]: which queries cost most, by their shape
-//! - [`postgrest_query`]: the query language of PostgREST, as filters and orders
-//! - [`project`]: the cluster's setup as files
+//! - [`state`]: access to the cluster, and this node's limits and permits
+//! - [`caller`]: the caller of a request and the permissions of its key or token
+//! - [`request`]: request parsing: authentication, body, parameters, preconditions
+//! - [`access`]: policy-checked document reads and writes
+//! - [`feed`]: the node-local change feed
+//! - [`outbox`]: a transactional outbox for jobs that follow a write, such as sending email
+//! - [`audit`]: the audit log
+//! - [`catalog_change`]: atomic changes to several collections, indexes and policies
+//! - [`slow_queries`]: slow query statistics, grouped by query shape
+//! - [`postgrest_query`]: translation of PostgREST query syntax into filters and sort orders
+//! - [`project`]: the cluster's configuration as project files
 //! - [`rate_limits`]: rate limit rules and their counters
 //!
-//! It knows no service: those depend on it.
+//! Services depend on this crate. It must not depend on any of them.
 
-// This crate stands outside of what replicas decide: request ids, durations and ids of new
-// documents are drawn here.
+// This crate is not part of the replicated state machine, so it may read the clock and generate
+// random request and document IDs.
 #![allow(clippy::disallowed_methods)]
 
 pub mod access;

@@ -35,26 +35,27 @@ pub(super) struct BroadcastRequest {
 /// A message to a channel.
 #[derive(Deserialize, ToSchema)]
 struct BroadcastMessage {
-    /// The channel's name.
+    /// The channel name.
     topic: String,
     event: String,
-    /// Any JSON.
+    /// Any JSON value.
     #[schema(value_type = Object)]
     payload: Option<Box<RawValue>>,
-    /// Whether the channel is a private one.
+    /// Whether the channel is private.
     #[serde(default)]
     private: bool,
-    /// Refuses all messages if the topic of this one keeps none.
+    /// If true, the whole request is rejected unless this message's topic is persistent.
     #[serde(default)]
     #[schema(value_type = bool)]
     persist: Value,
 }
 
-/// Sends messages to channels. `202`: every node has them that can be reached.
+/// Broadcasts messages to channels. Returns `202` once the messages have been forwarded to all
+/// reachable nodes.
 #[utoipa::path(
     post, path = "/realtime/v1/api/broadcast", tag = "realtime", operation_id = "broadcastMessages",
     request_body = BroadcastRequest, security((), ("bearer" = ["user"])),
-    responses((status = 202, description = "They were sent"), ProblemResponses)
+    responses((status = 202, description = "The messages were sent"), ProblemResponses)
 )]
 pub(super) async fn messages(
     State(state): State<ApiState>,
@@ -67,13 +68,17 @@ pub(super) async fn messages(
     let body = body::read_body(&state, &parts.headers, body, REQUEST_BYTES_MAX).await?;
     if has_more_items(&body.bytes, Some("messages"), REQUEST_MESSAGES_MAX) {
         let detail = format!(
-            "a request has at most {REQUEST_MESSAGES_MAX} messages: send the rest in others"
+            "a request can contain at most {REQUEST_MESSAGES_MAX} messages: split them across \
+             several requests"
         );
         return Err(Problem::new(Code::BodyTooLarge, detail));
     }
     // serde would also take the members of the request from an array.
     if body.bytes.trim_ascii_start().starts_with(b"[") {
-        return Err(Problem::new(Code::InvalidJson, "the body is a JSON object with `messages`"));
+        return Err(Problem::new(
+            Code::InvalidJson,
+            "the request body must be a JSON object with a `messages` array",
+        ));
     }
     let BroadcastRequest { messages } = serde_json::from_slice(&body.bytes)
         .map_err(|error| Problem::new(Code::InvalidJson, error.to_string()))?;
@@ -92,17 +97,18 @@ pub(super) async fn messages(
     Ok(sent())
 }
 
-/// Sends a message to a channel: the body is its payload, JSON or `application/octet-stream`.
+/// Broadcasts a message to a channel. The request body is the payload, as JSON or
+/// `application/octet-stream`.
 #[utoipa::path(
     post, path = "/realtime/v1/api/broadcast/{topic}/events/{event}", tag = "realtime",
     operation_id = "broadcastMessage", request_body = Object, security((), ("bearer" = ["user"])),
     params(
-        ("topic" = String, Path, description = "The channel's name"),
-        ("event" = String, Path, description = "The event's name"),
-        ("private" = Option<bool>, Query, description = "Whether the channel is a private one"),
-        ("persist" = Option<bool>, Query, description = "Refuses the message if its topic keeps none"),
+        ("topic" = String, Path, description = "The channel name"),
+        ("event" = String, Path, description = "The event name"),
+        ("private" = Option<bool>, Query, description = "Whether the channel is private"),
+        ("persist" = Option<bool>, Query, description = "If true, the message is rejected unless its topic is persistent"),
     ),
-    responses((status = 202, description = "It was sent"), ProblemResponses)
+    responses((status = 202, description = "The message was sent"), ProblemResponses)
 )]
 pub(super) async fn event(
     State(state): State<ApiState>,
@@ -131,8 +137,9 @@ pub(super) async fn event(
         true => MessagePayload::Binary(body.bytes),
         false => {
             let payload = serde_json::from_slice::<Box<RawValue>>(&body.bytes);
-            let refused =
-                |error| Problem::new(Code::InvalidJson, format!("the payload is no JSON: {error}"));
+            let refused = |error| {
+                Problem::new(Code::InvalidJson, format!("the payload is not valid JSON: {error}"))
+            };
             MessagePayload::Json(text(payload.map_err(refused)?))
         }
     };
@@ -170,7 +177,7 @@ async fn check(
 
 /// Refuses a message that is to be kept, and would not be.
 pub(super) fn not_kept(topic: &str) -> Problem {
-    Problem::new(Code::BadRequest, format!("messages to {topic:?} are not kept"))
+    Problem::new(Code::BadRequest, format!("topic {topic:?} is not persistent"))
         .advising("make the topic persistent: PUT /admin/realtime/topics/{topic}")
 }
 

@@ -93,14 +93,16 @@ fn key<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
         Value::Null => Ok(String::new()),
         Value::String(text) => Ok(text),
         Value::Number(number) => Ok(number.to_string()),
-        other => Err(D::Error::custom(format!("a key of presence is a text, not {other}"))),
+        other => Err(D::Error::custom(format!(
+            "invalid presence key {other}: expected a string or a number"
+        ))),
     }
 }
 
 impl JoinPayload {
     pub(super) fn read(payload: Value) -> Result<Self, Problem> {
         serde_json::from_value(payload)
-            .map_err(|error| invalid(format!("the payload of a join cannot be read: {error}")))
+            .map_err(|error| invalid(format!("invalid join payload: {error}")))
     }
 
     /// The token of the channel's caller, if it is not that of the connection.
@@ -154,7 +156,7 @@ impl JoinPayload {
         let given = &self.config.postgres_changes;
         if given.len() > BINDINGS_MAX {
             let detail = format!(
-                "a channel has at most {BINDINGS_MAX} filters of database changes, not {}",
+                "a channel can have at most {BINDINGS_MAX} `postgres_changes` filters, got {}",
                 given.len()
             );
             return Err(invalid(detail));
@@ -183,13 +185,16 @@ impl ChangeBinding {
     fn read(given: &Value, tells_exits: bool) -> Result<Self, Problem> {
         if !given.is_object() {
             return Err(invalid(
-                "postgres_changes: a list of objects with event, schema, table and filter",
+                "postgres_changes: expected an array of objects with event, schema, table and \
+                 filter",
             ));
         }
         let text = |name: &str| match &given[name] {
             Value::Null => Ok(None),
             Value::String(text) => Ok(Some(text.as_str()).filter(|text| !text.is_empty())),
-            other => Err(invalid(format!("postgres_changes: `{name}` is a text, not {other}"))),
+            other => {
+                Err(invalid(format!("postgres_changes: `{name}` must be a string, got {other}")))
+            }
         };
         let event = match text("event")?.unwrap_or("*").to_ascii_uppercase().as_str() {
             "*" => None,
@@ -198,13 +203,15 @@ impl ChangeBinding {
             "DELETE" => Some(ChangeKind::Delete),
             other => {
                 return Err(invalid(format!(
-                    "postgres_changes: an event is INSERT, UPDATE, DELETE or *, not {other:?}"
+                    "postgres_changes: invalid event {other:?}: expected INSERT, UPDATE, DELETE \
+                     or *"
                 )));
             }
         };
         if let Some(schema) = text("schema")?.filter(|schema| !["public", "*"].contains(schema)) {
             return Err(invalid(format!(
-                "postgres_changes: all collections are in the schema `public`, none in {schema:?}"
+                "postgres_changes: unknown schema {schema:?}: all collections are in the \
+                 `public` schema"
             )));
         }
         let collection = text("table")?.filter(|table| *table != "*").map(str::to_owned);
@@ -216,32 +223,29 @@ impl ChangeBinding {
                 )
             })?;
         if condition.is_some() && collection.is_none() {
-            return Err(invalid(
-                "postgres_changes: a filter needs a `table`, whose columns it names",
-            ));
+            return Err(invalid("postgres_changes: `filter` requires a `table`"));
         }
-        let columns =
-            match &given["select"] {
-                Value::Null => None,
-                Value::Array(names) => {
-                    let names = names
-                        .iter()
-                        .map(|name| name.as_str().map(str::to_owned))
-                        .collect::<Option<Vec<_>>>();
-                    Some(names.ok_or_else(|| {
-                        invalid("postgres_changes: `select` lists names of columns")
-                    })?)
-                }
-                Value::String(names) if names.trim() == "*" => None,
-                Value::String(names) => {
-                    Some(names.split(',').map(|name| name.trim().to_owned()).collect())
-                }
-                other => {
-                    return Err(invalid(format!(
-                        "postgres_changes: `select` lists names of columns: {other}"
-                    )));
-                }
-            };
+        let columns = match &given["select"] {
+            Value::Null => None,
+            Value::Array(names) => {
+                let names = names
+                    .iter()
+                    .map(|name| name.as_str().map(str::to_owned))
+                    .collect::<Option<Vec<_>>>();
+                Some(names.ok_or_else(|| {
+                    invalid("postgres_changes: `select` must be a list of column names")
+                })?)
+            }
+            Value::String(names) if names.trim() == "*" => None,
+            Value::String(names) => {
+                Some(names.split(',').map(|name| name.trim().to_owned()).collect())
+            }
+            other => {
+                return Err(invalid(format!(
+                    "postgres_changes: `select` must be a list of column names, got {other}"
+                )));
+            }
+        };
         let form = columns.as_ref().map(|columns| columns.join("\n")).unwrap_or_default();
         Ok(Self {
             given: given.clone(),

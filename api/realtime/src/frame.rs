@@ -113,10 +113,16 @@ impl ClientMessage {
         let ObjectFrame { join_ref, reference, topic, event, payload } =
             object.map_err(|error| match version {
                 ProtocolVersion::One => {
-                    format!("a message is an object with topic, event, payload and ref: {error}")
+                    format!(
+                        "invalid message: expected an object with topic, event, payload and \
+                         ref: {error}"
+                    )
                 }
                 ProtocolVersion::Two => {
-                    format!("a message is an array [join_ref, ref, topic, event, payload]: {error}")
+                    format!(
+                        "invalid message: expected an array [join_ref, ref, topic, event, \
+                         payload]: {error}"
+                    )
                 }
             })?;
         let payload = payload.map_or("{}", RawValue::get);
@@ -131,14 +137,12 @@ impl ClientMessage {
                     }
                 }
                 Err(error) => MessageBody::Malformed(format!(
-                    "a broadcast has an `event` and a `payload`: {error}"
+                    "invalid broadcast: expected an `event` and a `payload`: {error}"
                 )),
             },
             _ => match serde_json::from_str(payload) {
                 Ok(payload) => MessageBody::Json(payload),
-                Err(error) => {
-                    MessageBody::Malformed(format!("the payload cannot be read: {error}"))
-                }
+                Err(error) => MessageBody::Malformed(format!("invalid payload: {error}")),
             },
         };
         let text = |reference: Option<MessageReference>| reference.map(MessageReference::into_text);
@@ -147,13 +151,13 @@ impl ClientMessage {
 
     /// Reads a binary frame: each of its names is preceded by its length, in one byte.
     pub(super) fn from_binary(frame: &Bytes) -> Result<Self, String> {
-        let (&kind, _) = frame.split_first().ok_or("a binary message begins with its kind")?;
+        let (&kind, _) = frame.split_first().ok_or("the binary message is empty")?;
         let lengths = match kind {
             PUSH => 1..5,
             BROADCAST_PUSH => 1..6,
             _ => {
                 return Err(format!(
-                    "binary messages are of kind {PUSH} or {BROADCAST_PUSH}, not {kind}"
+                    "unsupported binary message kind {kind}: expected {PUSH} or {BROADCAST_PUSH}"
                 ));
             }
         };
@@ -161,7 +165,7 @@ impl ClientMessage {
         let mut at = if kind == BROADCAST_PUSH { lengths.end + 1 } else { lengths.end };
         let encoding =
             if kind == BROADCAST_PUSH { frame.get(lengths.end).copied() } else { Some(BINARY) };
-        let short = || "a binary message is shorter than it says".to_owned();
+        let short = || "the binary message is truncated".to_owned();
         let mut names = Vec::with_capacity(5);
         for length in frame.get(lengths).ok_or_else(short)? {
             let end = at + usize::from(*length);
@@ -176,7 +180,7 @@ impl ClientMessage {
         let payload = match encoding {
             Some(JSON) => {
                 serde_json::from_slice::<&RawValue>(&content)
-                    .map_err(|error| format!("the payload is not JSON: {error}"))?;
+                    .map_err(|error| format!("the payload is not valid JSON: {error}"))?;
                 MessagePayload::Json(content)
             }
             _ => MessagePayload::Binary(content),

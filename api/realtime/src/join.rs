@@ -46,11 +46,7 @@ pub(super) async fn join(
         Err(problem) => {
             connection.open.connections.count(|metrics| metrics.refused.inc());
             if let Some(cause) = problem.cause() {
-                tracing::warn!(
-                    code = problem.code().name(),
-                    cause,
-                    "a channel could not be joined"
-                );
+                tracing::warn!(code = problem.code().name(), cause, "failed to join a channel");
             }
             connection.refuse(&received, &reason(&problem)).await
         }
@@ -63,10 +59,8 @@ async fn begin(
     received: &ClientMessage,
 ) -> Result<(JoinedChannel, bool), Problem> {
     let Some(name) = received.topic.strip_prefix(PREFIX).filter(|name| !name.is_empty()) else {
-        let detail = format!(
-            "unmatched topic: a channel is called `{PREFIX}<name>`, not {:?}",
-            received.topic
-        );
+        let detail =
+            format!("unmatched topic: expected `{PREFIX}<name>`, got {:?}", received.topic);
         return Err(Problem::new(Code::BadRequest, detail));
     };
     // A client that joins again has lost the channel.
@@ -76,11 +70,12 @@ async fn begin(
         connection.open.entry.leave(&received.topic);
     }
     if connection.channels.len() >= CHANNELS_MAX {
-        let detail = format!("a connection has at most {CHANNELS_MAX} channels: leave some");
+        let detail =
+            format!("a connection can join at most {CHANNELS_MAX} channels: leave one first");
         return Err(Problem::new(Code::Overloaded, detail));
     }
     let MessageBody::Json(payload) = &received.payload else {
-        return Err(Problem::new(Code::BadRequest, "a join has a payload"));
+        return Err(Problem::new(Code::BadRequest, "a join message requires a JSON payload"));
     };
     let join = JoinPayload::read(payload.clone())?;
     let state = connection.open.connections.state().clone();

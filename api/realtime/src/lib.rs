@@ -1,10 +1,11 @@
-//! `/realtime/v1`: database changes, messages between clients, and presence, over WebSockets that
-//! speak Phoenix channels, as supabase-js does.
+//! `/realtime/v1`: database changes, broadcast and presence over WebSockets, using the Phoenix
+//! Channels protocol that supabase-js expects.
 //!
-//! A WebSocket is one task (`connection`). `hub` joins the channels of all nodes. Database changes
-//! come from groups of equal subscriptions (`changes`, and `feed::groups` below).
+//! Each WebSocket runs in one task (`connection`). `hub` connects channels across nodes. Database
+//! changes (`changes`) come from groups of identical subscriptions (`feed::groups` in `api/core`).
 
-// This crate stands outside of what replicas decide: it reads the clock and draws ids.
+// This crate is not part of the replicated state machine, so it may read the clock and generate
+// random IDs.
 #![allow(clippy::disallowed_methods)]
 
 mod access_checks;

@@ -15,13 +15,13 @@ pub(super) struct Metrics {
 impl Metrics {
     pub(super) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let connections =
-            IntGauge::new("aerodb_realtime_connections", "WebSockets that are open now.")?;
-        let help = "Messages of WebSockets, by direction: in, out.";
+            IntGauge::new("aerodb_realtime_connections", "Open WebSocket connections.")?;
+        let help = "WebSocket messages, by direction: in, out.";
         let messages =
             IntCounterVec::new(Opts::new("aerodb_realtime_messages_total", help), &["direction"])?;
-        let help = "Database changes that were sent over WebSockets.";
+        let help = "Database changes sent over WebSockets.";
         let changes = IntCounter::new("aerodb_realtime_changes_total", help)?;
-        let help = "Joins of channels, by result: ok, refused.";
+        let help = "Channel joins, by result: ok, refused.";
         let joins =
             IntCounterVec::new(Opts::new("aerodb_realtime_joins_total", help), &["result"])?;
         registry.register(Box::new(connections.clone()))?;

@@ -75,7 +75,7 @@ impl ChannelRights {
             return Ok(rights);
         }
         let detail = format!(
-            "no policy of {MESSAGES:?} lets this caller join the private channel {:?}",
+            "no policy of {MESSAGES:?} allows this caller to join the private channel {:?}",
             channel.topic
         );
         Err(Problem::new(Code::Forbidden, detail))
@@ -102,7 +102,8 @@ impl ChannelRights {
             return Ok(());
         }
         let detail = format!(
-            "no policy of {MESSAGES:?} lets this caller send such messages to the private channel {:?}",
+            "no policy of {MESSAGES:?} allows this caller to send this message to the private \
+             channel {:?}",
             channel.topic
         );
         Err(Problem::new(Code::Forbidden, detail))

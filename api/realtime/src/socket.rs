@@ -63,17 +63,17 @@ pub(super) enum SocketClose {
 
 impl SocketClose {
     /// The client has sent nothing for too long.
-    pub(super) const SILENT: Self = Self::Closed(1001, "no heartbeat");
+    pub(super) const SILENT: Self = Self::Closed(1001, "heartbeat timed out");
 }
 
 impl From<Error> for SocketClose {
     fn from(error: Error) -> Self {
         match error {
-            Error::Capacity(_) => Self::Closed(1009, "the message is too long"),
+            Error::Capacity(_) => Self::Closed(1009, "the message is too large"),
             Error::Io(error) if error.kind() == std::io::ErrorKind::OutOfMemory => {
-                Self::Closed(1013, "no memory for this message: try again later")
+                Self::Closed(1013, "not enough memory for this message: retry later")
             }
-            Error::Protocol(_) | Error::Utf8(_) => Self::Closed(1002, "not a WebSocket message"),
+            Error::Protocol(_) | Error::Utf8(_) => Self::Closed(1002, "invalid WebSocket frame"),
             _ => Self::Gone,
         }
     }

@@ -26,16 +26,17 @@ use aerodb_api_http::upgrade::upgrade_response;
 /// Characters of a client's name that are kept.
 const USER_AGENT_CHARS_MAX: usize = 200;
 
-/// Opens a WebSocket that speaks Phoenix channels.
+/// Opens a WebSocket that uses the Phoenix Channels protocol.
 ///
-/// Client libraries do so for `channel(…)`. `docs/guides/realtime.md` has the messages.
+/// Client libraries call this route for `channel(…)`. See `docs/guides/realtime.md` for the message
+/// format.
 #[utoipa::path(
     get, path = "/realtime/v1/websocket", tag = "realtime", operation_id = "openSocket", security(()),
     params(
-        ("apikey" = Option<String>, Query, description = "A key, or the access token of a user"),
-        ("vsn" = Option<String>, Query, description = "The version of the messages: `2.0.0`, or `1.0.0` (default)"),
+        ("apikey" = Option<String>, Query, description = "An API key or a user's access token"),
+        ("vsn" = Option<String>, Query, description = "The protocol version: `2.0.0` or `1.0.0` (default)"),
     ),
-    responses((status = 101, description = "The connection is a WebSocket from now on"), ProblemResponses)
+    responses((status = 101, description = "The connection was upgraded to a WebSocket"), ProblemResponses)
 )]
 pub(super) async fn open(
     State(state): State<ApiState>,
@@ -49,7 +50,7 @@ pub(super) async fn open(
             "apikey" => key = Some(value),
             "vsn" if value.starts_with("2.") => version = ProtocolVersion::Two,
             "vsn" if value.starts_with("1.") => {}
-            "vsn" => return Err(Problem::parameter("vsn", "`1.0.0` or `2.0.0`")),
+            "vsn" => return Err(Problem::parameter("vsn", "expected `1.0.0` or `2.0.0`")),
             // Clients send settings of their own, such as `log_level`.
             _ => {}
         }
@@ -104,7 +105,8 @@ fn accept_key(headers: &HeaderMap) -> Result<HeaderValue, Problem> {
     });
     let key = key.ok_or_else(|| {
         let detail =
-            "this route takes WebSockets (RFC 6455, version 13): a proxy in between may have dropped `Upgrade`";
+            "this route requires a WebSocket upgrade (RFC 6455, version 13): check that your \
+             proxy forwards the `Upgrade` header";
         Problem::new(Code::BadRequest, detail)
     })?;
     HeaderValue::try_from(derive_accept_key(key.as_bytes())).map_err(Problem::internal)

@@ -18,7 +18,10 @@ pub fn assumed_identity(view: &StateView, caller: &Value) -> Result<Principal, P
     let wrong = |message: String| Problem::parameter("/caller", message);
     match caller {
         Value::String(name) if name != "anon" => named(view, name)?.ok_or_else(|| {
-            wrong(format!("there is no user {name:?}; `\"anon\"` has not signed in"))
+            wrong(format!(
+                "user {name:?} not found: expected a user ID, an email address, or \
+                 `\"anon\"` for an anonymous caller"
+            ))
         }),
         claims => assumed_caller(claims).map_err(wrong),
     }

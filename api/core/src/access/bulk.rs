@@ -90,7 +90,7 @@ impl CallerWriter<'_> {
                 next_cursor: end.map(|end| end.next_cursor()),
             });
         }
-        Err(Problem::internal("a loop without an end has ended"))
+        Err(Problem::internal("the retry loop of a bulk write exited unexpectedly"))
     }
 
     async fn end(

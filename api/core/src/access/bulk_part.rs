@@ -39,7 +39,7 @@ impl BulkPart {
         let after = cursor.map(|cursor| match cursor.strip_prefix(CURSOR) {
             Some(id) if !id.is_empty() => Ok(id.to_owned()),
             _ => {
-                let detail = "the cursor is none of a bulk write: send its `next_cursor`";
+                let detail = "invalid cursor: expected the `next_cursor` of a previous bulk write";
                 Err(Problem::new(Code::InvalidCursor, detail).with_mistake("cursor", detail))
             }
         });
@@ -117,7 +117,7 @@ impl BulkPartEnd {
         let written = CallerWriter { key: Some(key), ..*writer }.documents(op).await?;
         let [proto::DocumentRef { id, .. }] = &written.documents.documents[..] else {
             return Err(Problem::internal(
-                "a write of one document came back with another number of them",
+                "a single-document write returned an unexpected number of documents",
             ));
         };
         let is_followed = self.is_followed || id < found;

@@ -52,12 +52,12 @@ impl JsonPatch {
         let operations = match value {
             Value::Array(operations) => operations,
             single @ Value::Object(_) => vec![single],
-            _ => return Err(invalid("", "a JSON Patch is an array of operations")),
+            _ => return Err(invalid("", "a JSON Patch must be an array of operations")),
         };
         if operations.len() > OPERATIONS_MAX {
             return Err(invalid(
                 "",
-                &format!("a JSON Patch has at most {OPERATIONS_MAX} operations"),
+                &format!("a JSON Patch can have at most {OPERATIONS_MAX} operations"),
             ));
         }
         let operations = operations
@@ -82,13 +82,14 @@ impl JsonPatch {
 impl PatchFailure {
     fn at(self, index: usize, path: &JsonPointer) -> Problem {
         let (code, what) = match self {
-            Self::Missing(place) => {
-                (Code::UpdateNotApplicable, format!("the document has nothing at `{place}`"))
-            }
+            Self::Missing(place) => (
+                Code::UpdateNotApplicable,
+                format!("path `{place}` does not exist in the document"),
+            ),
             Self::Untrue => {
-                (Code::TestFailed, format!("the document has another value at `{path}`"))
+                (Code::TestFailed, format!("the value at `{path}` does not match the test"))
             }
-            Self::TooLarge => (Code::TooLarge, "the JSON Patch copies too much".to_owned()),
+            Self::TooLarge => (Code::TooLarge, "the JSON Patch copies too many values".to_owned()),
         };
         Problem::new(code, format!("operation {index}: {what}; nothing was changed"))
             .with_mistake(format!("/{index}"), what)
@@ -104,7 +105,7 @@ impl JsonPatchOperation {
     fn parse(index: usize, value: Value) -> Result<Self, Problem> {
         let refused = |name: &str, message: &str| invalid(&format!("/{index}{name}"), message);
         let Value::Object(mut members) = value else {
-            return Err(refused("", "an operation is an object"));
+            return Err(refused("", "a JSON Patch operation must be an object"));
         };
         let mut take = |name: &str| {
             let at = members.iter().position(|(found, _)| found == name)?;
@@ -114,10 +115,13 @@ impl JsonPatchOperation {
         let pointer = |name: &str, value: Option<Value>| {
             let pointer = value.as_ref().and_then(Value::as_str).and_then(JsonPointer::parse);
             pointer.ok_or_else(|| {
-                refused(name, "a JSON pointer such as `/address/city`, with `~1` for `/`")
+                refused(
+                    name,
+                    "expected a JSON Pointer such as `/address/city`; escape `/` in a name as `~1`",
+                )
             })
         };
-        let value = || value.ok_or_else(|| refused("/value", "this operation needs a value"));
+        let value = || value.ok_or_else(|| refused("/value", "this operation requires a `value`"));
         let action = match op.as_ref().and_then(Value::as_str) {
             Some("add") => PatchAction::Add(value()?),
             Some("remove") => PatchAction::Remove,
@@ -128,7 +132,7 @@ impl JsonPatchOperation {
             _ => {
                 return Err(refused(
                     "/op",
-                    "one of `add`, `remove`, `replace`, `move`, `copy`, `test`",
+                    "invalid `op`: expected `add`, `remove`, `replace`, `move`, `copy` or `test`",
                 ));
             }
         };
@@ -141,13 +145,13 @@ impl JsonPatchOperation {
 
     /// Refuses an operation that fails on every document.
     fn check(&self) -> Result<(), (&'static str, Code, &'static str)> {
-        const SYSTEM: &str = "fields that begin with `_` belong to the system";
+        const SYSTEM: &str = "fields that start with `_` are reserved for the system";
         if let PatchAction::Move(from) = &self.action {
             if from.is_system() {
                 return Err(("/from", Code::ReservedField, SYSTEM));
             }
             if from.0 == ["id"] {
-                return Err(("/from", Code::IdMismatch, "a document's id never changes"));
+                return Err(("/from", Code::IdMismatch, "the ID of a document cannot be changed"));
             }
             if self.path.0.len() > from.0.len() && self.path.0.starts_with(&from.0) {
                 return Err(("/path", Code::InvalidPatch, "a value cannot be moved into itself"));
@@ -157,7 +161,7 @@ impl JsonPatchOperation {
             PatchAction::Test(_) => Ok(()),
             _ if self.path.is_system() => Err(("/path", Code::ReservedField, SYSTEM)),
             PatchAction::Remove if self.path.0 == ["id"] => {
-                Err(("/path", Code::IdMismatch, "a document's id never changes"))
+                Err(("/path", Code::IdMismatch, "the ID of a document cannot be changed"))
             }
             _ => Ok(()),
         }

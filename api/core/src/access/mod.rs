@@ -398,7 +398,10 @@ impl<'a> DocumentReader<'a> {
     ) -> Result<QueryPlan, Problem> {
         if self.reading.is_bound {
             // A plan tells how many documents there are, also of those that are hidden.
-            return Err(Problem::new(Code::Forbidden, "plans are for admins and keys"));
+            return Err(Problem::new(
+                Code::Forbidden,
+                "only admins and secret API keys can explain queries",
+            ));
         }
         let (view, collection) = (self.reading.view.clone(), self.reading.collection.clone());
         self.state

@@ -185,7 +185,7 @@ impl PageWalker {
 fn dropped(collection: &proto::Collection) -> Problem {
     Problem::new(
         Code::CollectionNotFound,
-        format!("{:?} was dropped while it was read", collection.name),
+        format!("collection {:?} was dropped while it was being read", collection.name),
     )
 }
 

@@ -61,7 +61,8 @@ impl CallerWriter<'_> {
             }
         }
         let detail = format!(
-            "the document changed {ATTEMPTS_MAX} times while it was patched: nothing was written"
+            "the patch conflicted with concurrent writes {ATTEMPTS_MAX} times and was not \
+             applied; retry the request"
         );
         Err(Problem::new(Code::PreparedTooEarly, detail))
     }
@@ -158,7 +159,7 @@ fn check(conditions: &[Precondition], revision: Option<u64>) -> Result<(), Probl
         Some(revision) => {
             format!("the document is at revision {revision}: read it again, then retry")
         }
-        None => "there is no such document".to_owned(),
+        None => "the document does not exist".to_owned(),
     };
     Err(Problem::new(Code::PreconditionFailed, detail))
 }

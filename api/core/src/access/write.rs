@@ -253,5 +253,5 @@ pub fn new_id() -> String {
 }
 
 pub(super) fn unexpected(result: Option<&outcome::Result>) -> Problem {
-    Problem::internal(format!("the cluster answered a write with {result:?}"))
+    Problem::internal(format!("unexpected result for a write: {result:?}"))
 }

@@ -124,6 +124,13 @@ pub async fn record_action(
     };
     if let Err(problem) = written {
         let (caller, code) = (caller.id(), problem.code().name());
-        tracing::warn!(event = "audit_entry_lost", action, target, caller, code, "not audited");
+        tracing::warn!(
+            event = "audit_entry_lost",
+            action,
+            target,
+            caller,
+            code,
+            "failed to write an audit log entry"
+        );
     }
 }

@@ -115,7 +115,11 @@ impl AuditedReader {
                 }
                 if let Err(problem) = write(&state).await {
                     let code = problem.code().name();
-                    tracing::warn!(event = "audit_entry_lost", code, "reads are not audited");
+                    tracing::warn!(
+                        event = "audit_entry_lost",
+                        code,
+                        "failed to record document reads in the audit log"
+                    );
                 }
             });
         }

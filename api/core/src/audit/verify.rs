@@ -22,12 +22,12 @@ struct ChainEnd {
     hash: String,
 }
 
-/// The first entry that is not what it was.
+/// The first audit log entry that failed verification.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditFault {
-    /// Its number.
+    /// The sequence number of the entry.
     pub sequence: u64,
-    /// What is wrong with it.
+    /// Why verification failed.
     pub reason: String,
 }
 
@@ -88,7 +88,7 @@ impl AuditVerifier {
             None => self.begins_at,
         };
         let Ok(entry) = serde_json::from_slice::<LinkedEntry>(body) else {
-            return Err(AuditFault::new(expected.unwrap_or(1), "it cannot be read"));
+            return Err(AuditFault::new(expected.unwrap_or(1), "the entry cannot be parsed"));
         };
         let hash = audit_entry_hash(body);
         // Entries expire by their own times, which are not quite in the order of their numbers.
@@ -103,7 +103,7 @@ impl AuditVerifier {
         if !(is_next || follows_expired) {
             self.resolve_doubt(None)?;
             let missing = expected.unwrap_or(entry.sequence.saturating_sub(1));
-            return Err(AuditFault::new(missing, "it is missing"));
+            return Err(AuditFault::new(missing, "the entry is missing"));
         }
         if let Some(last) = self.last.clone().filter(|_| is_next) {
             let is_linked = entry.previous.as_deref() == Some(&*last.hash);
@@ -140,12 +140,15 @@ impl AuditVerifier {
             (last, Some(Ok(end))) => {
                 self.resolve_doubt(None)?;
                 let missing = last.map_or(end.sequence, |last| last.sequence + 1);
-                Err(AuditFault::new(missing, "it is missing"))
+                Err(AuditFault::new(missing, "the entry is missing"))
             }
             (last, _) => {
                 self.resolve_doubt(None)?;
                 let sequence = last.map_or(0, |last| last.sequence);
-                Err(AuditFault::new(sequence, "the end of the log, which names it, was changed"))
+                Err(AuditFault::new(
+                    sequence,
+                    "the end of the hash chain, which refers to the entry, was modified",
+                ))
             }
         }
     }
@@ -163,7 +166,7 @@ impl AuditVerifier {
     }
 }
 
-const CHANGED: &str = "it was changed";
+const CHANGED: &str = "the entry was modified";
 
 #[cfg(test)]
 mod tests {
@@ -215,7 +218,7 @@ mod tests {
             let mut fewer = entries.clone();
             fewer.remove(at);
             let fault = verify(&fewer, &end).unwrap_err();
-            assert_eq!(fault, AuditFault::new(at as u64 + 1, "it is missing"));
+            assert_eq!(fault, AuditFault::new(at as u64 + 1, "the entry is missing"));
         }
     }
 

@@ -49,7 +49,7 @@ impl RouteAccess {
             (false, Principal::Anonymous) => Err(unidentified()),
             (false, Principal::User(user)) if user.role == ADMIN => Err(unfit_operator(user)),
             (false, _) => {
-                Err(Problem::new(Code::Forbidden, "this route is not open to this caller"))
+                Err(Problem::new(Code::Forbidden, "you do not have permission to use this route"))
             }
         }
     }
@@ -99,7 +99,7 @@ impl RouteAccess {
             match role {
                 "user" => self.user = true,
                 "scoped" => self.scoped = true,
-                other => debug_assert!(false, "no caller is called {other:?}"),
+                other => debug_assert!(false, "unknown caller type {other:?}"),
             }
         }
         self
@@ -108,8 +108,8 @@ impl RouteAccess {
 
 /// The problem of an anonymous caller on a route that needs a credential.
 fn unidentified() -> Problem {
-    let detail = "this route needs an access token or a service key, `Authorization: Bearer <key>`; \
-                  a publishable key is not enough";
+    let detail = "this route requires an access token or a service key in `Authorization: Bearer \
+                  <key>`; a publishable key is not sufficient";
     Problem::new(Code::Unauthorized, detail)
 }
 
@@ -118,15 +118,17 @@ fn unfit_operator(user: &SessionUser) -> Problem {
     match (user.operator, user.factor) {
         (Some(role), _) => Problem::new(
             Code::Forbidden,
-            format!("this is not for admins with the role `{}`: ask an owner", role.name()),
+            format!("the admin role `{}` does not allow this request; ask an owner", role.name()),
         ),
         (None, SecondFactor::Absent) => Problem::new(
             Code::SecondFactorRequired,
-            "admins of this cluster need a second factor: add one to your account, then sign in with it",
+            "this cluster requires multi-factor authentication (MFA) for admins: enroll a \
+             factor, then sign in with it",
         ),
         (None, _) => Problem::new(
             Code::SecondFactorRequired,
-            "this session has not shown your second factor: enter its code",
+            "this session has not completed multi-factor authentication (MFA): enter your \
+             verification code",
         ),
     }
 }

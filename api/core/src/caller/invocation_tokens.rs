@@ -128,13 +128,13 @@ pub(crate) async fn find_grant(
             Ok(response) => serde_json::from_slice(&response).map_err(Problem::internal)?,
             Err(MessageError::UnknownNode(_) | MessageError::NotServed(_)) => None,
             Err(error) => {
-                let detail = format!("the token of a function could not be verified: {error}");
+                let detail = format!("failed to verify the function invocation token: {error}");
                 return Err(Problem::new(Code::NodeUnanswered, detail));
             }
         }
     };
     grant.ok_or_else(|| {
-        let detail = "this token was valid for one function invocation, which has ended";
+        let detail = "the invocation token has expired because its function invocation has ended";
         Problem::new(Code::Unauthorized, detail)
     })
 }

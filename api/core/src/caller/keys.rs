@@ -187,7 +187,7 @@ impl KeySet {
             .max_by_key(|key| key.signs_from_ms);
         let key = in_use
             .or(self.signing.first())
-            .ok_or_else(|| Problem::internal("there is no key to sign with"))?;
+            .ok_or_else(|| Problem::internal("no signing key is available"))?;
         let header = Header { kid: Some(key.kid.clone()), ..Header::new(Algorithm::ES256) };
         jsonwebtoken::encode(&header, claims, &key.private).map_err(Problem::internal)
     }
@@ -209,10 +209,7 @@ impl KeySet {
                 let decoded = jsonwebtoken::decode::<TokenClaims>(token, &key.public, &validation);
                 let Some(decoded) = decoded.ok().filter(|decoded| decoded.claims.names_caller())
                 else {
-                    return Some(Err(Problem::new(
-                        Code::Unauthorized,
-                        "the access token is not valid",
-                    )));
+                    return Some(Err(Problem::new(Code::Unauthorized, "invalid access token")));
                 };
                 let mut verified = self.verified.lock();
                 if verified.len() >= VERIFIED_MAX {

@@ -204,7 +204,8 @@ impl Caller {
         if exceeds_limit {
             return Err(Problem::new(
                 Code::Forbidden,
-                "a function that a developer deployed may not use this route: ask an owner to deploy it",
+                "functions deployed by a developer cannot use this route; ask an owner to deploy \
+                 the function",
             ));
         }
         Ok(Self { known, access, network: None, meter: RequestMeter::default() })
@@ -348,17 +349,21 @@ impl Caller {
         match self.known.who {
             Principal::Anonymous => {
                 let detail = format!(
-                    "no policy of {collection:?} lets anonymous callers {operation} documents: sign in, or send a key"
+                    "no policy of {collection:?} allows anonymous callers to {operation} \
+                     documents: sign in or send an API key"
                 );
                 Problem::new(Code::Unauthorized, detail)
             }
             Principal::User(_) => {
-                let detail =
-                    format!("no policy of {collection:?} lets this user {operation} documents");
+                let detail = format!(
+                    "no policy of {collection:?} allows this user to {operation} documents"
+                );
                 Problem::new(Code::Forbidden, detail)
             }
             Principal::Scoped(_) | Principal::Service => {
-                let detail = format!("this caller may not {operation} documents of {collection:?}");
+                let detail = format!(
+                    "this API key is not allowed to {operation} documents in {collection:?}"
+                );
                 Problem::new(Code::Forbidden, detail)
             }
         }
@@ -456,7 +461,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
         let caller = parts.extensions.get::<Caller>().cloned();
         caller.ok_or_else(|| {
             Problem::internal(
-                "a route that needs a caller stands outside of `authenticate::require`",
+                "the route requires a caller but is not wrapped in `authenticate::require`",
             )
         })
     }
@@ -469,7 +474,7 @@ pub fn state_position(view: &StateView) -> (u64, u64) {
 
 /// The problem of a request whose key is unknown or revoked.
 pub fn invalid_key() -> Problem {
-    Problem::new(Code::Unauthorized, "the key is not, or no longer, valid")
+    Problem::new(Code::Unauthorized, "the API key is invalid or has been revoked")
 }
 
 /// The key that the request brings.
@@ -481,7 +486,7 @@ pub fn secret(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
             if !scheme.eq_ignore_ascii_case("bearer") {
                 return Err(Problem::new(
                     Code::Unauthorized,
-                    "the scheme of Authorization is Bearer",
+                    "invalid Authorization header: expected `Bearer <key>`",
                 ));
             }
             Some(key.trim())

@@ -237,7 +237,7 @@ async fn attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
     let result = match timeout(ATTEMPT_TIME_MAX, working).await {
         Ok(Ok(result)) => result,
         Ok(Err(error)) => JobOutcome::Failed(error.to_string()),
-        Err(_) => JobOutcome::Failed("it took too long".to_owned()),
+        Err(_) => JobOutcome::Failed("the attempt timed out".to_owned()),
     };
     let (now_ms, id) = (state.now_ms(), job.id.clone());
     let unchanged = Condition::IfRevision(job.revision);
@@ -251,7 +251,7 @@ async fn attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
                 attempts = job.attempts,
                 is_over,
                 error = job.error,
-                "a job failed"
+                "outbox job failed"
             );
             SystemWrite::new().put(&OUTBOX, &id, &job)
         }
@@ -265,7 +265,7 @@ async fn attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
         tracing::warn!(
             job = id,
             code = problem.code().name(),
-            "the end of a job could not be written down"
+            "failed to record the result of an outbox job"
         );
     }
 }

@@ -29,7 +29,8 @@ pub fn order(text: &str, types: &TableSchema) -> Result<String, QuerySyntaxError
         if column.ends_with(')') {
             return Err(QuerySyntaxError::new(
                 key,
-                "a column of the rows themselves: here none of embedded rows orders them",
+                "a column of the queried table; ordering by an embedded column is not supported \
+                 here",
             ));
         }
         let path = path(column)?;

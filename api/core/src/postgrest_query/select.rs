@@ -236,7 +236,7 @@ fn read(item: &str, depth: usize) -> Result<SelectItem, QuerySyntaxError> {
     match item.strip_suffix(')').and_then(|item| item.split_once('(')) {
         Some((head, inner)) => embedded(item, head, inner, depth, spread),
         None if spread => {
-            Err(QuerySyntaxError::new(item, "a collection behind `...`, such as `...users(name)`"))
+            Err(QuerySyntaxError::new(item, "a collection after `...`, such as `...users(name)`"))
         }
         None => column(item),
     }
@@ -267,7 +267,7 @@ fn aggregate(item: &str) -> Result<Option<SelectedAggregate>, QuerySyntaxError> 
         (None, Some(_)) => {
             return Err(QuerySyntaxError::new(
                 item,
-                "one of the functions `avg`, `count`, `max`, `min` and `sum` behind a column",
+                "`avg`, `count`, `max`, `min` or `sum` after a column",
             ));
         }
     };
@@ -340,7 +340,7 @@ fn embedded(
     if target.is_empty() || target.contains('.') || target.contains("->") {
         return Err(QuerySyntaxError::new(
             item,
-            "a collection, a column that refers to one, or a constraint",
+            "a collection, a foreign key column or a constraint name",
         ));
     }
     let (mut hint, mut inner_join) = (None, false);

@@ -87,7 +87,8 @@ impl ProjectSecrets {
             true => Ok(self.value(text, known)),
             false => {
                 let message = format!(
-                    "a secret is named here and not written: put {expected:?}, and set that variable where you push"
+                    "secret values are not allowed in project files: use {expected:?} and set \
+                     that environment variable when you push"
                 );
                 Err(Problem::parameter(member, message))
             }

@@ -70,9 +70,9 @@ impl BucketCost for RuleCost {
 
 impl RateLimiter {
     pub(crate) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let help = "Requests that a rate limit rule has rejected.";
+        let help = "Requests rejected by a rate limit rule.";
         let rejected = IntCounterVec::new(Opts::new("aerodb_rate_limited_total", help), &["rule"])?;
-        let help = "Counters of rate limit rules that this node keeps.";
+        let help = "Number of rate limit counters on this node.";
         let counters = IntGauge::new("aerodb_rate_limit_counters", help)?;
         registry.register(Box::new(rejected.clone()))?;
         registry.register(Box::new(counters.clone()))?;
@@ -156,7 +156,7 @@ impl RateLimiter {
         let NamedRule { name, rule: RateLimitRule { requests, period_seconds, .. } } = named;
         self.rejected.with_label_values(&[name.as_str()]).inc();
         let detail = format!(
-            "the rate limit {name:?} of {requests} requests per {period_seconds} s is exceeded: {advice}"
+            "rate limit {name:?} of {requests} requests per {period_seconds} s exceeded: {advice}"
         );
         // Rounded up, so that a client that waits this long succeeds.
         let wait = wait + Duration::from_nanos(999_999);

@@ -181,8 +181,9 @@ impl MeterState {
             let Some(total) = usage.count_against(named, accesses) else { continue };
             if total > u64::from(named.rule.requests) {
                 let period = Duration::from_secs(u64::from(named.rule.period_seconds));
-                let advice =
-                    format!("each of these {total} documents counts, so write fewer at once");
+                let advice = format!(
+                    "each of the {total} documents counts as a request; write fewer at a time"
+                );
                 return Err(self.limiter.reject(named, period, &advice));
             }
             let charged = usage.charged.get(&index).copied().unwrap_or(0);

@@ -32,22 +32,22 @@ pub struct RateLimitRule {
     pub(super) kind: RateLimitKind,
     /// The name of the collection, RPC, function or bucket; `*` counts all of them together.
     pub(super) target: String,
-    /// For collections and buckets: the operations that count. Empty: all.
+    /// The operations to count, for collections and buckets. If empty, all operations count.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) operations: Vec<RateLimitOperation>,
-    /// The callers that the rule applies to. Empty: all except service keys. Admins are never
-    /// limited.
+    /// The callers that the rule applies to. If empty, it applies to all callers except service
+    /// keys. Admins are never limited.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) callers: Vec<RateLimitCaller>,
     pub(super) per: RateLimitKey,
     /// Requests per period, 1 to 1,000,000. All may be used at once; they refill evenly.
     pub(super) requests: u32,
-    /// 1 to 86,400.
+    /// The length of the period in seconds, 1 to 86,400.
     pub(super) period_seconds: u32,
 }
 
-/// What a rule protects. `rpc` covers stored queries and functions, `function` only functions;
-/// both apply on every route that calls the target.
+/// The type of resource that a rule protects. `rpc` covers stored queries and functions, and
+/// `function` covers only functions. Both apply on every route that calls the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum RateLimitKind {
@@ -77,8 +77,8 @@ pub(super) enum RateLimitCaller {
     ServiceKey,
 }
 
-/// What requests are counted by. A caller that lacks it is counted by its user, its secret key, or
-/// else its IP address.
+/// The key by which requests are counted. If a caller has no such key, its user, its secret key or
+/// its IP address is used instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum RateLimitKey {
@@ -129,7 +129,7 @@ impl RateLimitRule {
             ("/period_seconds", self.period_seconds, PERIOD_SECONDS_MAX),
         ] {
             if !(1..=max).contains(&value) {
-                return Err(Problem::parameter(path, format!("expected 1 to {max}, not {value}")));
+                return Err(Problem::parameter(path, format!("expected 1 to {max}, got {value}")));
             }
         }
         levels::check(feature_level, proto::FEATURE_LEVEL_8, "A rate limit rule")

@@ -47,7 +47,7 @@ pub async fn resolve_in_body(
     let Some(name) = named.filter(|text| is_name(text)) else { return Ok(()) };
     let revision = Box::pin(revision_of(state, &name)).await?.to_string();
     if params.value(AS_OF).is_some_and(|other| other != revision) {
-        return Err(Problem::parameter("/as_of", "the URL names another revision"));
+        return Err(Problem::parameter("/as_of", "conflicts with the `as_of` revision in the URL"));
     }
     params.set(AS_OF, revision);
     Ok(())
@@ -76,7 +76,7 @@ async fn revision_of(state: &ApiState, name: &str) -> Result<u64, Problem> {
         }
     }
     let message = format!(
-        "a revision or the name of a snapshot: {name:?} is none, `aerodb snapshot list` has them"
+        "snapshot {name:?} not found: expected a revision or a name from `aerodb snapshot list`"
     );
     Err(Problem::parameter(AS_OF, message))
 }

@@ -81,18 +81,18 @@ async fn read(body: Body, bytes_max: usize, time_max: Duration) -> Result<Bytes,
 fn too_large(bytes_max: usize) -> Problem {
     Problem::new(
         Code::BodyTooLarge,
-        format!("this route takes bodies of at most {bytes_max} bytes"),
+        format!("the request body exceeds the limit of {bytes_max} bytes for this route"),
     )
 }
 
 /// The problem of a body that arrives too slowly.
 pub fn body_timeout() -> Problem {
-    Problem::new(Code::RequestTimeout, "the body did not arrive in time")
+    Problem::new(Code::RequestTimeout, "timed out reading the request body")
 }
 
 /// The problem of a body that ended early.
 pub fn body_interrupted() -> Problem {
-    Problem::new(Code::BadRequest, "the body broke off")
+    Problem::new(Code::BadRequest, "the request body ended unexpectedly")
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ impl FreshnessMode {
             Some(value) => {
                 let revision = value
                     .to_str()
-                    .map_err(|_| "a revision".to_owned())
+                    .map_err(|_| "expected a revision number".to_owned())
                     .and_then(|text| number(text, 0, u64::MAX));
                 Some(revision.map_err(|message| Problem::header("Aerodb-Min-Revision", message))?)
             }
@@ -41,7 +41,7 @@ impl FreshnessMode {
             Some("stale") if min_revision.is_some() => {
                 return Err(Problem::header(
                     "Aerodb-Min-Revision",
-                    "a stale read keeps to no minimum: use consistency=session",
+                    "not supported with consistency=stale; use consistency=session",
                 ));
             }
             Some("stale") => {
@@ -50,13 +50,13 @@ impl FreshnessMode {
             Some(_) => {
                 return Err(Problem::parameter(
                     "consistency",
-                    "`linearizable`, `session` or `stale`",
+                    "expected `linearizable`, `session` or `stale`",
                 ));
             }
         };
         match (max_staleness_ms, mode) {
             (Some(_), FreshnessMode::Linearizable | FreshnessMode::Session { .. }) => {
-                Err(Problem::parameter("max_staleness_ms", "it goes with consistency=stale"))
+                Err(Problem::parameter("max_staleness_ms", "requires consistency=stale"))
             }
             _ => Ok(mode),
         }

@@ -22,7 +22,7 @@ fn segment(name: &str, description: &str) -> Parameter {
 }
 
 fn collection() -> Parameter {
-    segment("collection", "The collection's name")
+    segment("collection", "The collection name")
 }
 
 impl IntoParams for CollectionPath {
@@ -33,19 +33,19 @@ impl IntoParams for CollectionPath {
 
 impl IntoParams for DocumentPath {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        vec![collection(), segment("id", "The document's id")]
+        vec![collection(), segment("id", "The document ID")]
     }
 }
 
 impl IntoParams for IndexPath {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        vec![collection(), segment("index", "The index's name")]
+        vec![collection(), segment("index", "The index name")]
     }
 }
 
 impl IntoParams for NodePath {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        vec![parameter("node", ParameterIn::Path, u64::schema(), "The node's id")]
+        vec![parameter("node", ParameterIn::Path, u64::schema(), "The node ID")]
     }
 }
 
@@ -54,9 +54,11 @@ pub struct FreshnessParams;
 
 impl IntoParams for FreshnessParams {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        let mode = "`linearizable` (default), `session` or `stale`";
-        let (age, seen) =
-            ("With `stale`: how old at most", "With `session`: the revision last seen");
+        let mode = "The read consistency: `linearizable` (default), `session` or `stale`";
+        let (age, seen) = (
+            "For `stale` reads, the maximum age of the data in milliseconds",
+            "For `session` reads, the latest revision that the client has seen",
+        );
         vec![
             parameter("consistency", ParameterIn::Query, String::schema(), mode),
             parameter("max_staleness_ms", ParameterIn::Query, u64::schema(), age),
@@ -70,7 +72,8 @@ pub struct IdempotencyParam;
 
 impl IntoParams for IdempotencyParam {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        let description = "Makes a retry return the first answer";
+        let description = "A unique key that makes the request safe to retry: a retry returns \
+                           the original response";
         vec![parameter("Idempotency-Key", ParameterIn::Header, String::schema(), description)]
     }
 }

@@ -24,7 +24,7 @@ pub fn key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
         Ok(key) if sound(key.as_bytes()) && values.next().is_none() => Ok(Some(key.to_owned())),
         _ => Err(Problem::header(
             "Idempotency-Key",
-            "one key of 1 to 255 printable ASCII characters",
+            "expected a single key of 1 to 255 printable ASCII characters",
         )),
     }
 }

@@ -93,7 +93,9 @@ pub fn body_form(headers: &HeaderMap) -> Result<BodyFormat, Problem> {
         .iter()
         .any(|value| !value.as_bytes().eq_ignore_ascii_case(b"identity"));
     if encoded {
-        return Err(refused("a body is sent as it is, without Content-Encoding".into()));
+        return Err(refused(
+            "Content-Encoding is not supported: send the request body uncompressed".into(),
+        ));
     }
     let Some(value) = headers.get(header::CONTENT_TYPE) else { return Ok(BodyFormat::Json) };
     let text = value.to_str().unwrap_or("?").to_ascii_lowercase();
@@ -101,7 +103,7 @@ pub fn body_form(headers: &HeaderMap) -> Result<BodyFormat, Problem> {
     let name = parts.next().unwrap_or_default();
     for charset in parts.filter_map(|part| part.strip_prefix("charset=")) {
         if !matches!(charset.trim_matches('"'), "utf-8" | "utf8" | "us-ascii") {
-            return Err(refused(format!("the charset is UTF-8, not {charset}")));
+            return Err(refused(format!("unsupported charset {charset}: expected UTF-8")));
         }
     }
     if name == JSON_PATCH {
@@ -114,7 +116,7 @@ pub fn body_form(headers: &HeaderMap) -> Result<BodyFormat, Problem> {
         Ok(BodyFormat::NdJson)
     } else {
         Err(refused(format!(
-            "a body is application/json, not {name}: say `Content-Type: application/json`"
+            "unsupported media type {name}: send `Content-Type: application/json`"
         )))
     }
 }

@@ -15,16 +15,17 @@ pub fn pairs(query: Option<&str>) -> Result<Vec<(String, String)>, Problem> {
     let mut pairs = Vec::new();
     for part in query.unwrap_or_default().split('&').filter(|part| !part.is_empty()) {
         let (name, value) = part.split_once('=').unwrap_or((part, ""));
-        let name = decode(name)
-            .map_err(|what| Problem::new(what, "the query of the URL cannot be decoded"))?;
+        let name = decode(name).map_err(|what| {
+            Problem::new(what, "the query string is not valid percent-encoded UTF-8")
+        })?;
         let value = decode(value).map_err(|what| {
-            Problem::new(what, format!("{name}: the value cannot be decoded"))
+            Problem::new(what, format!("{name}: the value is not valid percent-encoded UTF-8"))
                 .with_mistake(&name, "percent-encode it as UTF-8")
         })?;
         if pairs.len() == PARAMS_MAX {
             return Err(Problem::new(
                 Code::UnknownParameter,
-                format!("no route has {PARAMS_MAX} parameters"),
+                format!("too many query parameters: the limit is {PARAMS_MAX}"),
             ));
         }
         pairs.push((name, value));
@@ -38,7 +39,7 @@ impl QueryParams {
         let mut params: Vec<(String, String)> = Vec::new();
         for (name, value) in pairs(query)? {
             if params.iter().any(|(other, _)| *other == name) {
-                return Err(Problem::parameter(&name, "it comes twice"));
+                return Err(Problem::parameter(&name, "specified more than once"));
             }
             params.push((name, value));
         }
@@ -74,7 +75,7 @@ impl QueryParams {
             None => Ok(None),
             Some("true") => Ok(Some(true)),
             Some("false") => Ok(Some(false)),
-            Some(_) => Err(Problem::parameter(name, "`true` or `false`")),
+            Some(_) => Err(Problem::parameter(name, "expected `true` or `false`")),
         }
     }
 
@@ -85,7 +86,7 @@ impl QueryParams {
 
     /// Refuses parameters that the handler has not taken.
     pub fn finish(self) -> Result<(), Problem> {
-        self.finish_with(|_, _| "unknown here".to_owned())
+        self.finish_with(|_, _| "not supported by this route".to_owned())
     }
 
     /// Refuses parameters that the handler has not taken; `advice` says what a parameter of this
@@ -96,7 +97,7 @@ impl QueryParams {
             Some((name, value)) => {
                 let shown: String = name.chars().take(64).collect();
                 let advice = advice(&shown, value);
-                let detail = format!("this route has no parameter {shown:?}: {advice}");
+                let detail = format!("unknown parameter {shown:?}: {advice}");
                 Err(Problem::new(Code::UnknownParameter, detail).with_mistake(shown, advice))
             }
         }
@@ -108,8 +109,8 @@ pub fn number(text: &str, min: u64, max: u64) -> Result<u64, String> {
     let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     match text.parse::<u64>().ok().filter(|number| digits && (min..=max).contains(number)) {
         Some(number) => Ok(number),
-        None if max == u64::MAX => Err(format!("a whole number of at least {min}")),
-        None => Err(format!("a whole number from {min} to {max}")),
+        None if max == u64::MAX => Err(format!("expected an integer of at least {min}")),
+        None => Err(format!("expected an integer from {min} to {max}")),
     }
 }
 

@@ -93,7 +93,9 @@ impl<S: Send + Sync> FromRequestParts<S> for NodePath {
 
 async fn params<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<RawPathParams, Problem> {
     let params = RawPathParams::from_request_parts(parts, state).await;
-    params.map_err(|_| Problem::new(Code::InvalidUtf8, "the path is not UTF-8 once it is decoded"))
+    params.map_err(|_| {
+        Problem::new(Code::InvalidUtf8, "the URL path is not valid percent-encoded UTF-8")
+    })
 }
 
 fn collection(params: &RawPathParams) -> Result<String, Problem> {

@@ -48,7 +48,7 @@ pub fn for_write(headers: &HeaderMap) -> Result<Vec<Precondition>, Problem> {
         Some(EntityTags::List(_)) => {
             return Err(Problem::header(
                 "If-None-Match",
-                "a write takes only `*`: the document must not exist",
+                "writes support only `*`, which requires that the document does not exist",
             ));
         }
     }
@@ -104,7 +104,10 @@ fn tags(headers: &HeaderMap, name: HeaderName) -> Result<Option<EntityTags>, Pro
         return Ok(None);
     }
     let refused = || {
-        Problem::header(name.as_str(), "`*`, or entity tags such as `\"7\"`, separated by commas")
+        Problem::header(
+            name.as_str(),
+            "expected `*` or a comma-separated list of entity tags such as `\"7\"`",
+        )
     };
     let mut list = Vec::new();
     let mut any = false;

@@ -78,7 +78,7 @@ impl ApiState {
         is_revoked: bool,
     ) -> Result<(), Problem> {
         let level = self.fresh(ReadConsistency::Linearizable).await?.view.feature_level();
-        levels::check(level, proto::FEATURE_LEVEL_7, "A new secret for tokens")
+        levels::check(level, proto::FEATURE_LEVEL_7, "Rotating the token secret")
             .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
         let write = self.token_keys().await?.rotate_secret(is_revoked)?;
         let detail = serde_json::json!({ "revoked": is_revoked });
@@ -132,7 +132,7 @@ impl ApiState {
         let view = self.local()?;
         let keys = view.system_collection(SERVICE_KEYS.name);
         let keys =
-            keys.ok_or_else(|| Problem::internal("there is no collection of service keys"))?;
+            keys.ok_or_else(|| Problem::internal("the service key collection does not exist"))?;
         let page = view.list(&keys, &ListQuery::of(1), &|| false)?;
         let key: Option<serde_json::Value> =
             page.items.first().and_then(|key| serde_json::from_slice(key).ok());

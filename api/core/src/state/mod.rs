@@ -263,7 +263,7 @@ impl ApiState {
     pub fn acquire_request(&self) -> Result<SemaphorePermit<'_>, Problem> {
         let permit = self.0.requests.try_acquire();
         permit.map_err(|_| {
-            Problem::new(Code::Overloaded, "this node has as many requests under way as it takes")
+            Problem::new(Code::Overloaded, "this node has too many requests in flight; retry later")
         })
     }
 
@@ -273,7 +273,7 @@ impl ApiState {
             &self.0.requests_held,
             caller,
             self.options().requests_in_flight_max,
-            "requests under way",
+            "requests in flight",
         )
     }
 
@@ -283,7 +283,7 @@ impl ApiState {
             true => Ok(()),
             false => Err(Problem::new(
                 Code::Overloaded,
-                "the cluster has as many writes under way as it can do soon",
+                "the cluster has too many pending writes; retry later",
             )),
         }
     }
@@ -292,7 +292,7 @@ impl ApiState {
     pub fn acquire_stream(&self) -> Result<OwnedSemaphorePermit, Problem> {
         let permit = self.0.streams.clone().try_acquire_owned();
         permit.map_err(|_| {
-            Problem::new(Code::Overloaded, "this node has as many streams open as it takes")
+            Problem::new(Code::Overloaded, "this node has too many open streams; retry later")
         })
     }
 
@@ -301,7 +301,7 @@ impl ApiState {
         // Refused before its first page is read, which would find no memory.
         self.front().budgets().responses.check_share(&caller.budget_caller())?;
         let of_caller =
-            share(&self.0.streams_held, caller, self.options().streams_open_max, "streams open")?;
+            share(&self.0.streams_held, caller, self.options().streams_open_max, "open streams")?;
         Ok(StreamPermit { _of_caller: of_caller, _among_all: self.acquire_stream()? })
     }
 
@@ -595,7 +595,7 @@ fn share(
     let share = held.take(&holder, max).ok_or_else(|| {
         Problem::new(
             Code::Overloaded,
-            format!("this caller has {max} {what}, the most that one caller may have here"),
+            format!("this caller has reached its limit of {max} {what} on this node"),
         )
     });
     share.map(Some)

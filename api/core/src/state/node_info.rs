@@ -66,7 +66,7 @@ impl NodeInfo {
             (HttpMetrics::new(&registry)?, feed::Metrics::new(&registry)?);
         let content_metrics = aerodb_api_blobs::Metrics::new(&registry)?;
         let rate_limiter = Arc::new(RateLimiter::new(&registry)?);
-        let help = "Writes through this node that the size quota of a collection has rejected.";
+        let help = "Writes through this node that were rejected by a collection size quota.";
         let quota_rejections = IntCounter::new("aerodb_collection_quota_exceeded_total", help)?;
         registry.register(Box::new(quota_rejections.clone()))?;
         let budgets = MemoryBudgets::new(

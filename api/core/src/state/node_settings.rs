@@ -12,49 +12,50 @@ use utoipa::ToSchema;
 
 use super::ApiOptions;
 
-/// From where a node has the value of a setting.
+/// The source of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SettingSource {
-    /// The command line.
+    /// A command-line flag.
     Flag,
-    /// The environment: `variable`.
+    /// The environment variable named in `variable`.
     Environment,
     /// The configuration file.
     File,
-    /// It is not set.
+    /// The default value.
     Default,
-    /// It was changed while the node runs.
+    /// A change at runtime.
     Changed,
 }
 
-/// A setting of a node.
+/// A node setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeSetting {
-    /// Its flag without the dashes, such as `data-dir`; a bound as `--limit` names it, such as
+    /// The flag name without dashes, such as `data-dir`, or the name of a `--limit`, such as
     /// `query_ms_max`.
     pub name: String,
-    /// The flag that sets it, such as `--limit query_ms_max=…`; the service key has none.
+    /// The flag that sets it, such as `--limit query_ms_max=…`. The service key has no flag.
     pub flag: Option<String>,
-    /// As it is written at the start; null if there is none, and for secrets.
+    /// The value in command-line syntax. Null for secrets and for settings without a value.
     pub value: Option<String>,
-    /// The unit of a number: `ms`, `s` or `bytes`.
+    /// The unit of a numeric value: `ms`, `s` or `bytes`.
     pub unit: Option<String>,
-    /// Its value when it is not set.
+    /// The default value.
     pub default: Option<String>,
-    /// From where the value is.
+    /// The source of the value.
     pub source: SettingSource,
     /// The environment variable that sets it.
     pub variable: Option<String>,
-    /// When a change ends by itself, milliseconds since the epoch; others end with the process.
+    /// When a temporary change expires, in milliseconds since the Unix epoch. Other changes last
+    /// until the node restarts.
     pub until_ms: Option<u64>,
-    /// What it is for.
+    /// A description of the setting.
     pub description: String,
-    /// Whether it can change while the node runs.
+    /// Whether the setting can be changed at runtime.
     pub is_changeable: bool,
-    /// Whether its value is never shown.
+    /// Whether the value is a secret, which is never returned.
     pub is_secret: bool,
-    /// Whether it has a value.
+    /// Whether the setting has a value.
     pub is_set: bool,
 }
 
@@ -97,7 +98,7 @@ impl NodeSettings {
     pub fn parse_limit(&self, name: &str, text: &str) -> Result<u64, String> {
         match &self.0 {
             Some(start) => (start.parse)(name, text),
-            None => Err("this node has no settings".to_owned()),
+            None => Err("settings are not available on this node".to_owned()),
         }
     }
 }

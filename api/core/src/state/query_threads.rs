@@ -139,7 +139,9 @@ impl QueryThreads {
         }
         let idle = self.idle.lock().pop();
         match idle {
-            Some(idle) => idle.jobs.send(job).map_err(|_| io::Error::other("a thread is gone"))?,
+            Some(idle) => {
+                idle.jobs.send(job).map_err(|_| io::Error::other("the query thread has exited"))?
+            }
             None => {
                 let threads = self.clone();
                 thread::Builder::new().name("query".into()).spawn(move || threads.serve(job))?;

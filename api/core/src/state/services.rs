@@ -19,6 +19,6 @@ impl ApiState {
         let found =
             services.entry(TypeId::of::<T>()).or_insert_with(|| Arc::new(T::default())).clone();
         drop(services);
-        found.downcast().unwrap_or_else(|_| unreachable!("it is kept by its type"))
+        found.downcast().unwrap_or_else(|_| unreachable!("services are keyed by their type"))
     }
 }

@@ -15,16 +15,16 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
-/// Lists the connections of clients, each with its user and the changes that its channels follow.
-/// `unanswered` names nodes that have not said what they know.
+/// Lists client connections with their users and database change subscriptions. `unanswered` lists
+/// the nodes that did not respond.
 #[utoipa::path(
     get, path = "/admin/realtime/connections", tag = "admin", operation_id = "listConnections",
     params(
-        ("user" = Option<String>, Query, description = "Only those of these users: ids, with commas between them"),
-        ("topic" = Option<String>, Query, description = "Only those that have joined the channel of this name"),
-        ("limit" = Option<u64>, Query, description = "100 unless said otherwise, 1000 at most"),
+        ("user" = Option<String>, Query, description = "Filter by user: a comma-separated list of user IDs"),
+        ("topic" = Option<String>, Query, description = "Filter by the name of a joined channel"),
+        ("limit" = Option<u64>, Query, description = "The maximum number of items to return, 1 to 1000 (default 100)"),
     ),
-    responses((status = 200, description = "`items`, their `count`, and `unanswered`", body = Object), ProblemResponses)
+    responses((status = 200, description = "The `items`, their total `count`, and the nodes that did not respond (`unanswered`)", body = Object), ProblemResponses)
 )]
 pub(crate) async fn list(
     Extension(hub): Extension<ChannelHub>,
@@ -34,15 +34,15 @@ pub(crate) async fn list(
     shown(connections, &unanswered, limit)
 }
 
-/// Lists what clients subscribe to: each channel of each connection that follows changes.
+/// Lists subscriptions to database changes, with one item per connection and channel.
 #[utoipa::path(
     get, path = "/admin/realtime/subscriptions", tag = "admin", operation_id = "listSubscriptions",
     params(
-        ("user" = Option<String>, Query, description = "Only those of these users: ids, with commas between them"),
-        ("topic" = Option<String>, Query, description = "Only those that have joined the channel of this name"),
-        ("limit" = Option<u64>, Query, description = "100 unless said otherwise, 1000 at most"),
+        ("user" = Option<String>, Query, description = "Filter by user: a comma-separated list of user IDs"),
+        ("topic" = Option<String>, Query, description = "Filter by the name of a joined channel"),
+        ("limit" = Option<u64>, Query, description = "The maximum number of items to return, 1 to 1000 (default 100)"),
     ),
-    responses((status = 200, description = "`items`, their `count`, and `unanswered`", body = Object), ProblemResponses)
+    responses((status = 200, description = "The `items`, their total `count`, and the nodes that did not respond (`unanswered`)", body = Object), ProblemResponses)
 )]
 pub(crate) async fn subscriptions(
     Extension(hub): Extension<ChannelHub>,
@@ -64,11 +64,11 @@ pub(crate) async fn subscriptions(
     shown(subscriptions, &unanswered, limit)
 }
 
-/// Closes a client's connection. Most clients connect again.
+/// Closes a client connection. Most clients reconnect automatically.
 #[utoipa::path(
     delete, path = "/admin/realtime/connections/{connection}", tag = "admin", operation_id = "closeConnection",
-    params(("connection" = String, Path, description = "The connection's id")),
-    responses((status = 204, description = "It is closed"), ProblemResponses)
+    params(("connection" = String, Path, description = "The connection ID")),
+    responses((status = 204, description = "The connection was closed"), ProblemResponses)
 )]
 pub(crate) async fn close(
     Extension(hub): Extension<ChannelHub>,
@@ -77,16 +77,16 @@ pub(crate) async fn close(
     reach(&hub, ConnectionAction { connection, message: None }).await
 }
 
-/// Sends a message to one client: the body is its payload.
+/// Sends a message to one client. The request body is the message payload.
 #[utoipa::path(
     post, path = "/admin/realtime/connections/{connection}/events/{event}", tag = "admin",
     operation_id = "sendToConnection", request_body = Object,
     params(
-        ("connection" = String, Path, description = "The connection's id"),
-        ("event" = String, Path, description = "The event's name"),
-        ("topic" = Option<String>, Query, description = "The channel; all that the client has joined without it"),
+        ("connection" = String, Path, description = "The connection ID"),
+        ("event" = String, Path, description = "The event name"),
+        ("topic" = Option<String>, Query, description = "The channel to send to. Defaults to all channels that the client has joined"),
     ),
-    responses((status = 204, description = "It was sent"), ProblemResponses)
+    responses((status = 204, description = "The message was sent"), ProblemResponses)
 )]
 pub(crate) async fn send(
     State(state): State<ApiState>,
@@ -110,7 +110,7 @@ pub(crate) async fn send(
 
 async fn reach(hub: &ChannelHub, reach: ConnectionAction) -> Result<Response, Problem> {
     let detail = format!(
-        "no node that answers has the connection {:?}, or it has not joined the channel",
+        "connection {:?} was not found on any reachable node, or has not joined the channel",
         reach.connection
     );
     match hub.reach(reach).await {

@@ -25,15 +25,15 @@ use aerodb_api_http::response::{self, serialized};
 const ITEMS: u64 = 100;
 const ITEMS_MAX: u64 = 1_000;
 
-/// Lists the channels that have members, those with most members first. `unanswered` names nodes
-/// that have not said what they know.
+/// Lists active channels, ordered by member count, highest first. `unanswered` lists the nodes that
+/// did not respond.
 #[utoipa::path(
     get, path = "/admin/realtime/channels", tag = "admin", operation_id = "listChannels",
     params(
-        ("topic" = Option<String>, Query, description = "Only channels whose names contain this"),
-        ("limit" = Option<u64>, Query, description = "100 unless said otherwise, 1000 at most"),
+        ("topic" = Option<String>, Query, description = "Filter by a substring of the channel name"),
+        ("limit" = Option<u64>, Query, description = "The maximum number of items to return, 1 to 1000 (default 100)"),
     ),
-    responses((status = 200, description = "`items`, their `count`, and `unanswered`", body = Object), ProblemResponses)
+    responses((status = 200, description = "The `items`, their total `count`, and the nodes that did not respond (`unanswered`)", body = Object), ProblemResponses)
 )]
 pub(super) async fn channels(
     Extension(hub): Extension<ChannelHub>,
@@ -68,12 +68,12 @@ pub(super) async fn channels(
     serialized(StatusCode::OK, &json!({ "items": items, "count": count, "unanswered": unanswered }))
 }
 
-/// Presence in a channel, as its members see it.
+/// Returns the presence state of a channel.
 #[utoipa::path(
     get, path = "/admin/realtime/channels/{topic}", tag = "admin", operation_id = "readChannel",
     params(
-        ("topic" = String, Path, description = "The channel's name"),
-        ("private" = Option<bool>, Query, description = "Whether it is the private channel of this name"),
+        ("topic" = String, Path, description = "The channel name"),
+        ("private" = Option<bool>, Query, description = "Whether the channel is private"),
     ),
     responses((status = 200, description = "The channel and its `presence`", body = Object), ProblemResponses)
 )]
@@ -91,7 +91,7 @@ pub(super) async fn channel(
     serialized(StatusCode::OK, &shown)
 }
 
-/// Counts of each node, and of all that have answered.
+/// Returns realtime statistics for each node, and the totals of all nodes that responded.
 #[utoipa::path(
     get, path = "/admin/realtime/stats", tag = "admin", operation_id = "readRealtimeStats",
     responses((status = 200, description = "`nodes`, `total` and `unanswered`", body = Object), ProblemResponses)
@@ -109,15 +109,15 @@ pub(super) async fn stats(
     serialized(StatusCode::OK, &json!({ "nodes": nodes, "total": total, "unanswered": unanswered }))
 }
 
-/// Lists the messages of persistent topics, the newest first.
+/// Lists the messages of persistent topics, newest first.
 #[utoipa::path(
     get, path = "/admin/realtime/events", tag = "admin", operation_id = "listMessages",
     params(
-        ("topic" = Option<String>, Query, description = "Only messages to this channel"),
-        ("event" = Option<String>, Query, description = "Only messages with this event"),
+        ("topic" = Option<String>, Query, description = "Filter by channel name"),
+        ("event" = Option<String>, Query, description = "Filter by event name"),
         ("filter" = Option<String>, Query, description = r#"JSON such as `{"payload.order":"o1"}`"#),
-        ("limit" = Option<u64>, Query, description = "100 unless said otherwise, 1000 at most"),
-        ("cursor" = Option<String>, Query, description = "`next_cursor` of the page before"),
+        ("limit" = Option<u64>, Query, description = "The maximum number of items to return, 1 to 1000 (default 100)"),
+        ("cursor" = Option<String>, Query, description = "The `next_cursor` of the previous page"),
     ),
     responses((status = 200, description = "A page of messages", body = Object), ProblemResponses)
 )]
@@ -136,9 +136,8 @@ pub(super) async fn events(
         let filter = values::parse(text.as_bytes(), &values::STORED)?;
         conditions.push(("$and".to_owned(), values::Value::Array(vec![filter])));
     }
-    let conditions = Filter::parse(&values::Value::Object(conditions)).map_err(|error| {
-        Problem::new(Code::InvalidFilter, format!("the filter cannot be read: {error}"))
-    })?;
+    let conditions = Filter::parse(&values::Value::Object(conditions))
+        .map_err(|error| Problem::new(Code::InvalidFilter, format!("invalid filter: {error}")))?;
     let limit = params.take_number("limit", 1, ITEMS_MAX)?.unwrap_or(ITEMS);
     let query = ListQuery {
         filter: Some(conditions),

@@ -26,11 +26,11 @@ const BODY_BYTES_MAX: usize = 4 << 10;
 /// A year.
 const KEEP_SECONDS_MAX: u64 = 366 * 86_400;
 
-/// How a persistent topic is kept.
+/// The retention settings of a persistent topic.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TopicSettings {
-    /// For how long its messages are kept and can be replayed.
+    /// How long messages are retained for replay, in seconds.
     pub(crate) keep_seconds: u64,
 }
 
@@ -40,13 +40,13 @@ impl TopicSettings {
         if (1..=KEEP_SECONDS_MAX).contains(&self.keep_seconds) {
             return Ok(());
         }
-        let detail = format!("keep_seconds: a number from 1 to {KEEP_SECONDS_MAX}");
+        let detail = format!("invalid keep_seconds: expected 1 to {KEEP_SECONDS_MAX}");
         Err(Problem::new(Code::InvalidParameter, detail)
             .with_mistake("/keep_seconds", "out of range"))
     }
 }
 
-/// Lists the persistent topics; `id` is the name.
+/// Lists persistent topics. `id` is the topic name.
 #[utoipa::path(
     get, path = "/admin/realtime/topics", tag = "admin", operation_id = "listTopics",
     responses((status = 200, body = ListPage), ProblemResponses)
@@ -62,12 +62,12 @@ pub(crate) async fn list(
     Ok(ReadRevision::revision(found.revision).add_to(json(StatusCode::OK, body)))
 }
 
-/// Makes a topic persistent: from now on its messages go through the log, at every node. A name
-/// that ends with `*` stands for all that begin so.
+/// Makes a topic persistent, so that its messages are committed and replicated to every node. A
+/// name that ends in `*` matches all topics with that prefix.
 #[utoipa::path(
     put, path = "/admin/realtime/topics/{topic}", tag = "admin", operation_id = "saveTopic",
-    request_body = TopicSettings, params(("topic" = String, Path, description = "The channel's name")),
-    responses((status = 204, description = "It is persistent"), ProblemResponses)
+    request_body = TopicSettings, params(("topic" = String, Path, description = "The channel name, or a prefix followed by `*`")),
+    responses((status = 204, description = "The topic is persistent"), ProblemResponses)
 )]
 pub(crate) async fn put(
     State(state): State<ApiState>,
@@ -86,7 +86,8 @@ pub(crate) async fn put(
     let is_new = documents.get::<Value>(&topic)?.is_none();
     if is_new && documents.list(ListQuery::of(TOPICS_MAX)).await?.items.len() >= TOPICS_MAX {
         let detail = format!(
-            "there are {TOPICS_MAX} entries already: one that ends with `*` stands for many names"
+            "the limit of {TOPICS_MAX} persistent topics has been reached: use a name that ends \
+             in `*` to match several topics"
         );
         return Err(Problem::new(Code::Conflict, detail));
     }
@@ -101,11 +102,11 @@ pub(crate) async fn put(
     write(&state, &hub, &caller, write_topic).await
 }
 
-/// Messages to the topic are no longer kept. Those that are there go when their time is over.
+/// Turns off persistence for a topic. Stored messages are deleted when their retention period ends.
 #[utoipa::path(
     delete, path = "/admin/realtime/topics/{topic}", tag = "admin", operation_id = "deleteTopic",
-    params(("topic" = String, Path, description = "The name, as it was saved")),
-    responses((status = 204, description = "It is not persistent"), ProblemResponses)
+    params(("topic" = String, Path, description = "The topic name, exactly as it was saved")),
+    responses((status = 204, description = "The topic is no longer persistent"), ProblemResponses)
 )]
 pub(crate) async fn delete(
     State(state): State<ApiState>,

@@ -63,8 +63,9 @@ impl WebSocketConnection {
                 Ok(())
             }
             ChannelEventKind::Missed(count) => {
-                let problem =
-                    format!("{count} messages were dropped: this client reads too slowly");
+                let problem = format!(
+                    "{count} messages were dropped because the client is reading too slowly"
+                );
                 let (topic, name) = (self.channels[at].topic.clone(), heard.channel.topic.clone());
                 self.system(&topic, &name, "broadcast", Err(&problem), None).await
             }

@@ -14,7 +14,7 @@ impl WebSocketConnection {
     pub(super) async fn obey(&mut self, order: ConnectionCommand) -> Result<(), SocketClose> {
         match order {
             ConnectionCommand::Disconnect => {
-                Err(SocketClose::Closed(1008, "an operator has ended the connection"))
+                Err(SocketClose::Closed(1008, "the connection was closed by an admin"))
             }
             ConnectionCommand::Send { topic, event, payload } => {
                 let is_meant = |channel: &&JoinedChannel| {
@@ -52,7 +52,7 @@ impl WebSocketConnection {
                 Ok(())
             }
             ConnectionCommand::Renew { topic: None, .. } => {
-                Err(SocketClose::Closed(1008, "the key is not, or no longer, valid"))
+                Err(SocketClose::Closed(1008, "the API key is invalid or has been revoked"))
             }
             ConnectionCommand::Renew { topic: Some(topic), caller } => {
                 match self.channels.iter().position(|channel| channel.topic == topic) {

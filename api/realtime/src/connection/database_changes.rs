@@ -12,10 +12,10 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics;
 
 /// Message to a client that can resume.
-const COMPLETE: &str = "everything up to `revision` was sent";
+const COMPLETE: &str = "all changes up to `revision` have been sent";
 /// Message to a client whose last revision is no longer kept.
-pub(super) const COMPACTED: &str = "the changes since the revision that was asked for are no longer kept: read the documents anew; \
-                         the channel goes on from `revision`";
+pub(super) const COMPACTED: &str = "changes since the requested revision are no longer retained: \
+     reload the documents; the channel resumes from `revision`";
 
 impl WebSocketConnection {
     /// Subscribes to database changes again, because the caller's access has changed.
@@ -107,7 +107,7 @@ impl WebSocketConnection {
             tracing::warn!(
                 code = problem.code().name(),
                 cause,
-                "database changes of a channel were interrupted"
+                "database change subscription was interrupted"
             );
         }
         if is_compacted || problem.code().status() >= 500 {

@@ -61,7 +61,7 @@ impl WebSocketConnection {
     pub(super) async fn serve(mut self, mut closing: CloseSignal) {
         let ended = tokio::select! {
             ended = self.run() => ended,
-            () = closing.wait() => SocketClose::Closed(1012, "the node restarts: connect again"),
+            () = closing.wait() => SocketClose::Closed(1012, "node is shutting down: reconnect"),
         };
         // Others hear at once that it has left.
         self.channels.clear();

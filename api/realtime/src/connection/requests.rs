@@ -21,7 +21,7 @@ impl WebSocketConnection {
         if received.topic == "phoenix" {
             return match received.event.as_str() {
                 "heartbeat" => self.reply(&received, "{}").await,
-                _ => self.refuse(&received, "the topic `phoenix` takes heartbeats").await,
+                _ => self.refuse(&received, "the `phoenix` topic accepts only heartbeats").await,
             };
         }
         if received.event == "phx_join" {
@@ -57,8 +57,9 @@ impl WebSocketConnection {
             "presence" => self.presence(at, received).await,
             "access_token" => Box::pin(self.renew_token(at, received)).await,
             other => {
-                let problem =
-                    format!("the event {other:?} is none that a channel takes: send a `broadcast`");
+                let problem = format!(
+                    "unsupported channel event {other:?}: send custom events as a `broadcast`"
+                );
                 self.refuse(&received, &problem).await
             }
         }
@@ -113,9 +114,10 @@ impl WebSocketConnection {
                 channel.member.untrack();
                 Ok(())
             }
-            _ => {
-                Err(Problem::new(Code::BadRequest, "an event of presence is `track` or `untrack`"))
-            }
+            _ => Err(Problem::new(
+                Code::BadRequest,
+                "invalid presence event: expected `track` or `untrack`",
+            )),
         };
         match done {
             Ok(()) => self.reply(&received, "{}").await,

@@ -25,7 +25,7 @@ async fn hear(hub: ChannelHub, mut inbox: Inbox) {
     while let Some(message) = inbox.next().await {
         let from = message.from;
         let Some((told, payload)) = HubMessage::decode(message.body.clone()) else {
-            tracing::debug!(from, "a message of a newer version was passed over");
+            tracing::debug!(from, "ignored a realtime peer message in an unknown format");
             continue;
         };
         let now_ms = hub.now_ms();
@@ -145,7 +145,7 @@ async fn beat(hub: ChannelHub) {
 fn forget_silent(hub: &ChannelHub) {
     let silent = hub.0.presence.lock().forget_silent(hub.now_ms().saturating_sub(SILENCE_MS_MAX));
     if !silent.is_empty() {
-        tracing::info!(nodes = ?silent, "other nodes are silent: their clients count as gone");
+        tracing::info!(nodes = ?silent, "removed the presence entries of unresponsive nodes");
         hub.0.presence_changed.notify_one();
     }
 }

@@ -17,10 +17,10 @@ pub(super) struct Metrics {
 impl Metrics {
     /// Creates the figures and registers them.
     pub(super) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let help = "Members of channels at this node.";
+        let help = "Channel members connected to this node.";
         let members = IntGauge::new("aerodb_channel_members", help)?;
-        let help = "Messages to channels: sent by clients of this node, received from other nodes, and missed by \
-                    members that read too slowly.";
+        let help = "Channel messages by kind: sent by clients of this node, received from other \
+                    nodes, or missed by slow members.";
         let messages =
             IntCounterVec::new(Opts::new("aerodb_channel_messages_total", help), &["kind"])?;
         // A second hub of a process, as tests have it, counts for itself.

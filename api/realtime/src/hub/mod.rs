@@ -144,7 +144,7 @@ impl ChannelHub {
         options: &JoinOptions,
         queue: &QueueSender,
     ) -> Result<ChannelMembership, Problem> {
-        check_name("a topic", &id.topic, TOPIC_BYTES_MAX)?;
+        check_name("the topic name", &id.topic, TOPIC_BYTES_MAX)?;
         let number = self.0.members.fetch_add(1, Ordering::Relaxed);
         let progress = options.replay.map_or(TopicProgress::Live(0), |_| TopicProgress::Behind(0));
         let listener = ChannelListener::new(queue.clone(), options.own, options.presence, progress);
@@ -186,7 +186,7 @@ impl ChannelHub {
         event: &str,
         payload: MessagePayload,
     ) -> Result<(), Problem> {
-        check_name("a topic", &id.topic, TOPIC_BYTES_MAX)?;
+        check_name("the topic name", &id.topic, TOPIC_BYTES_MAX)?;
         self.send(id, event, payload, None).await
     }
 
@@ -197,8 +197,8 @@ impl ChannelHub {
         payload: MessagePayload,
         sender: Option<u64>,
     ) -> Result<(), Problem> {
-        check_name("an event", event, EVENT_BYTES_MAX)?;
-        check_length("a message", payload.bytes().len(), PAYLOAD_BYTES_MAX)?;
+        check_name("the event name", event, EVENT_BYTES_MAX)?;
+        check_length("the message payload", payload.bytes().len(), PAYLOAD_BYTES_MAX)?;
         self.0.metrics.sent.inc();
         if let Some(seconds) = self.0.persistent_topics.topic_retention_seconds(&id.topic) {
             return persistent_topics::write(self, id, event, payload, sender, seconds).await;
@@ -296,10 +296,10 @@ impl ChannelMembership {
     /// # Errors
     /// When it is too long.
     pub fn track(&self, key: &str, meta: Map<String, Value>) -> Result<(), Problem> {
-        check_name("a key of presence", key, PRESENCE_KEY_BYTES_MAX)?;
+        check_name("the presence key", key, PRESENCE_KEY_BYTES_MAX)?;
         let reference = Uuid::now_v7().simple().to_string();
         let entry = PresenceEntry::new(reference.clone(), self.channel.id.clone(), key, meta);
-        check_length("what a member tells of itself", entry.bytes(), PRESENCE_BYTES_MAX)?;
+        check_length("the presence state", entry.bytes(), PRESENCE_BYTES_MAX)?;
         let former = self.entry.lock().replace(reference);
         {
             let mut presence = self.hub.0.presence.lock();
@@ -343,10 +343,7 @@ impl Drop for ChannelMembership {
 
 fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), Problem> {
     if name.is_empty() {
-        return Err(Problem::new(
-            Code::InvalidParameter,
-            format!("{what} has a name: it must not be empty"),
-        ));
+        return Err(Problem::new(Code::InvalidParameter, format!("{what} must not be empty")));
     }
     check_length(what, name.len(), bytes_max)
 }
@@ -355,7 +352,7 @@ fn check_length(what: &str, bytes: usize, bytes_max: usize) -> Result<(), Proble
     match bytes > bytes_max {
         true => Err(Problem::new(
             Code::BodyTooLarge,
-            format!("{what} has at most {bytes_max} bytes, not {bytes}"),
+            format!("{what} is {bytes} bytes, which exceeds the limit of {bytes_max} bytes"),
         )),
         false => Ok(()),
     }

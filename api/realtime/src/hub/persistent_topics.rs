@@ -140,13 +140,20 @@ pub(super) async fn write(
     sender: Option<u64>,
     keep_seconds: u64,
 ) -> Result<(), Problem> {
-    check_length("a message of a persistent topic", payload.bytes().len(), KEPT_PAYLOAD_BYTES_MAX)?;
+    check_length(
+        "the payload of a persistent message",
+        payload.bytes().len(),
+        KEPT_PAYLOAD_BYTES_MAX,
+    )?;
     let (payload, binary) = match payload {
         MessagePayload::Json(text) => {
             let text = serde_json::from_slice(&text);
             (
                 Some(text.map_err(|error| {
-                    Problem::new(Code::InvalidJson, format!("the payload: {error}"))
+                    Problem::new(
+                        Code::InvalidJson,
+                        format!("the payload is not valid JSON: {error}"),
+                    )
                 })?),
                 None,
             )
@@ -208,7 +215,7 @@ pub(super) async fn follow(hub: ChannelHub) {
         if let Err(problem) = look(&hub, &mut marks).await {
             tracing::warn!(
                 error = problem.cause().unwrap_or(problem.detail()),
-                "persistent topics could not be followed"
+                "failed to read persistent topics"
             );
             sleep(RETRY).await;
             continue;
@@ -324,7 +331,11 @@ pub(super) async fn replay(
             }
             Err(problem) => {
                 let error = problem.cause().unwrap_or(problem.detail());
-                tracing::warn!(topic = channel.id.topic, error, "messages could not be read again");
+                tracing::warn!(
+                    topic = channel.id.topic,
+                    error,
+                    "failed to replay persistent messages"
+                );
                 sleep(RETRY).await;
             }
         }

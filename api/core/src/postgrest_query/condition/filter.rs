@@ -106,10 +106,7 @@ fn compare(
             let limits = aerodb_engine::json::Limits::default();
             let wanted = aerodb_engine::json::parse(operand.as_bytes(), &limits);
             let wanted = wanted.map_err(|_| {
-                QuerySyntaxError::new(
-                    operand,
-                    "JSON behind `near` and `within`, such as `[0.1,0.2]`",
-                )
+                QuerySyntaxError::new(operand, "JSON after `near` or `within`, such as `[0.1,0.2]`")
             })?;
             match wanted {
                 Value::Array(_) => test(operator, object([("vector", wanted)])),
@@ -161,7 +158,7 @@ fn is(
         _ => {
             return Err(QuerySyntaxError::new(
                 operand,
-                "null, not_null, true, false or unknown behind `is`",
+                "null, not_null, true, false or unknown after `is`",
             ));
         }
     };

@@ -133,7 +133,8 @@ impl<'t> ConditionReader<'t> {
                 true => Ok(condition),
                 false => Err(QuerySyntaxError::new(
                     reader.rest,
-                    "nothing behind the list; a value with commas or parentheses stands in quotes",
+                    "no text after the list; enclose values that contain commas or parentheses \
+                     in double quotes",
                 )),
             }
         };
@@ -226,7 +227,8 @@ impl<'t> ConditionReader<'t> {
 }
 
 const FORM: &str = "a column, an operator and a value, such as `age.gte.21`";
-const LIST_FORM: &str = "a column, an operator and a value, such as `age=gte.21`; a value with a comma stands in quotes";
+const LIST_FORM: &str = "a column, an operator and a value, such as `age=gte.21`; enclose values \
+                         that contain commas in double quotes";
 
 /// The elements of `{a,"b,c"}`. As in PostgreSQL, blanks around them do not count.
 pub(super) fn array_elements(

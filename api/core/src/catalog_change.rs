@@ -1,5 +1,5 @@
-//! Several changes of collections, indexes, settings and policies in one command: all are made at
-//! one revision, or none.
+//! Applies several changes to collections, indexes, settings and policies atomically, at one
+//! revision.
 
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto as proto;
@@ -12,24 +12,24 @@ use crate::caller::Caller;
 use crate::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// What one command changes.
+/// The changes in one command.
 #[derive(Clone, Debug, Default)]
 pub struct CatalogChangeSet {
-    /// As handlers for single changes prepare them, and made in this order. References and policies
-    /// may name collections that a later change creates.
+    /// Applied in order, and built as for single changes. References and policies can name
+    /// collections that a later change creates.
     pub changes: Vec<Change>,
-    /// Documents of system collections, such as settings and buckets, which are written after the
-    /// changes. What the write declares is created before them, so that references may lead to
+    /// System documents, such as settings and buckets, to write after the changes. The system
+    /// collections that this write declares are created first, so that references can point to
     /// `_users`.
     pub documents: SystemWrite,
 }
 
-/// Has the cluster make `set` for `caller`, an owner, with one entry in the audit log that it did
-/// `action` to `target`. The outcome has the revision, and says whether anything changed.
+/// Applies `set` for `caller`, who must be an owner, with a single audit entry. The outcome
+/// contains the revision and whether anything changed.
 ///
 /// # Errors
-/// When one of the changes is refused: then none is made, and `index` of the problem is its place.
-/// Documents follow behind the last change.
+/// If any change is rejected, none is applied, and the error's `index` identifies it. Documents are
+/// numbered after the last change.
 pub async fn change_catalog(
     state: &ApiState,
     caller: &Caller,

@@ -1,5 +1,5 @@
-//! Which queries cost most, by their shape. Each node counts its own since it started; values of
-//! filters are in none of it.
+//! Slow query statistics, grouped by query shape. Each node counts its own queries since it
+//! started. Filter values are never recorded.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,31 +11,31 @@ use aerodb_proto::Collection;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// Shapes that a node counts; the one that took least goes for a new one.
+/// Maximum shapes per node. A new shape evicts the one with the least total time.
 const SHAPES_MAX: usize = 500;
-/// Bytes of a shape: one with more is not counted.
+/// Larger shapes are not tracked.
 const SHAPE_BYTES_MAX: usize = 2 << 10;
-/// A query that took at least so long begins the count of its shape.
+/// A shape is tracked once one of its queries takes at least this long.
 const SLOW: Duration = Duration::from_millis(2);
-/// Bounds of durations: each is a fifth above the one before, from 10 µs on.
+/// Histogram buckets start at 10 µs and grow by 20% each.
 const DURATIONS: usize = 96;
 const DURATION_MIN_MS: f64 = 0.01;
 const DURATION_FACTOR: f64 = 1.2;
-/// An index is advised where so many documents are looked at for each that is returned.
+/// An index is recommended if at least this many documents are examined per document returned.
 const LOOKED_AT_MIN: u64 = 10;
 
-/// The queries of one shape.
+/// Timing statistics for one query shape.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct QueryTimes {
-    /// How many there were.
+    /// The number of queries.
     pub calls: u64,
-    /// Their time together.
+    /// Their total duration.
     pub total_ms: f64,
-    /// How many took how long.
+    /// A histogram of their durations.
     durations: Vec<u64>,
-    /// Documents that were looked at, as far as that is known.
+    /// The number of documents examined, where known.
     pub examined: u64,
-    /// Documents or groups that were returned.
+    /// The number of documents or groups returned.
     pub returned: u64,
 }
 
@@ -53,7 +53,7 @@ impl QueryTimes {
         }
     }
 
-    /// Adds what another node has counted.
+    /// Adds another node's statistics.
     pub fn merge(&mut self, other: &Self) {
         self.calls += other.calls;
         self.total_ms += other.total_ms;
@@ -65,7 +65,7 @@ impl QueryTimes {
         }
     }
 
-    /// The time within which 99 of 100 were answered, to a fifth.
+    /// The 99th percentile duration, accurate to 20%.
     pub fn p99_ms(&self) -> f64 {
         let rank = (self.calls as f64 * 0.99).ceil() as u64;
         let mut below = 0;
@@ -77,34 +77,34 @@ impl QueryTimes {
     }
 }
 
-/// The queries of one shape on a node.
+/// One node's statistics for one query shape.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct QueryStatistics {
-    /// The collection that they read.
+    /// The queried collection.
     pub collection: String,
-    /// Their filter, with `?` for each value.
+    /// The filter, with `?` for each value.
     pub filter: String,
-    /// Their order; empty: by id.
+    /// The sort order. Empty means by ID.
     pub order: String,
-    /// The fields that make groups.
+    /// The grouping fields.
     pub group_by: Vec<String>,
-    /// How they are answered now, such as `scan` or `index by_owner`.
+    /// The current plan, such as `scan` or `index by_owner`.
     pub plan: String,
-    /// Since when, milliseconds since the epoch.
+    /// When the current plan was first seen, in milliseconds since the Unix epoch.
     planned_ms: u64,
-    /// The fields of an index that would serve them.
+    /// The fields of a recommended index.
     pub advised_index: Vec<String>,
-    /// Since they have been answered so.
+    /// Statistics under the current plan.
     pub now: QueryTimes,
-    /// As long as they were answered otherwise.
+    /// Statistics under the previous plan.
     pub before: Option<QueryTimes>,
-    /// The plan of that time.
+    /// The previous plan.
     pub plan_before: String,
 }
 
 struct CountedShape {
     statistics: QueryStatistics,
-    /// The indexes with which the plan was made.
+    /// Identifies the indexes that existed when the plan was chosen.
     index_fingerprint: u64,
 }
 
@@ -113,8 +113,8 @@ struct CountedShape {
 pub struct SlowQueries(Mutex<HashMap<(u32, u64), CountedShape>>);
 
 impl SlowQueries {
-    /// Counts a query that was answered, if it was slow or others of its shape were. True: its plan
-    /// is not known, and [`Self::plan`] has to find it out.
+    /// Records a completed query if it was slow or its shape is already tracked. Returns true if
+    /// its plan is unknown and [`Self::plan`] must be called.
     pub(crate) fn count(
         &self,
         (view, collection, query): (&StateView, &Collection, &ListQuery),
@@ -161,7 +161,7 @@ impl SlowQueries {
         true
     }
 
-    /// Finds out how such queries are answered now. It may read from the disk.
+    /// Determines the current plan for this query's shape. This may read from disk.
     pub(crate) fn plan(&self, view: &StateView, collection: &Collection, query: &ListQuery) {
         let plan = plan_of(view, collection, query);
         let advised = query.advised_index();
@@ -180,7 +180,7 @@ impl SlowQueries {
         (known.plan, known.planned_ms) = (plan, now_ms());
     }
 
-    /// All that this node has counted. An index that `view` has is not advised any more.
+    /// Returns this node's statistics, without recommending indexes that already exist in `view`.
     pub fn all(&self, view: &StateView) -> Vec<QueryStatistics> {
         let mut all: Vec<QueryStatistics> =
             self.0.lock().values().map(|shape| shape.statistics.clone()).collect();
@@ -195,8 +195,8 @@ impl SlowQueries {
 }
 
 impl QueryStatistics {
-    /// Adds what another node has counted of the same shape. A node that has not met such a query
-    /// since the indexes changed tells how it was before.
+    /// Adds another node's statistics for the same shape. If that node has not run the query since
+    /// the indexes changed, they count toward the previous plan.
     pub fn merge(&mut self, mut other: Self) {
         if self.planned_ms < other.planned_ms {
             std::mem::swap(self, &mut other);
@@ -215,7 +215,7 @@ impl QueryStatistics {
         }
     }
 
-    /// The index that is missing, if one would help.
+    /// The recommended index, if one would help.
     pub fn missing_index(&self) -> Option<&[String]> {
         let wastes = self.now.examined >= LOOKED_AT_MIN * self.now.returned.max(self.now.calls);
         let is_advised = wastes && !self.advised_index.is_empty();
@@ -223,7 +223,7 @@ impl QueryStatistics {
     }
 }
 
-/// How a query is answered, in two words.
+/// Summarizes a query's plan.
 fn plan_of(view: &StateView, collection: &Collection, query: &ListQuery) -> String {
     let plan = view.explain(collection, query, false, &|| false);
     let chosen = plan.ok().and_then(|plan| plan.candidates.into_iter().find(|way| way.chosen));

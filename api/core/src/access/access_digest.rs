@@ -1,5 +1,5 @@
-//! A digest of what a caller may read, for clients that keep a copy: a changed policy or role
-//! changes no document, and shows here.
+//! A digest of a caller's read access, for clients that keep a local copy. A policy or role change
+//! modifies no document, so clients detect it through this digest.
 
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::filter::Filter;
@@ -10,25 +10,25 @@ use crate::caller::Caller;
 use crate::state::CollectionView;
 use aerodb_api_http::error::Problem;
 
-/// Policies may compare with the time. The digest changes with them at most this often.
+/// Policies can depend on the current time. Time changes the digest at most this often.
 const TIME_STEP_MS: u64 = 60_000;
-/// Characters of a digest: 128 bits.
+/// Length of a digest in hex characters (128 bits).
 const DIGEST_CHARS: usize = 32;
 
-/// What a caller may read of a collection.
+/// A caller's read access to a collection.
 pub struct AccessDigest {
-    /// Differs where the caller may read other documents, or the collection is another one.
+    /// Changes when the set of readable documents changes or the collection is recreated.
     pub digest: String,
-    /// No policy opens the collection to the caller.
+    /// No policy grants the caller access to the collection.
     pub is_closed: bool,
 }
 
 impl DocumentReader<'_> {
-    /// The digest of what `caller` may read of the documents that `filter` matches.
+    /// Computes the digest of `caller`'s read access to the documents that match `filter`.
     ///
-    /// It covers the policies with the caller's values, memberships among them, and the epoch:
-    /// after a restore of the cluster, revisions mean something else. Filters and policies find
-    /// other documents, too, when the schema has other `date-time` fields.
+    /// The digest covers the policies with the caller's values substituted, including memberships.
+    /// It also covers the epoch, because revisions are not comparable across a cluster restore, and
+    /// the schema's `date-time` fields, because they affect what filters and policies match.
     pub async fn access_digest(
         &self,
         caller: &Caller,
@@ -41,7 +41,7 @@ impl DocumentReader<'_> {
             let now_ms = now_ms - now_ms % TIME_STEP_MS;
             let (view, collection) = (view.clone(), collection.clone());
             let (operation, side) = (AccessOperation::Select, PolicySide::Before);
-            // It may read memberships from disk.
+            // This may read memberships from disk.
             let looking = move || view.access(&collection, &who, operation, side, now_ms);
             self.state.fetching(looking).await?
         } else {

@@ -1,4 +1,4 @@
-//! Documents as an assumed caller sees them: for operators who write policies.
+//! Evaluates read access as another caller, so that admins can test policies.
 
 use aerodb_engine::credential::{Principal, SessionUser, USERS};
 use aerodb_engine::filter::Filter;
@@ -12,8 +12,8 @@ use bytes::Bytes;
 use super::DocumentReader;
 use aerodb_api_http::error::Problem;
 
-/// The caller that a policy trial assumes: `"anon"`, the id or the address of a user, or claims as
-/// an access token has them.
+/// Resolves the caller that a policy test impersonates: `"anon"`, a user ID, an email address, or
+/// access token claims.
 pub fn assumed_identity(view: &StateView, caller: &Value) -> Result<Principal, Problem> {
     let wrong = |message: String| Problem::parameter("/caller", message);
     match caller {
@@ -27,7 +27,7 @@ pub fn assumed_identity(view: &StateView, caller: &Value) -> Result<Principal, P
     }
 }
 
-/// The user with this id or address, in a session of its own.
+/// Finds a user by ID or email address and gives them a synthetic session.
 fn named(view: &StateView, name: &str) -> Result<Option<Principal>, Problem> {
     let Some(users) = view.system_collection(USERS.name) else { return Ok(None) };
     let document = match view.get(&users, name)? {
@@ -41,7 +41,7 @@ fn named(view: &StateView, name: &str) -> Result<Option<Principal>, Problem> {
     Ok(Some(Principal::User(SessionUser::assumed(id, document).map_err(QueryError::from)?)))
 }
 
-/// The document of the user with this address.
+/// Finds a user document by email address.
 fn find_by_address(
     view: &StateView,
     users: &proto::Collection,
@@ -54,7 +54,7 @@ fn find_by_address(
     Ok(page.items.into_iter().next())
 }
 
-/// The id of the user with this address.
+/// Finds a user ID by email address.
 pub fn user_with_address(view: &StateView, address: &str) -> Result<Option<String>, Problem> {
     let Some(users) = view.system_collection(USERS.name) else { return Ok(None) };
     let Some(document) = find_by_address(view, &users, address)? else { return Ok(None) };
@@ -64,7 +64,8 @@ pub fn user_with_address(view: &StateView, address: &str) -> Result<Option<Strin
 }
 
 impl DocumentReader<'_> {
-    /// Access of an assumed caller: by `policies`, or by the stored ones.
+    /// Evaluates an impersonated caller's read access under `policies`, or under the stored
+    /// policies.
     pub async fn readable_by(
         &self,
         caller: Value,
@@ -74,7 +75,7 @@ impl DocumentReader<'_> {
         let view = self.reading.view.clone();
         let collection = self.reading.collection.clone();
         let policies = policies.unwrap_or_else(|| collection.policies.clone());
-        // It may read memberships from disk.
+        // This may read memberships from disk.
         let looking = self.state.blocking(move |_| {
             let who = match assumed_identity(&view, &caller) {
                 Ok(who) => who,

@@ -1,4 +1,4 @@
-//! Writes of all documents that match a filter.
+//! Bulk writes: updates and deletes by filter.
 
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::filter::Filter;
@@ -15,35 +15,36 @@ use super::{CallerWriter, DocumentReader};
 use crate::state::{Freshness, FreshnessMode, keep_priority};
 use aerodb_api_http::error::{Code, Problem};
 
-/// Attempts to find the matches when too many documents change meanwhile.
+/// Maximum attempts to find the matching documents when concurrent writes invalidate the search.
 const LOOKS_MAX: usize = 5;
 
-/// Documents that are written by one request.
+/// The documents that a bulk write targets.
 pub struct BulkSelection {
-    /// Which documents are changed.
+    /// Selects the documents to change.
     pub filter: Filter,
     /// The filter as canonical JSON.
     pub text: Bytes,
-    /// Nothing is written if more documents match; 0: without a bound.
+    /// If more documents match, nothing is written. 0 means no limit.
     pub max_affected: u64,
-    /// Only a part of the documents that match.
+    /// Restricts the write to one batch of the matching documents.
     pub part: Option<BulkPart>,
 }
 
-/// Result for many documents.
+/// The result of a bulk write.
 pub struct BulkOutcome {
-    /// Documents that matched.
+    /// The number of documents that matched.
     pub matched: u64,
-    /// Documents that were changed or deleted, those that refer to a deleted one among them.
+    /// The number of documents updated or deleted, including those that referenced a deleted
+    /// document.
     pub modified: u64,
     /// The revision of the last change.
     pub revision: u64,
-    /// Of a part: where the next one begins, if there is one.
+    /// For a batched write, the cursor of the next batch, if any.
     pub next_cursor: Option<Option<String>>,
 }
 
 impl CallerWriter<'_> {
-    /// Changes or deletes all documents that match, at one revision, or none.
+    /// Atomically updates or deletes all matching documents at one revision.
     pub async fn bulk(
         &self,
         collection: &str,
@@ -107,7 +108,7 @@ impl CallerWriter<'_> {
 }
 
 impl DocumentReader<'_> {
-    /// The command that writes what matches here.
+    /// Builds the bulk write command for the documents that match in this snapshot.
     async fn matching(
         &self,
         filter: Filter,
@@ -117,11 +118,12 @@ impl DocumentReader<'_> {
     ) -> Result<Op, Problem> {
         let (view, collection) = (self.reading.view.clone(), self.reading.collection.clone());
         let search_indexes = filter.search_indexes(&collection);
-        // Only these are looked for; decide asks the policies again.
+        // Search only accessible documents. The leader evaluates the policies again when it
+        // decides.
         let wanted = ListQuery { filter: Some(filter), ..ListQuery::of(1) };
         let filter = self.within(&wanted).into_owned().filter.unwrap_or_default();
         let found = self.state.blocking_of(self.caller.as_ref(), move |expired| {
-            // The search is in vain if too much is written meanwhile.
+            // Run at full priority: too many concurrent writes would invalidate the search.
             keep_priority();
             view.matching(&collection, filter, expired)
         });

@@ -1,5 +1,5 @@
-//! A part of a bulk write: of all that match, the next documents by id. So a write of any size
-//! comes to an end, also where what it writes still matches.
+//! Batched bulk writes. Each batch covers the next matching documents in ID order, so a write of
+//! any size terminates even if updated documents still match the filter.
 
 use aerodb_engine::filter::{FieldTest, Filter, FilterCondition};
 use aerodb_engine::json::{FieldPath, Value};
@@ -12,29 +12,29 @@ use super::{CallerWriter, DocumentReader};
 use crate::state::keep_priority;
 use aerodb_api_http::error::{Code, Problem};
 
-/// Prefix of cursors of parts. Cursors of lists do not have it.
+/// The prefix that distinguishes batch cursors from list cursors.
 const CURSOR: &str = "after:";
-/// Of the bytes that one write may change, the part that documents may have before it: a change may
-/// make them longer.
+/// A batch reads at most `transaction_bytes_max` divided by this, because an update can make
+/// documents larger.
 const BYTES_SHARE: usize = 2;
 
-/// Which part is wanted.
+/// The requested batch.
 pub struct BulkPart {
-    /// The last id of the part before.
+    /// The last ID of the previous batch.
     after: Option<String>,
     limit: usize,
 }
 
-/// Where a part ends.
+/// The upper bound of a batch.
 pub(super) struct BulkPartEnd {
-    /// Its last id; none where nothing matches.
+    /// The last ID in the batch, or `None` if nothing matches.
     id: Option<String>,
-    /// More match behind it.
+    /// Whether more documents match after this batch.
     is_followed: bool,
 }
 
 impl BulkPart {
-    /// The next `limit` documents, behind the part whose `next_cursor` is given.
+    /// Selects the next `limit` documents after `cursor`, the previous batch's `next_cursor`.
     pub fn new(limit: usize, cursor: Option<&str>) -> Result<Self, Problem> {
         let after = cursor.map(|cursor| match cursor.strip_prefix(CURSOR) {
             Some(id) if !id.is_empty() => Ok(id.to_owned()),
@@ -46,14 +46,14 @@ impl BulkPart {
         Ok(Self { after: after.transpose()?, limit })
     }
 
-    /// `filter` for documents of this part only.
+    /// Restricts `filter` to this batch's ID range.
     pub(super) fn of(&self, filter: &Filter, end: &BulkPartEnd) -> Result<Filter, Problem> {
         let from = self.after.iter().map(|id| FieldTest::Gt(Value::from(id.as_str())));
         let to = end.id.iter().map(|id| FieldTest::Lte(Value::from(id.as_str())));
         within(filter, from.chain(to).collect())
     }
 
-    /// Where this part ends: after `limit` documents, or as many as one write may change.
+    /// Finds the end of this batch: after `limit` documents, or at the size limit of one write.
     pub(super) async fn end(
         &self,
         documents: &DocumentReader<'_>,
@@ -69,7 +69,8 @@ impl BulkPart {
         let (view, collection) = (reading.view.clone(), reading.collection.clone());
         let bytes_max = state.limits().transaction_bytes_max / BYTES_SHARE;
         let found = state.blocking_of(caller.as_ref(), move |expired| {
-            // As for the search behind it: both are in vain if too much is written meanwhile.
+            // Run at full priority, like the search that follows: concurrent writes can invalidate
+            // both.
             keep_priority();
             let page = view.list(&collection, &query, expired)?;
             let mut bytes = 0;
@@ -87,16 +88,17 @@ impl BulkPart {
 }
 
 impl BulkPartEnd {
-    /// Cursor of the next part.
+    /// The cursor of the next batch.
     pub(super) fn next_cursor(&self) -> Option<String> {
         self.id.as_ref().filter(|_| self.is_followed).map(|id| format!("{CURSOR}{id}"))
     }
 
-    /// Keeps the end equal for every attempt with one idempotency key. A later attempt finds other
-    /// documents, since those of this part have changed. The end is remembered as the answer to a
-    /// write that changes nothing.
+    /// Pins the end of the batch across retries with the same idempotency key. A retry would
+    /// otherwise find different documents, because this batch has already been changed. The end is
+    /// stored as the response to a no-op write.
     ///
-    /// # Errors [`Code::NotFound`] when the last document is gone: the end must be found again.
+    /// # Errors
+    /// [`Code::NotFound`] if the last document was deleted. The caller must find the end again.
     pub(super) async fn remembered(
         self,
         writer: &CallerWriter<'_>,
@@ -125,7 +127,7 @@ impl BulkPartEnd {
     }
 }
 
-/// `filter`, with `tests` of the id.
+/// Adds the ID conditions `tests` to `filter`.
 fn within(filter: &Filter, tests: Vec<FieldTest>) -> Result<Filter, Problem> {
     let mut filter = filter.clone();
     if tests.is_empty() {
@@ -133,7 +135,7 @@ fn within(filter: &Filter, tests: Vec<FieldTest>) -> Result<Filter, Problem> {
     }
     let path = FieldPath::parse("id").map_err(Problem::internal)?;
     let ids = Filter { conditions: vec![FilterCondition::Field { path, tests }] };
-    // A filter names each operator once.
+    // A filter can contain each operator only once.
     let all = filter.conditions.iter_mut().find_map(|condition| match condition {
         FilterCondition::And(filters) => Some(filters),
         _ => None,

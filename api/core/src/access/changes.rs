@@ -1,4 +1,4 @@
-//! Changes of a collection's documents.
+//! Subscriptions to a collection's change feed.
 
 use aerodb_engine::InCollection;
 use aerodb_engine::filter::Filter;
@@ -12,23 +12,23 @@ use crate::state::{ApiState, CollectionView, Freshness, FreshnessMode};
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::headers::ReadRevision;
 
-/// The changes that are asked for.
+/// The parameters of a change feed request.
 pub struct ChangesRequest {
-    /// How fresh the beginning must be.
+    /// The consistency of the initial read.
     pub mode: FreshnessMode,
     /// Only changes after this revision.
     pub since: u64,
-    /// Only changes of documents that match, before or after.
+    /// Only changes to documents that match before or after the change.
     pub filter: Option<Filter>,
-    /// The images of documents that are needed: there may be more.
+    /// The document images that are required. Events may contain more.
     pub images: EventImages,
-    /// Goes on with whatever happens next.
+    /// Whether to keep streaming new changes.
     pub follows: bool,
-    /// Ends after about as many changes.
+    /// The approximate maximum number of changes.
     pub limit: Option<usize>,
 }
 
-/// Follows the changes of `collection`. Also says at which revision it was found.
+/// Subscribes to the changes of `collection`. Also returns the revision at which it was opened.
 pub async fn subscribe(
     state: &ApiState,
     caller: Caller,
@@ -39,7 +39,7 @@ pub async fn subscribe(
     let mut reading =
         state.read_collection(&caller, Freshness { mode, as_of: None }, collection).await?;
     if reading.view.revision() < since {
-        // This node may lag: it waits for the revision, or finds out that the cluster has not
+        // This node may be lagging. Wait for the revision, or confirm that the cluster has not
         // reached it either.
         let freshness = Freshness { mode, as_of: Some(since) };
         reading = state.read_collection(&caller, freshness, collection).await?;
@@ -65,15 +65,15 @@ pub async fn subscribe(
         }),
         view: None,
     };
-    // The feed reads in views of its own: a slow client must not hold back what the storage can
-    // free.
+    // The feed opens its own views, so that a slow client does not block garbage collection.
     Ok((at, state.feed().subscribe(wanted, since)))
 }
 
 impl DocumentReader<'_> {
-    /// About `limit` changes after the revision `since`, up to the revision of this reader.
+    /// Returns about `limit` changes after revision `since`, up to this reader's revision.
     ///
-    /// They are read from its snapshot: [`Self::access_digest`] tells by which rights.
+    /// They are read from this reader's snapshot, so [`Self::access_digest`] describes the
+    /// permissions that were applied.
     pub fn changes(
         &self,
         caller: Caller,

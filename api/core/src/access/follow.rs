@@ -1,5 +1,5 @@
-//! Changes for services with many subscribers: filtered and shown once for all subscribers with
-//! equal filters and rights.
+//! Change subscriptions for services with many subscribers. Each change is filtered and serialized
+//! once for all subscribers with the same filters and permissions.
 
 use std::sync::Arc;
 
@@ -19,24 +19,24 @@ use crate::postgrest_query::{QuerySyntaxError, RowCondition, TableSchema};
 use crate::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
-/// Documents whose changes are wanted.
+/// Selects the changes that a subscriber receives.
 #[derive(Clone, Debug)]
 pub struct ChangeFilter {
     /// `None`: all collections that the caller may read.
     pub collection: Option<String>,
     /// Condition on the documents.
     pub condition: Option<RowCondition>,
-    /// A document that leaves the condition arrives as deleted.
+    /// Whether a document that stops matching the condition is reported as deleted.
     pub tells_exits: bool,
-    /// How changes are shown. Subscribers that want different forms share nothing.
+    /// Identifies the serialization format. Only subscribers with the same format share a group.
     pub form: String,
 }
 
-/// Follows all of `interests` in one order, behind the revision `since`, or from now on. `woken` is
-/// told when there may be something to take.
+/// Subscribes to all `interests` as one ordered stream, starting after revision `since` or, without
+/// it, now. `woken` is notified when events may be available.
 ///
 /// # Errors
-/// When the caller may not read one of the collections, or a condition does not fit it.
+/// If the caller cannot read one of the collections, or a condition is invalid for it.
 pub async fn follow(
     state: &ApiState,
     caller: &Caller,
@@ -46,7 +46,7 @@ pub async fn follow(
 ) -> Result<FollowedChanges, Problem> {
     let freshness = match since {
         Some(revision) => ReadConsistency::AtLeast { revision },
-        // Whatever is acknowledged from now on must come.
+        // Every write acknowledged from now on must be delivered.
         None => ReadConsistency::Linearizable,
     };
     let (view, _) = state.read(caller, freshness).await?;
@@ -75,42 +75,43 @@ pub async fn follow(
     Ok(FollowedChanges { follower, may_change, settled })
 }
 
-/// Where a follower begins that joins at `revision`, by how far readers see each collection. Of a
-/// restore that is under way it gets all, and of other collections nothing earlier.
+/// Computes the starting point of a subscriber that joins at `revision`, from each collection's
+/// settled revision. It receives all changes of a restore in progress, but no earlier changes to
+/// other collections.
 fn from_now_on(revision: u64, reached: &[(u32, u64)]) -> (u64, SettledCollections) {
     let since = reached.iter().map(|(_, reached)| *reached).min().unwrap_or(revision);
     let settled = reached.iter().filter(|(_, reached)| *reached > since);
     (since, SettledCollections { revision, ids: settled.map(|(id, _)| *id).collect() })
 }
 
-/// Collections that no restore was writing to when a follower joined.
+/// The collections that were not being restored when a subscriber joined.
 #[derive(Clone, Debug, Default)]
 pub struct SettledCollections {
-    /// The revision at which it joined.
+    /// The revision at which the subscriber joined.
     revision: u64,
-    /// Their ids; none if there was no restore.
+    /// The collection IDs. Empty if no restore was in progress.
     ids: Vec<u32>,
 }
 
 impl SettledCollections {
-    /// Whether a change of `collection` happened before the follower joined.
+    /// Whether a change to `collection` happened before the subscriber joined.
     pub fn had(&self, collection: u32, revision: u64) -> bool {
         revision <= self.revision && self.ids.contains(&collection)
     }
 }
 
-/// Changes that are followed.
+/// An active subscription to changes.
 pub struct FollowedChanges {
-    /// The member of the groups that it follows.
+    /// The subscriber's membership in its groups.
     pub follower: GroupFollower,
-    /// The caller's access depends on other documents or on the time, so it must be evaluated again
-    /// now and then.
+    /// Whether the caller's access depends on other documents or on the time, and must therefore be
+    /// re-evaluated periodically.
     pub may_change: bool,
-    /// Their earlier changes come, too, and are not wanted.
+    /// Collections whose earlier changes are also delivered and must be skipped.
     pub settled: SettledCollections,
 }
 
-/// Documents of `interest` that `caller` may see.
+/// Resolves `interest` to the collections and documents that `caller` can read.
 async fn sights(
     state: &ApiState,
     view: &Arc<StateView>,
@@ -155,7 +156,7 @@ async fn sights(
     }
 }
 
-/// The documents of a collection that the caller may see; `None`: all.
+/// Returns the filter for the documents that the caller can read, or `None` if all are readable.
 async fn visible(
     state: &ApiState,
     view: &Arc<StateView>,
@@ -171,17 +172,17 @@ async fn visible(
     }
 }
 
-/// Whether the policies of a collection look at other documents, or at the time.
+/// Whether a collection's policies depend on other documents or on the time.
 fn depends(view: &StateView, collection: &Collection) -> bool {
     let names_time = |text: &[u8]| text.windows(TIME.len()).any(|part| part == TIME);
     view.policies_look_elsewhere(collection)
         || collection.policies.iter().any(|policy| names_time(&policy.using))
 }
 
-/// The variable of policies for the time.
+/// The policy variable for the current time.
 const TIME: &[u8] = b"$now";
 
-/// Access of `caller` by the policies of the system collection `name`.
+/// Evaluates the policies of the system collection `name` for `caller`.
 pub async fn system_access(
     state: &ApiState,
     caller: &Caller,
@@ -192,7 +193,7 @@ pub async fn system_access(
     let who = caller.who(&view)?;
     match view.system_collection(name) {
         Some(collection) => {
-            // An insert is asked about the document as it is written.
+            // An insert is checked against the new document.
             let side = if operation == AccessOperation::Insert {
                 PolicySide::After
             } else {
@@ -206,7 +207,8 @@ pub async fn system_access(
     }
 }
 
-/// Whether what they open to `caller` may change with any document.
+/// Whether `caller`'s access to the system collection `name` depends on other documents or the
+/// time.
 pub fn system_access_may_change(
     state: &ApiState,
     caller: &Caller,
@@ -225,7 +227,7 @@ fn wanted(condition: &RowCondition, types: &TableSchema) -> Result<Filter, Probl
     Filter::parse(&filter).map_err(|error| Problem::new(Code::InvalidFilter, error.to_string()))
 }
 
-/// A number that moves with keys, sessions and users: callers may have other rights since.
+/// A counter that changes whenever keys, sessions or users do, which can affect permissions.
 pub fn callers_version(state: &ApiState) -> Result<u64, Problem> {
     let view = state.local()?;
     let systems = [SERVICE_KEYS, CLIENT_KEYS, USERS, SESSIONS];
@@ -233,8 +235,8 @@ pub fn callers_version(state: &ApiState) -> Result<u64, Problem> {
     Ok(collections.map(|collection| view.events_mark(&collection)).sum::<Result<u64, _>>()?)
 }
 
-/// Those of `callers` that have changed since they were admitted, or are not admitted any more, by
-/// what this node has applied.
+/// Returns the `callers` whose identity has changed or become invalid, according to this node's
+/// applied state.
 pub async fn refresh_callers<T: Send + 'static>(
     state: &ApiState,
     callers: Vec<(T, Caller)>,

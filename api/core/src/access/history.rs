@@ -1,4 +1,4 @@
-//! The versions of a document.
+//! The version history of a document.
 
 use aerodb_engine::view::{VersionsPage, VersionsQuery};
 
@@ -8,7 +8,7 @@ use crate::state::{ApiState, CollectionView, Freshness, FreshnessMode};
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::headers::ReadRevision;
 
-/// The versions of a document that `query` asks for, as fresh as asked.
+/// Reads the document versions that `query` selects, at the requested consistency.
 pub async fn history(
     state: &ApiState,
     caller: &Caller,
@@ -18,7 +18,7 @@ pub async fn history(
 ) -> Result<(ReadRevision, VersionsPage), Problem> {
     let page = read(state, caller, collection, mode, &query).await;
     match page {
-        // A cursor from another node may name a revision that this one has yet to reach.
+        // A cursor from another node can refer to a revision that this node has not applied yet.
         Err(problem) if problem.code() == Code::RevisionAhead && query.cursor.is_some() => {
             read(state, caller, collection, FreshnessMode::Linearizable, &query).await
         }

@@ -1,18 +1,18 @@
-//! JSON Patch (RFC 6902): operations on a document, one after the other, all of them or none.
+//! JSON Patch (RFC 6902): a sequence of operations applied atomically to a document.
 //!
-//! Not a crate for `serde_json`: its values forget the order of fields, and reading them rounds
-//! some numbers.
+//! Existing crates use `serde_json` values, which lose field order and round some numbers.
 
 use aerodb_engine::json::Value;
 
 use aerodb_api_http::error::{Code, Problem};
 
-/// Operations of one patch.
+/// Maximum operations in one patch.
 const OPERATIONS_MAX: usize = 1_000;
-/// Values that one patch may copy, at any depth: each copy may hold all copies before it.
+/// Maximum values that one patch can copy, at any depth. Each copy can contain all earlier copies,
+/// so growth is exponential.
 const COPIED_VALUES_MAX: usize = 1 << 20;
 
-/// The operations, in their order.
+/// The operations of a patch, in order.
 #[derive(Debug)]
 pub(super) struct JsonPatch(Vec<JsonPatchOperation>);
 
@@ -32,22 +32,22 @@ enum PatchAction {
     Test(Value),
 }
 
-/// A JSON pointer (RFC 6901): the names and positions that lead to a value.
+/// A JSON Pointer (RFC 6901): the member names and array indexes that lead to a value.
 #[derive(Clone, Debug, PartialEq)]
 struct JsonPointer(Vec<String>);
 
-/// Why an operation cannot be done.
+/// Why an operation failed.
 enum PatchFailure {
-    /// There is nothing at this place.
+    /// The path does not exist.
     Missing(String),
-    /// A `test` does not hold.
+    /// A `test` operation failed.
     Untrue,
-    /// Too much would be copied.
+    /// The patch exceeds the copy limit.
     TooLarge,
 }
 
 impl JsonPatch {
-    /// Reads an array of operations; one by itself is taken for an array of one.
+    /// Parses an array of operations. A single operation is treated as an array of one.
     pub(super) fn parse(value: Value) -> Result<Self, Problem> {
         let operations = match value {
             Value::Array(operations) => operations,
@@ -67,7 +67,7 @@ impl JsonPatch {
         Ok(Self(operations.collect::<Result<_, _>>()?))
     }
 
-    /// `document` after all operations.
+    /// Applies all operations to `document`.
     pub(super) fn apply(&self, mut document: Value) -> Result<Value, Problem> {
         let mut copied = 0;
         for (index, operation) in self.0.iter().enumerate() {
@@ -143,7 +143,7 @@ impl JsonPatchOperation {
         Ok(operation)
     }
 
-    /// Refuses an operation that fails on every document.
+    /// Rejects an operation that would fail on every document.
     fn check(&self) -> Result<(), (&'static str, Code, &'static str)> {
         const SYSTEM: &str = "fields that start with `_` are reserved for the system";
         if let PatchAction::Move(from) = &self.action {
@@ -198,7 +198,7 @@ impl JsonPatchOperation {
     }
 }
 
-/// How many values it is, with all within it. A long text counts as several.
+/// Counts a value and all nested values. A long string counts as several.
 fn values(value: &Value) -> usize {
     match value {
         Value::Array(items) => 1 + items.iter().map(values).sum::<usize>(),
@@ -301,7 +301,7 @@ fn find_mut<'v>(names: &[String], document: &'v mut Value) -> Option<&'v mut Val
     })
 }
 
-/// A position in an array: digits without leading zeros.
+/// Parses an array index: digits without leading zeros.
 fn position(name: &str) -> Option<usize> {
     let is_canonical =
         name == "0" || (!name.starts_with('0') && name.bytes().all(|byte| byte.is_ascii_digit()));
@@ -321,7 +321,7 @@ mod tests {
         patched.map(|document| document.to_string()).map_err(|problem| problem.code())
     }
 
-    /// The examples of RFC 6902, appendix A, and what they leave open.
+    /// The examples from RFC 6902, appendix A, and cases that they do not cover.
     #[test]
     fn json_patch_follows_rfc_6902() {
         for (document, patch, expected) in [

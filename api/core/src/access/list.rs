@@ -1,4 +1,4 @@
-//! Pages of a list.
+//! Paginated lists.
 
 use std::time::Duration;
 
@@ -9,22 +9,21 @@ use crate::caller::Caller;
 use crate::state::{ApiState, Freshness, FreshnessMode};
 use aerodb_api_http::error::{Code, Problem};
 
-/// A list that is asked for.
+/// The parameters of a list request.
 #[derive(Clone, Debug)]
 pub struct ListRequest {
-    /// Filter, order and bounds of the page.
+    /// The filter, sort order and page limits.
     pub query: ListQuery,
-    /// How fresh the read must be.
+    /// The required read consistency.
     pub freshness: Freshness,
-    /// The request names a number of items: a stream then is one page.
+    /// Whether the request has an explicit limit, in which case a stream returns a single page.
     pub limited: bool,
-    /// How long each page may take once it is its turn.
+    /// The timeout for each page, excluding time spent queued.
     pub timeout: Duration,
 }
 
 impl ListRequest {
-    /// The request as a linearizable read, as new as anything acknowledged: for a cursor that this
-    /// node has not caught up with.
+    /// Makes the request linearizable, for a cursor whose revision this node has not applied yet.
     fn caught_up(self) -> Self {
         Self {
             freshness: Freshness { mode: FreshnessMode::Linearizable, ..self.freshness },
@@ -33,7 +32,7 @@ impl ListRequest {
     }
 }
 
-/// The page that `request` asks for, and the snapshot that it was read from.
+/// Reads the requested page. Also returns the snapshot that it was read from.
 pub async fn list<'a>(
     state: &'a ApiState,
     caller: &Caller,
@@ -42,7 +41,7 @@ pub async fn list<'a>(
 ) -> Result<(DocumentReader<'a>, DocumentPage), Problem> {
     let documents = DocumentReader::open(state, caller, request.freshness, collection).await?;
     match documents.page(&request.query, request.timeout).await {
-        // A cursor from another node may name a revision that this one has yet to reach.
+        // A cursor from another node can refer to a revision that this node has not applied yet.
         Err(problem) if problem.code() == Code::RevisionAhead && request.query.cursor.is_some() => {
             let request = request.caught_up();
             let documents =

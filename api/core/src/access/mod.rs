@@ -1,14 +1,12 @@
-//! Documents as a caller may see and change them. Every service reads and writes documents here.
+//! Policy-checked document access. Every service reads and writes documents through this module.
 //!
-//! Nothing here knows HTTP: handlers parse a request before and render the answer afterwards.
+//! This module is independent of HTTP: handlers parse requests and render responses.
 //!
-//! - [`DocumentReader`] is one collection at one revision: get a document, list a page, explain a
-//!   query.
-//! - [`list`], [`history`] and [`PageWalker`] read pages, and go on at a cursor.
-//! - [`subscribe`] follows changes, and [`follow`] does so for many at once.
-//! - [`SystemDocuments`] are those of a service itself.
-//! - [`CallerWriter`] inserts, replaces, patches and deletes, one document, several, or all that
-//!   match.
+//! - [`DocumentReader`] gets, lists and explains queries on one collection at one revision.
+//! - [`list`], [`history`] and [`PageWalker`] read pages and resume from cursors.
+//! - [`subscribe`] streams changes, and [`follow`] shares that work among many subscribers.
+//! - [`SystemDocuments`] reads a service's own system collections.
+//! - [`CallerWriter`] inserts, replaces, patches and deletes documents, by ID or by filter.
 
 mod access_digest;
 mod assumed;
@@ -62,12 +60,12 @@ pub use pages::{ListTotals, PageWalker};
 pub use system::SystemDocuments;
 pub use write::{CallerWriter, WriteResult, new_id};
 
-/// Larger pages can take milliseconds to render, and other requests do not wait for that.
+/// Larger pages can take milliseconds to render, so they are isolated from other requests.
 const ISOLATED_PAGE_BYTES_MIN: usize = 1 << 20;
 
-/// Refuses a caller if no policy of `collection` opens any of `operations` to it. Callers ask
-/// before they read a body, so that strangers cost little. A caller that policies do not bind
-/// passes: it is left to decide.
+/// Rejects the caller unless a policy of `collection` allows at least one of `operations`. Handlers
+/// call this before reading a body, so that unauthorized requests are cheap. Callers that bypass
+/// policies pass here and are checked when the leader decides the write.
 ///
 /// The request is counted against the rate limits for the first of `operations`.
 pub async fn check_open(
@@ -84,7 +82,7 @@ pub async fn check_open(
     }
     match is_open(state, caller, &state.local()?, collection, operations).await {
         Ok(()) => Ok(()),
-        // This node may lag behind a new policy.
+        // This node may not have applied a new policy yet.
         Err(_) => {
             let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
             is_open(state, caller, &view, collection, operations).await
@@ -112,7 +110,8 @@ async fn is_open(
     ))
 }
 
-/// Whether `access` admits a document as it is now. Former versions are shown only then.
+/// Whether `access` allows the current version of a document. Earlier versions are visible only if
+/// it does.
 async fn is_visible_now(
     state: &ApiState,
     (view, collection, access): (&Arc<StateView>, &Arc<proto::Collection>, &DocumentAccess),
@@ -126,20 +125,20 @@ async fn is_visible_now(
     state.fetching(move || view.admits_latest(&access, &collection, &id)).await
 }
 
-/// The documents of one collection at one revision, as a caller may see them.
+/// Reads one collection at one revision, with a caller's policies applied.
 pub struct DocumentReader<'a> {
     state: &'a ApiState,
-    /// Set where the caller has a share of the node's queries.
+    /// Set if the caller's queries count against a per-caller quota.
     caller: Option<Caller>,
     reading: CollectionView,
-    /// The former revision that was asked for.
+    /// The requested historical revision.
     as_of: Option<u64>,
-    /// Set where the audit log tells who reads documents.
+    /// Set if reads of this collection are audited.
     audited: Option<AuditedReader>,
 }
 
 impl<'a> DocumentReader<'a> {
-    /// Opens `collection` for `caller`, as fresh as asked.
+    /// Opens `collection` for `caller` at the requested consistency.
     pub async fn open(
         state: &'a ApiState,
         caller: &Caller,
@@ -161,7 +160,7 @@ impl<'a> DocumentReader<'a> {
         Self { state, caller, reading, as_of: freshness.as_of, audited }
     }
 
-    /// Opens `collection` as a table: where no policy opens it to the caller it is empty.
+    /// Opens `collection` as a table, which appears empty if no policy grants the caller access.
     pub async fn open_table(
         state: &'a ApiState,
         caller: &Caller,
@@ -173,8 +172,8 @@ impl<'a> DocumentReader<'a> {
         Ok(Self::new(state, caller, freshness, reading))
     }
 
-    /// Those documents that the caller may also change or delete, which is refused if nothing opens
-    /// it.
+    /// Opens the documents that the caller can both read and apply `operation` to. Fails if no
+    /// policy allows the operation.
     pub async fn open_for(
         state: &'a ApiState,
         caller: &Caller,
@@ -196,8 +195,8 @@ impl<'a> DocumentReader<'a> {
         Ok(documents)
     }
 
-    /// All documents, also those that policies hide from the caller. What is found may decide a
-    /// write, and no answer shows it.
+    /// Bypasses the caller's policies. The results may be used to decide a write, but must never
+    /// appear in a response.
     #[must_use]
     pub fn beyond_policies(mut self) -> Self {
         (self.reading.access, self.reading.is_bound) = (DocumentAccess::Open, false);
@@ -205,8 +204,9 @@ impl<'a> DocumentReader<'a> {
         self
     }
 
-    /// `query` for documents that the caller may read. A caller that policies bind gets exact
-    /// counts: an estimate would rest on documents that it may not see.
+    /// Restricts `query` to the documents that the caller can read. Callers that are subject to
+    /// policies get exact counts, because an estimate would leak information about hidden
+    /// documents.
     fn within<'q>(&self, query: &'q ListQuery) -> Cow<'q, ListQuery> {
         if !self.reading.is_bound {
             return Cow::Borrowed(query);
@@ -221,12 +221,12 @@ impl<'a> DocumentReader<'a> {
         &self.reading.collection
     }
 
-    /// The revision that is read, and how old it may be.
+    /// The revision being read and its maximum staleness.
     pub fn at(&self) -> ReadRevision {
         self.reading.at
     }
 
-    /// The document `id`, if there is one.
+    /// Returns the document `id`, if it exists.
     pub async fn get(&self, id: &str) -> Result<Option<StoredDocument>, Problem> {
         let found = self.visible(id).await?;
         if let Some(audited) = &self.audited {
@@ -247,19 +247,19 @@ impl<'a> DocumentReader<'a> {
         }
     }
 
-    /// Whether what is read may have changed since.
+    /// Whether this is a historical read of a collection that has changed since.
     fn reads_former_versions(&self) -> bool {
         let CollectionView { view, collection, .. } = &self.reading;
         self.as_of.is_some_and(|revision| view.has_former_versions(collection, revision))
     }
 
-    /// Whether the caller may read the document `id` as it is now.
+    /// Whether the caller can read the current version of document `id`.
     async fn is_visible_now(&self, id: &str) -> Result<bool, Problem> {
         let CollectionView { view, collection, access, .. } = &self.reading;
         is_visible_now(self.state, (view, collection, access), id).await
     }
 
-    /// The documents with these ids, as far as the caller may read them, in the order of `ids`.
+    /// Returns the readable documents among `ids`, in the same order.
     pub async fn get_many(&self, ids: &[String]) -> Result<Vec<Bytes>, Problem> {
         let CollectionView { view, collection, access, .. } = &self.reading;
         let revision = self.as_of.unwrap_or(view.revision());
@@ -313,7 +313,7 @@ impl<'a> DocumentReader<'a> {
         self.state.fetching(find).await
     }
 
-    /// A page of the documents that match. It may take `time` once it is its turn.
+    /// Reads a page of matching documents. `time` is the timeout, excluding time spent queued.
     pub async fn page(&self, query: &ListQuery, time: Duration) -> Result<DocumentPage, Problem> {
         let page = match self.only_id(query) {
             Some(id) => DocumentPage {
@@ -333,8 +333,8 @@ impl<'a> DocumentReader<'a> {
         Ok(page)
     }
 
-    /// The id of the one document that `query` can find, if it asks for nothing else: a get needs
-    /// no plan, and no other thread.
+    /// Returns the ID if `query` is a plain lookup by ID, which needs neither a plan nor a query
+    /// thread.
     fn only_id<'q>(&self, query: &'q ListQuery) -> Option<&'q str> {
         let now = self.reading.view.revision();
         let is_now = |revision| revision == now;
@@ -349,7 +349,7 @@ impl<'a> DocumentReader<'a> {
         query.filter.as_ref().filter(|_| is_plain)?.only_id()
     }
 
-    /// A page, which counts among the slow queries if it is one.
+    /// Reads a page and records it in the slow query statistics.
     async fn measured_page(
         &self,
         query: &ListQuery,
@@ -374,7 +374,7 @@ impl<'a> DocumentReader<'a> {
             let result = view.list_measured(&collection, &query, expired);
             let cost = match &result {
                 Ok((_, cost)) => Some(*cost),
-                // It came to no end: all documents are too many.
+                // The query did not finish, so count it as a full scan.
                 Err(QueryError::OutOfTime { .. } | QueryError::TooExpensive(_)) => {
                     let documents = view.stats(&collection).map_or(0, |stats| stats.documents);
                     Some(QueryCost { examined: documents, ..QueryCost::default() })
@@ -389,7 +389,7 @@ impl<'a> DocumentReader<'a> {
         self.state.blocking_for(self.caller.as_ref(), time, read).await
     }
 
-    /// How a query is answered; with `analyze` it is run too.
+    /// Returns the query plan. With `analyze`, also runs the query.
     pub async fn explain(
         &self,
         query: ListQuery,
@@ -397,7 +397,7 @@ impl<'a> DocumentReader<'a> {
         time: Duration,
     ) -> Result<QueryPlan, Problem> {
         if self.reading.is_bound {
-            // A plan tells how many documents there are, also of those that are hidden.
+            // A plan reveals document counts, including those of hidden documents.
             return Err(Problem::new(
                 Code::Forbidden,
                 "only admins and secret API keys can explain queries",

@@ -1,12 +1,11 @@
-//! How many items the pages of an export have: as many as there is time for.
+//! Adapts the page size of an export to the query timeout.
 
-/// Pages in a row that are read in time before twice as many items are asked for. One that is not
-/// takes all the time of a query, and these about half of it each: a fifth is lost at most where
-/// the same share of the documents matches all along.
+/// Consecutive pages that must succeed before the page size doubles. A page that times out wastes
+/// the whole timeout and a successful one takes about half of it, so at most a fifth of the time is
+/// wasted if matches are evenly distributed.
 const PAGES_BEFORE_MORE: u32 = 8;
 
-/// Items of the next page. Where few documents match there is time for fewer, and behind them
-/// perhaps for all again.
+/// The size of the next page. It shrinks where matches are sparse and grows again afterwards.
 #[derive(Clone, Debug)]
 pub struct PageSize {
     most: usize,
@@ -15,19 +14,19 @@ pub struct PageSize {
 }
 
 impl PageSize {
-    /// Pages of `most` items, as long as there is time for them.
+    /// Starts at the maximum page size, `most`.
     #[must_use]
     pub const fn new(most: usize) -> Self {
         Self { most, now: most, in_time: 0 }
     }
 
-    /// Items to ask for.
+    /// The number of items to request.
     #[must_use]
     pub const fn items(&self) -> usize {
         self.now
     }
 
-    /// A page was read in time.
+    /// Records that a page was read within the timeout.
     pub fn was_read(&mut self) {
         self.in_time += 1;
         if self.in_time >= PAGES_BEFORE_MORE {
@@ -35,8 +34,8 @@ impl PageSize {
         }
     }
 
-    /// There was no time for a page, but there is for one of `items`. False if that says nothing
-    /// new: asking again would end the same way.
+    /// Shrinks the page to `items` after a timeout. Returns false if that is not a smaller valid
+    /// size, in which case a retry would time out again.
     #[must_use]
     pub fn has_time_for(&mut self, items: usize) -> bool {
         let fewer = (1..self.now).contains(&items);

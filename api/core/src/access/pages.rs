@@ -1,4 +1,4 @@
-//! A whole list, page after page: a walk by cursor, at one revision, with one page in memory.
+//! Streams a whole list by cursor at one revision, with one page in memory at a time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,38 +16,38 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::headers::ReadRevision;
 use aerodb_api_http::metrics::GaugeGuard;
 
-/// The pages of a list, all at one revision.
+/// Iterates over the pages of a list at one revision.
 ///
-/// The view of the first page is not kept: the cursor names its revision, and history keeps it
-/// readable. A client that reads slowly must not hold back what the storage can free.
+/// The first page's view is released, so that a slow client does not block garbage collection. The
+/// cursor records the revision, and later pages are read from history.
 pub struct PageWalker {
     state: ApiState,
     caller: Caller,
     collection: Arc<proto::Collection>,
     query: ListQuery,
     size: PageSize,
-    /// The page that is to be sent next.
+    /// The next page to return, if already read.
     page: Option<DocumentPage>,
-    /// One page was asked for, not all.
+    /// Whether only one page was requested.
     limited: bool,
-    /// How long a page may take.
+    /// The timeout for each page.
     timeout: Duration,
-    /// Its place among the open streams.
+    /// Counts this walker as an open stream.
     _open: (StreamPermit, GaugeGuard),
 }
 
-/// Totals known with the first page of a list.
+/// List metadata that is known after the first page.
 pub struct ListTotals {
-    /// The revision that all pages show.
+    /// The revision of all pages.
     pub at: ReadRevision,
-    /// How many documents match, if that was asked.
+    /// The number of matching documents, if requested.
     pub count: Option<u64>,
-    /// Where a list of one page goes on.
+    /// The next cursor, for a single-page list.
     pub next_cursor: Option<String>,
 }
 
 impl PageWalker {
-    /// Reads the first page; errors up to here have a status of their own.
+    /// Reads the first page. Errors at this stage can still set the response status.
     pub async fn begin(
         state: &ApiState,
         caller: &Caller,
@@ -93,7 +93,7 @@ impl PageWalker {
         Ok((pages, head))
     }
 
-    /// Begins these pages again, at `revision`.
+    /// Restarts the list at `revision`.
     pub async fn restart_at(
         self,
         mut request: ListRequest,
@@ -105,7 +105,7 @@ impl PageWalker {
         }
         let (state, caller, collection) =
             (self.state.clone(), self.caller.clone(), self.collection.clone());
-        // Its place is given back before another one is asked for.
+        // Release the stream permit before acquiring another.
         drop(self);
         let (again, _) = Self::begin(&state, &caller, &collection.name, request).await?;
         if again.collection.id != collection.id {
@@ -114,7 +114,7 @@ impl PageWalker {
         Ok(again)
     }
 
-    /// The next page, if there is one.
+    /// Returns the next page, if any.
     pub async fn next(&mut self) -> Result<Option<DocumentPage>, Problem> {
         if let Some(page) = self.page.take() {
             self.query.cursor = page.next_cursor.clone().filter(|_| !self.limited);
@@ -137,10 +137,10 @@ impl PageWalker {
         }
     }
 
-    /// Reads a page when it is this stream's turn.
+    /// Waits for a query permit and reads a page.
     async fn read(&self) -> Result<DocumentPage, Problem> {
         let turn = self.state.query_permit(Some(&self.caller)).await?;
-        // Not before: as long as there is a view, the storage frees nothing that it shows.
+        // Open the view only now, because an open view blocks garbage collection.
         let view = self.state.local()?;
         self.caller.confirm(&view)?;
         let is_there = match self.collection.dropped() {
@@ -154,7 +154,7 @@ impl PageWalker {
         }
         let (collection, mut query) = (self.collection.clone(), self.query.clone());
         if self.caller.is_bound_by_policies() {
-            // Policies may have changed since the page before.
+            // Policies may have changed since the previous page.
             self.state.check_age(&self.caller).await?;
             let who = self.caller.who(&view)?;
             let access =
@@ -180,8 +180,7 @@ impl PageWalker {
     }
 }
 
-/// The problem of a dropped collection. Another one may have its name, but is not the one asked
-/// for.
+/// The error for a dropped collection. It also applies if a new collection has the same name.
 fn dropped(collection: &proto::Collection) -> Problem {
     Problem::new(
         Code::CollectionNotFound,
@@ -189,9 +188,9 @@ fn dropped(collection: &proto::Collection) -> Problem {
     )
 }
 
-/// How many documents the pages behind `first` have. If each page repeats all the work, because
-/// documents are sorted, their ids gathered or groups made, they are as many as fit: otherwise a
-/// long list would be sorted thousands of times.
+/// Chooses the size of the pages after `first`. If every page repeats the whole query (to sort,
+/// collect IDs or group), pages are as large as possible. Otherwise a long list would be sorted
+/// thousands of times.
 async fn items_behind(
     documents: &DocumentReader<'_>,
     query: &ListQuery,
@@ -200,7 +199,7 @@ async fn items_behind(
     let DocumentReader { state, reading, .. } = documents;
     let item_bytes = if query.grouping.is_some() {
         let text = first.items.iter().map(Bytes::len).sum::<usize>() / first.items.len().max(1);
-        // The rows of a page count against `query_bytes_max`, and are much larger than their text.
+        // Rows count against `query_bytes_max`, and take much more memory than their JSON.
         2 * text + 32
     } else {
         let (view, collection) = (reading.view.clone(), reading.collection.clone());

@@ -1,6 +1,5 @@
-//! Changes of a document by a JSON Patch. The log knows none: it is applied here to the document as
-//! it is read, and the result replaces the document, unless that has changed meanwhile. Then
-//! everything is repeated.
+//! Applies a JSON Patch with optimistic concurrency control. The log has no JSON Patch command, so
+//! this module reads the document, patches it and replaces it, and retries if it changed meanwhile.
 
 use std::sync::Arc;
 
@@ -18,21 +17,22 @@ use crate::state::{Freshness, FreshnessMode};
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics;
 
-/// How often a document may change while it is patched.
+/// Maximum attempts when concurrent writes conflict with the patch.
 const ATTEMPTS_MAX: usize = 20;
 /// No document has this revision.
 const NO_REVISION: u64 = u64::MAX;
-/// The merge patch that changes nothing.
+/// A no-op merge patch.
 const NOTHING: &[u8] = b"{}";
 
-/// A document after a patch.
+/// The result of applying a patch.
 enum PatchResult {
     Same,
     Changed(proto::NewDocument),
 }
 
 impl CallerWriter<'_> {
-    /// Applies a JSON Patch (RFC 6902) to a document; with `upsert` to `{}` where there is none.
+    /// Applies a JSON Patch (RFC 6902) to a document. With `upsert`, a missing document is treated
+    /// as `{}`.
     pub async fn json_patch(
         &self,
         collection: &str,
@@ -55,7 +55,7 @@ impl CallerWriter<'_> {
                 }
             };
             match written {
-                // Changed since it was read.
+                // The document changed after it was read; retry.
                 Err(problem) if problem.code() == Code::PreconditionFailed => {}
                 decided => return decided,
             }
@@ -67,8 +67,8 @@ impl CallerWriter<'_> {
         Err(Problem::new(Code::PreparedTooEarly, detail))
     }
 
-    /// Applies the patch to the current document, on the condition that it does not change
-    /// meanwhile.
+    /// Applies the patch to the current document. Also returns the precondition that the document
+    /// is unchanged.
     async fn patched(
         &self,
         collection: &str,
@@ -87,7 +87,7 @@ impl CallerWriter<'_> {
         let revision = found.as_ref().map(|stored| stored.revision);
         check(conditions, revision).map_err(|problem| problem.at(documents.at()))?;
         let (patch, limits, id) = (patch.clone(), self.state.limits().clone(), id.to_owned());
-        // Up to some milliseconds for the largest documents.
+        // This can take several milliseconds for the largest documents.
         let applying = panics::spawn_blocking(move || {
             let before = found
                 .as_ref()
@@ -103,8 +103,8 @@ impl CallerWriter<'_> {
         Ok((patched, Precondition { kind: Some(kind) }))
     }
 
-    /// The answer to a request that cannot be done (any more): the first one, where it was done
-    /// before with this key.
+    /// Returns the stored response if this idempotency key was already used, and `problem`
+    /// otherwise. A patch that succeeded once may no longer apply when it is retried.
     async fn answered(
         &self,
         collection: &str,
@@ -114,7 +114,7 @@ impl CallerWriter<'_> {
         if self.key.is_none() {
             return Err(problem);
         }
-        // Refused unless the key is known.
+        // This precondition always fails, so the write succeeds only as an idempotent replay.
         let never = Precondition { kind: Some(Kind::IfRevision(NO_REVISION)) };
         match self.documents(nothing(collection, id, never)).await {
             Err(refused)
@@ -134,14 +134,14 @@ fn value(found: Option<&StoredDocument>) -> Result<Value, Problem> {
     }
 }
 
-/// Writes nothing, and is answered with the document.
+/// A no-op write that returns the document.
 fn nothing(collection: &str, id: &str, precondition: Precondition) -> Op {
     let (collection, id, preconditions) =
         (collection.to_owned(), id.to_owned(), vec![precondition]);
     Op::Patch(proto::PatchDocument { collection, id, patch: NOTHING.into(), preconditions })
 }
 
-/// Refuses unless all `conditions` hold for a document at `revision`, or for none.
+/// Checks `conditions` against a document at `revision`, or against a missing document.
 fn check(conditions: &[Precondition], revision: Option<u64>) -> Result<(), Problem> {
     let holds = |condition: &Precondition| match &condition.kind {
         Some(Kind::IfRevision(wanted)) => revision == Some(*wanted),

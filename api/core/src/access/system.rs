@@ -1,4 +1,4 @@
-//! Documents of a system collection, as the service reads them that owns it. No policy applies.
+//! Reads a system collection on behalf of the service that owns it. Policies do not apply.
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ use aerodb_api_http::error::Problem;
 pub struct SystemDocuments<'a> {
     state: &'a ApiState,
     view: Arc<StateView>,
-    /// None until something is written to it.
+    /// `None` until the first write creates the collection.
     collection: Option<Arc<proto::Collection>>,
 }
 
 impl<'a> SystemDocuments<'a> {
-    /// As this node has them: it may lag.
+    /// Opens this node's local state, which may be stale.
     pub fn on_this_node(
         state: &'a ApiState,
         collection: &SystemCollection,
@@ -29,7 +29,7 @@ impl<'a> SystemDocuments<'a> {
         Ok(Self::of(state, state.local()?, collection))
     }
 
-    /// With everything that was acknowledged before.
+    /// Opens a linearizable view.
     pub async fn fresh(
         state: &'a ApiState,
         collection: &SystemCollection,
@@ -47,7 +47,7 @@ impl<'a> SystemDocuments<'a> {
         self.view.revision()
     }
 
-    /// A number that moves with every write to the collection.
+    /// A counter that changes with every write to the collection.
     pub fn write_counter(&self) -> Result<u64, Problem> {
         Ok(self
             .collection
@@ -55,7 +55,7 @@ impl<'a> SystemDocuments<'a> {
             .map_or(Ok(0), |collection| self.view.events_mark(collection))?)
     }
 
-    /// The document `id`, if there is one.
+    /// Returns the document `id`, if it exists.
     pub fn get<T: DeserializeOwned>(&self, id: &str) -> Result<Option<T>, Problem> {
         let Some(collection) = &self.collection else { return Ok(None) };
         let found = self.view.get(collection, id)?;
@@ -64,7 +64,7 @@ impl<'a> SystemDocuments<'a> {
             .transpose()
     }
 
-    /// A page of the documents that match.
+    /// Reads a page of matching documents.
     pub async fn list(&self, query: ListQuery) -> Result<DocumentPage, Problem> {
         let (view, collection) = (self.view.clone(), self.collection.clone());
         let revision = view.revision();
@@ -79,7 +79,7 @@ impl<'a> SystemDocuments<'a> {
         self.state.blocking(move |expired| view.list(&collection, &query, expired)).await
     }
 
-    /// Events after the revision `since`: about so many events, and bytes of documents.
+    /// Reads the changes after revision `since`. `events` and `bytes` are approximate limits.
     pub async fn changes(
         &self,
         since: u64,

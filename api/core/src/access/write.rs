@@ -1,4 +1,4 @@
-//! Writes: the cluster decides them, in one order, and says what became of them.
+//! Document writes. The leader orders and decides them, and returns their outcomes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,28 +21,29 @@ use aerodb_api_http::error::{Code, Problem};
 
 /// Writes documents for a caller.
 pub struct CallerWriter<'a> {
-    /// The cluster that decides the write.
+    /// Provides access to the cluster.
     pub state: &'a ApiState,
-    /// The caller whose rights apply.
+    /// The caller whose permissions apply.
     pub caller: &'a Caller,
-    /// With a key, a repeated write happens once and returns the first answer.
+    /// The idempotency key. A retry with the same key returns the original response.
     pub key: Option<proto::IdempotencyKey>,
-    /// The documents as they were written are not needed.
+    /// Whether to omit the written documents from the response.
     pub minimal: bool,
 }
 
-/// Documents that were written.
+/// The result of a write.
 pub struct WriteResult {
     /// The revision of the write.
     pub revision: u64,
-    /// False where everything was there already.
+    /// False if the write changed nothing.
     pub changed: bool,
-    /// The documents as they were written.
+    /// The written documents.
     pub documents: proto::Documents,
 }
 
 impl CallerWriter<'_> {
-    /// Inserts documents, all or none. With `upsert` those whose ids are there are replaced.
+    /// Inserts documents atomically. With `upsert`, existing documents with the same IDs are
+    /// replaced.
     pub async fn insert(
         &self,
         collection: String,
@@ -50,13 +51,13 @@ impl CallerWriter<'_> {
         upsert: bool,
     ) -> Result<WriteResult, Problem> {
         let InsertBody { documents, many } = inserts;
-        // Result of this node's check against the collection's schema.
+        // This node validates the documents against the collection's schema.
         let (schema_version, unfit) = self.state.catalog().checked(&collection, &documents);
         let insert = proto::InsertDocuments { collection, documents, many, schema_version, unfit };
         self.documents(if upsert { Op::Upsert(insert) } else { Op::Insert(insert) }).await
     }
 
-    /// Replaces a document, or creates it.
+    /// Replaces or creates a document.
     pub async fn put(
         &self,
         collection: String,
@@ -76,7 +77,7 @@ impl CallerWriter<'_> {
         .await
     }
 
-    /// Changes a document by a merge patch or update operators. With `upsert` one that is not there
+    /// Updates a document with a merge patch or update operators. With `upsert`, a missing document
     /// is created.
     pub async fn patch(
         &self,
@@ -101,7 +102,7 @@ impl CallerWriter<'_> {
         }
     }
 
-    /// Deletes a document; returns the revision since which it is gone.
+    /// Deletes a document and returns the revision of the deletion.
     pub async fn delete(
         &self,
         collection: &str,
@@ -123,7 +124,7 @@ impl CallerWriter<'_> {
         }
     }
 
-    /// Does several operations, all or none; returns their revision and what became of each.
+    /// Runs a transaction. Returns its revision and the result of each operation.
     pub async fn transact(
         &self,
         transaction: proto::Transaction,
@@ -137,7 +138,7 @@ impl CallerWriter<'_> {
         }
     }
 
-    /// Submits an operation that is answered with documents.
+    /// Submits an operation that returns documents.
     pub(super) async fn documents(&self, op: Op) -> Result<WriteResult, Problem> {
         let outcome = self.submit(op).await?;
         match outcome.result {
@@ -148,23 +149,23 @@ impl CallerWriter<'_> {
         }
     }
 
-    /// Has the cluster decide `op`.
+    /// Submits `op` to the leader.
     pub(super) async fn submit(&self, op: Op) -> Result<proto::Outcome, Problem> {
         let (idempotency, minimal) = (self.key.clone(), self.minimal);
         let command = proto::Command { idempotency, minimal, op: Some(op), ..Default::default() };
         let mut outcome = self.state.submit(self.caller, command).await?;
         if self.caller.is_bound_by_policies() && outcome.documents_mut().next().is_some() {
-            // Boxed, as most requests come with a service key.
+            // Boxed to keep the future small for service keys, which send most requests.
             Box::pin(self.hide(&mut outcome)).await;
         }
         Ok(outcome)
     }
 
-    /// Leaves out the content of documents that the caller may write and not read. The write is
-    /// done: where that cannot be found out, nothing is shown.
+    /// Removes the bodies of documents that the caller can write but not read. The write has
+    /// already committed, so if access cannot be determined, all bodies are removed.
     async fn hide(&self, outcome: &mut proto::Outcome) {
-        // A write that was decided just now shows only what its caller has written, or could read
-        // then: a view that lags may say so. The answer to a repeated request may be older.
+        // A new write returns only what the caller wrote or could read at the time, so a stale view
+        // is sufficient. The response to an idempotent retry may be older.
         if self.key.is_none()
             && let Ok(view) = self.state.local()
             && self.hidden(&view, outcome).await.is_empty()
@@ -186,7 +187,7 @@ impl CallerWriter<'_> {
         }
     }
 
-    /// The positions of the documents that the caller may not read.
+    /// Returns the indexes of the documents that the caller cannot read.
     async fn hidden(&self, view: &Arc<StateView>, outcome: &mut proto::Outcome) -> BTreeSet<usize> {
         let collections: BTreeSet<u32> = outcome.documents_mut().map(|(id, _)| id).collect();
         let mut known = BTreeMap::new();
@@ -203,7 +204,7 @@ impl CallerWriter<'_> {
                 _ => drop(hidden.insert(at)),
             }
         }
-        // Only the answer to a repeated request may have former versions.
+        // Only the response to an idempotent retry can contain earlier versions.
         for (at, collection, id) in visible.into_iter().filter(|_| self.key.is_some()) {
             let Some((collection, access)) = known.get(&collection) else { continue };
             let is_visible = is_visible_now(self.state, (view, collection, access), &id).await;
@@ -226,9 +227,8 @@ impl CallerWriter<'_> {
         Some((collection, access))
     }
 
-    /// Why a document was not changed. One that is not there is missing, whatever was asked of its
-    /// revision: preconditions count only where the request would succeed without them (RFC 9110,
-    /// 13.2.1).
+    /// Reports a failed precondition as "not found" if the document does not exist. Preconditions
+    /// apply only if the request would succeed without them (RFC 9110, 13.2.1).
     async fn or_missing(&self, collection: &str, id: &str, problem: Problem) -> Problem {
         if problem.code() != Code::PreconditionFailed {
             return problem;
@@ -241,13 +241,13 @@ impl CallerWriter<'_> {
         };
         match looking.await {
             Ok((None, at)) => Problem::document_not_found(collection, id).at(at),
-            // It was refused, whatever this read came to.
+            // The write was rejected regardless of this read's result.
             Ok((Some(_), _)) | Err(_) => problem,
         }
     }
 }
 
-/// An id for a document that brings none.
+/// Generates an ID for a document that has none.
 pub fn new_id() -> String {
     Uuid::now_v7().to_string()
 }

@@ -1,7 +1,6 @@
-//! The audit log: sign-ins, and changes of users, permissions, keys, functions, buckets and
-//! collections, each with its actor. An entry is written in the same command as what it records, so
-//! neither is there without the other. `/admin/audit` lists them, and [`verify`] finds entries that
-//! were changed.
+//! The audit log records sign-ins and changes to users, permissions, keys, functions, buckets and
+//! collections, each with its actor. An entry is committed atomically with the change that it
+//! records. `/admin/audit` lists entries, and [`verify`] detects tampering.
 
 mod reads;
 mod redaction;
@@ -21,7 +20,7 @@ pub(crate) use reads::{AuditedReader, DocumentReadLog};
 pub use redaction::{redact_entry, redact_url};
 pub use verify::{AuditFault, AuditVerifier};
 
-/// How long entries are kept.
+/// The retention period of entries.
 pub const AUDIT_SECONDS: u64 = 90 * 86_400;
 /// Entries are kept for 90 days.
 pub const AUDIT: SystemCollection = SystemCollection {
@@ -35,23 +34,23 @@ pub const AUDIT: SystemCollection = SystemCollection {
     history_seconds: 0,
 };
 
-/// An entry.
+/// An audit log entry.
 #[derive(Serialize, Deserialize)]
 struct AuditEntry {
     /// RFC 3339.
     time: String,
     /// Such as `sign_in` or `policy_changed`.
     action: String,
-    /// The caller: `user …`, `anonymous`, or the id of a key.
+    /// The caller: `user …`, `anonymous`, or a key ID.
     actor: String,
-    /// The id or name of the user, key, collection or setting that it was done to.
+    /// The ID or name of the affected user, key, collection or setting.
     target: String,
     /// The change, without secrets.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     detail: Value,
 }
 
-/// `write` with an entry that `caller` did `action` to `target`.
+/// Adds an audit entry to `write`, recording that `caller` performed `action` on `target`.
 pub fn with_audit_entry(
     write: SystemWrite,
     caller: &Caller,
@@ -62,8 +61,7 @@ pub fn with_audit_entry(
     with_audit_entry_by(write, caller.now_ms(), caller.id(), action, target, detail)
 }
 
-/// `write` with an entry that `actor`, which is not the caller of a request, did `action` to
-/// `target`.
+/// Like [`with_audit_entry`], for an `actor` that is not the caller of a request.
 pub fn with_audit_entry_by(
     write: SystemWrite,
     now_ms: u64,
@@ -82,8 +80,7 @@ pub fn with_audit_entry_by(
     Ok(write.insert(&AUDIT, &Uuid::now_v7().to_string(), &entry)?)
 }
 
-/// `command` with an entry that `caller` did `action` to `target`. The command changes collections,
-/// indexes, settings or policies.
+/// Adds an audit entry to a `command` that changes collections, indexes, settings or policies.
 pub fn command_with_audit_entry(
     command: proto::Command,
     caller: &Caller,
@@ -95,8 +92,8 @@ pub fn command_with_audit_entry(
     Ok(proto::Command { audit: Some(entry.message()), ..command })
 }
 
-/// Has the cluster decide `op` for `caller`, with an entry that it did `action` to `target`. It
-/// changes collections, indexes, settings or policies.
+/// Submits `op` for `caller` together with an audit entry. `op` must change collections, indexes,
+/// settings or policies.
 pub async fn write_with_audit_entry(
     state: &ApiState,
     caller: &Caller,
@@ -108,8 +105,8 @@ pub async fn write_with_audit_entry(
     state.submit(caller, command).await
 }
 
-/// Writes an entry for what `caller` has done outside of the order of all writes, such as a
-/// promotion. It stays done if the entry cannot be written: the node's own records have it then.
+/// Audits an action that is not a replicated write, such as a promotion. If the entry cannot be
+/// written, the action stands and is recorded in the node's log instead.
 pub async fn record_action(
     state: &ApiState,
     caller: &Caller,

@@ -1,6 +1,6 @@
-//! Who has read documents of collections that ask for it. Reads are summed by caller and collection
-//! and written a few at a time: an entry for each would make every read a write. A node that dies
-//! loses those of the last seconds.
+//! Read auditing for collections that enable it. Reads are aggregated by caller and collection and
+//! written in batches, because an entry per read would turn every read into a write. A node that
+//! crashes loses the last few seconds of entries.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,29 +19,29 @@ use crate::caller::Caller;
 use crate::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// How long reads are summed.
+/// How long reads are aggregated before they are written.
 const SUMMED_FOR: Duration = Duration::from_secs(5);
-/// Entries of one write.
+/// Maximum entries in one write.
 const ENTRIES_MAX: usize = 100;
-/// Ids of documents that one entry names, at most.
+/// Maximum document IDs in one entry.
 const DOCUMENT_IDS_MAX: usize = 100;
 
-/// What a caller has read of a collection.
+/// One caller's aggregated reads of one collection.
 #[derive(Debug, Default, PartialEq, Serialize)]
 struct DocumentReads {
-    /// How often documents were answered.
+    /// The number of documents returned.
     documents: u64,
-    /// Ids of the first ones.
+    /// The IDs of the first documents returned.
     ids: Vec<String>,
-    /// The caller follows changes.
+    /// Whether the caller subscribed to changes.
     follows: bool,
 }
 
-/// Reads that are not written yet, by caller and collection.
+/// Reads that have not been written yet, by caller and collection.
 #[derive(Default)]
 pub(crate) struct DocumentReadLog(Mutex<HashMap<(String, String), DocumentReads>>);
 
-/// Notes what one caller reads of one collection.
+/// Records one caller's reads of one collection.
 #[derive(Clone)]
 pub(crate) struct AuditedReader {
     caller: Arc<str>,
@@ -49,13 +49,13 @@ pub(crate) struct AuditedReader {
 }
 
 impl AuditedReader {
-    /// For a collection that asks for it.
+    /// Returns `None` unless the collection audits reads.
     pub(crate) fn of(caller: &Caller, collection: &Collection) -> Option<Self> {
         (collection.audit() == AuditScope::ReadsAndWrites)
             .then(|| Self { caller: caller.id().into(), collection: (&*collection.name).into() })
     }
 
-    /// Notes documents that are answered, as they are stored or in parts.
+    /// Records returned documents, whether complete or projected.
     pub(crate) fn note<'a>(
         &self,
         state: &ApiState,
@@ -75,7 +75,7 @@ impl AuditedReader {
         });
     }
 
-    /// Notes that the caller reads the past of the document `id`.
+    /// Records a read of the history of document `id`.
     pub(crate) fn note_history(&self, state: &ApiState, id: &str) {
         self.add(state, |reads| {
             reads.documents += 1;
@@ -85,12 +85,12 @@ impl AuditedReader {
         });
     }
 
-    /// Notes that the caller follows changes of the collection.
+    /// Records a subscription to the collection's changes.
     pub(crate) fn note_following(&self, state: &ApiState) {
         self.add(state, |reads| reads.follows = true);
     }
 
-    /// The first read after a while has all be written a little later.
+    /// The first pending read schedules a delayed flush.
     fn add(&self, state: &ApiState, add: impl FnOnce(&mut DocumentReads)) {
         let (is_first, is_full) = {
             let mut waiting = state.document_reads().0.lock();
@@ -98,7 +98,7 @@ impl AuditedReader {
             let key = (self.caller.to_string(), self.collection.to_string());
             let reads = waiting.entry(key).or_default();
             add(reads);
-            // A page of groups or an empty one tells no document.
+            // Grouped and empty pages reveal no documents.
             if *reads == DocumentReads::default() {
                 let key = (self.caller.to_string(), self.collection.to_string());
                 waiting.remove(&key);
@@ -110,7 +110,7 @@ impl AuditedReader {
             let state = state.clone();
             tokio::spawn(async move {
                 if !is_full {
-                    // A node that stops writes what it has.
+                    // Flush early on shutdown.
                     state.shutdown().run_until_cancelled(sleep(SUMMED_FOR)).await;
                 }
                 if let Err(problem) = write(&state).await {

@@ -1,4 +1,4 @@
-//! Keeps the secrets in webhook URLs from readers of the audit log.
+//! Redacts secrets in webhook URLs from the audit log.
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -20,9 +20,9 @@ fn strip_credentials(url: &str) -> String {
     format!("{scheme}://{}", &rest[authority.rfind('@').map_or(0, |at| at + 1)..])
 }
 
-/// An entry as readers get it. Earlier versions stored whole webhook URLs; the stored entries stay
-/// unchanged, because the hash chain covers them. Owners, who can read the stored entries in a
-/// backup anyway, still get the port and the path.
+/// Redacts an entry for display. Earlier versions stored whole webhook URLs, and stored entries
+/// cannot change because the hash chain covers them. Owners still get the port and the path, since
+/// they can read the stored entries from a backup anyway.
 pub fn redact_entry(stored: Bytes, is_for_owner: bool) -> Result<Bytes, Problem> {
     let mut entry: Value = serde_json::from_slice(&stored).map_err(Problem::internal)?;
     let is_webhook = entry["action"] == "webhook_changed";

@@ -1,21 +1,21 @@
-//! Checks the hash chain of the audit log. Each entry holds the hash of the one before, and the
-//! chain's end that of the newest: so a change of any byte shows.
+//! Verifies the audit log's hash chain. Each entry contains the hash of its predecessor, and the
+//! chain's end contains the hash of the newest entry, so any modification is detected.
 
 use aerodb_engine::audit_chain::audit_entry_hash;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What an entry says of its place.
+/// The fields of an entry that link it into the chain.
 #[derive(Deserialize)]
 struct LinkedEntry {
     sequence: u64,
-    /// The hash of the entry before; the first has none.
+    /// The hash of the previous entry. The first entry has none.
     previous: Option<String>,
-    /// When that one was written, RFC 3339.
+    /// When the previous entry was written, in RFC 3339 format.
     previous_at: Option<String>,
 }
 
-/// The chain's end, as it is stored.
+/// The stored end of the chain.
 #[derive(Deserialize)]
 struct ChainEnd {
     sequence: u64,
@@ -37,51 +37,51 @@ impl AuditFault {
     }
 }
 
-/// An entry that was read.
+/// An entry that has been read.
 #[derive(Clone, Debug)]
 struct CheckedEntry {
     sequence: u64,
     hash: String,
 }
 
-/// Reads the entries in the order of their numbers.
+/// Verifies entries in sequence order.
 pub struct AuditVerifier {
     /// RFC 3339. Entries from before this time may have expired.
     expired_before: String,
-    /// The number with which a chain goes on that was checked up to there.
+    /// The sequence number at which a partial verification resumes.
     begins_at: Option<u64>,
     last: Option<CheckedEntry>,
-    /// The last entry does not say the hash of the one before: either may be the one that was
-    /// changed, and the next entry tells which.
+    /// The last entry's link does not match its predecessor's hash. Either one may have been
+    /// modified; the next entry determines which.
     has_doubtful_link: bool,
     entries: u64,
 }
 
 impl AuditVerifier {
-    /// Begins with the oldest entry, or with the entry `begins_at`, up to which all is well.
+    /// Starts at the oldest entry, or at `begins_at` if the chain is already verified up to there.
     pub fn new(expired_before: String, begins_at: Option<u64>) -> Self {
         Self { expired_before, begins_at, last: None, has_doubtful_link: false, entries: 0 }
     }
 
-    /// How many entries were read.
+    /// The number of entries read.
     pub fn entries(&self) -> u64 {
         self.entries
     }
 
-    /// The number and hash of the last entry.
+    /// The sequence number and hash of the last entry.
     pub fn last(&self) -> Option<(u64, &str)> {
         self.last.as_ref().map(|last| (last.sequence, &*last.hash))
     }
 
-    /// Whether it is certain that all entries but the last are what they were.
+    /// Whether all entries except the last are known to be intact.
     pub fn is_certain(&self) -> bool {
         !self.has_doubtful_link
     }
 
-    /// Reads the next entry, as it is stored.
+    /// Verifies the next stored entry.
     ///
     /// # Errors
-    /// The first entry that is not what it was.
+    /// The first entry that is modified or missing.
     pub fn read(&mut self, body: &[u8]) -> Result<(), AuditFault> {
         let expected = match &self.last {
             Some(last) => Some(last.sequence + 1),
@@ -91,7 +91,7 @@ impl AuditVerifier {
             return Err(AuditFault::new(expected.unwrap_or(1), "the entry cannot be parsed"));
         };
         let hash = audit_entry_hash(body);
-        // Entries expire by their own times, which are not quite in the order of their numbers.
+        // Entries expire by timestamp, and timestamps are not strictly in sequence order.
         let may_lack_previous = entry.sequence == 1
             || entry.previous_at.as_ref().is_some_and(|time| *time < self.expired_before);
         let is_next = match expected {
@@ -112,7 +112,7 @@ impl AuditVerifier {
             }
             self.has_doubtful_link = !is_linked;
         }
-        // The entry with which a part begins was counted in the part before.
+        // The first entry of a resumed verification was already counted.
         let is_counted = self.last.is_none() && self.begins_at == Some(entry.sequence);
         self.entries += u64::from(!is_counted);
         self.last = Some(CheckedEntry { sequence: entry.sequence, hash });
@@ -153,8 +153,8 @@ impl AuditVerifier {
         }
     }
 
-    /// Names the entry that was changed, if one was: the last one if the next does not know it
-    /// either, otherwise the one before.
+    /// Reports the modified entry after a broken link: the last entry if its successor's link is
+    /// also broken, and otherwise its predecessor.
     fn resolve_doubt(&mut self, last_is_known: Option<bool>) -> Result<(), AuditFault> {
         match self.last.as_ref().filter(|_| self.has_doubtful_link) {
             Some(last) if last_is_known == Some(false) => {

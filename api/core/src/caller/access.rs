@@ -1,9 +1,8 @@
-//! Access rules of routes. Handlers declare them in their descriptions; the router and the fast
-//! path ask the same table.
+//! Route authorization. Handlers declare their access rules in their OpenAPI descriptions, and the
+//! router and the fast path use the same table.
 //!
-//! `security(("bearer" = ["user", "scoped"]))` opens a route to users and to scoped keys, and
-//! `security((), …)` to callers without a credential as well. A handler that says nothing is for
-//! admins and the service key.
+//! `security(("bearer" = ["user", "scoped"]))` allows users and scoped keys, and `security((), …)`
+//! also allows anonymous callers. By default, only admins and the service key are allowed.
 
 use std::collections::HashMap;
 
@@ -15,28 +14,28 @@ use utoipa::openapi::{OpenApi, SecurityRequirement};
 use super::operators;
 use aerodb_api_http::error::{Code, Problem};
 
-/// Callers that a route is open to, beside admins and the service key.
+/// The callers that can use a route, in addition to admins and the service key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RouteAccess {
     /// Callers without a credential, or with a publishable key.
     pub anonymous: bool,
-    /// Signed-in users, whatever their role.
+    /// Signed-in users with any role.
     pub user: bool,
-    /// Scoped keys: for the collections and operations that they name.
+    /// Scoped keys, within the collections and operations of their scope.
     pub scoped: bool,
-    /// Operators beside owners, by their roles.
+    /// The admin roles that are allowed in addition to owners.
     pub operators: &'static [OperatorRole],
-    /// It tells how the cluster is, which is asked for when there is no leader: then operators are
-    /// admitted by what this node knew last.
+    /// The route reports cluster status, which is needed when there is no leader. Admins are then
+    /// authorized against this node's last known state.
     pub without_leader: bool,
 }
 
 impl RouteAccess {
-    /// Open to every caller.
+    /// Allows every caller.
     pub const OPEN: Self =
         Self { anonymous: true, user: true, scoped: true, operators: &[], without_leader: false };
 
-    /// Refuses a caller that the route is not open to.
+    /// Rejects a caller that cannot use the route.
     pub fn check(self, who: &Principal) -> Result<(), Problem> {
         let admitted = match who {
             Principal::Anonymous => self.anonymous,
@@ -74,7 +73,7 @@ impl RouteAccess {
         self.user || self.operators.contains(&OperatorRole::Developer)
     }
 
-    /// Whether no other operator than owners may call the route.
+    /// Whether owners are the only admins who can call the route.
     pub(super) fn is_for_owners(self) -> bool {
         self.is_for_operators() && self.operators.is_empty()
     }
@@ -88,9 +87,9 @@ impl RouteAccess {
         operation.security.iter().flatten().fold(begin, |access, one| access.with(one))
     }
 
-    /// Opens the route to the callers that an entry of `security` names, too.
+    /// Also allows the callers named in one `security` requirement.
     fn with(mut self, requirement: &SecurityRequirement) -> Self {
-        // Its members are private, and not in what it is written as.
+        // Its fields are private, so read them from its serialized form.
         let schemes = serde_json::to_value(requirement).unwrap_or_default();
         let schemes = schemes.as_object().cloned().unwrap_or_default();
         self.anonymous |= schemes.is_empty();
@@ -106,14 +105,14 @@ impl RouteAccess {
     }
 }
 
-/// The problem of an anonymous caller on a route that needs a credential.
+/// The error for an anonymous caller on a route that requires a credential.
 fn unidentified() -> Problem {
     let detail = "this route requires an access token or a service key in `Authorization: Bearer \
                   <key>`; a publishable key is not sufficient";
     Problem::new(Code::Unauthorized, detail)
 }
 
-/// The problem of an admin on a route for operators.
+/// The error for an admin whose role or MFA status does not allow the route.
 fn unfit_operator(user: &SessionUser) -> Problem {
     match (user.operator, user.factor) {
         (Some(role), _) => Problem::new(
@@ -133,7 +132,7 @@ fn unfit_operator(user: &SessionUser) -> Problem {
     }
 }
 
-/// Access rules of each route, by its template and method.
+/// The access rules of each route, by path template and method.
 #[derive(Debug, Default)]
 pub struct AccessTable(HashMap<String, Vec<(Method, RouteAccess)>>);
 
@@ -147,8 +146,8 @@ impl AccessTable {
         self
     }
 
-    /// Opens the route `path` to the callers that `other` is open to. Methods that `path` has
-    /// already keep their rules.
+    /// Copies the access rules of `other` to `path`. Methods that `path` already has keep their
+    /// rules.
     #[must_use]
     pub fn with_alias(mut self, path: &str, other: &str) -> Self {
         let copied = self.0.get(other).cloned().unwrap_or_default();
@@ -161,7 +160,7 @@ impl AccessTable {
         self
     }
 
-    /// Access rules of the route; one that is not listed is for admins and the service key.
+    /// Returns a route's access rules. Unlisted routes allow only admins and the service key.
     pub fn access(&self, path: &str, method: &Method) -> RouteAccess {
         let methods = self.0.get(path).map_or(&[][..], Vec::as_slice);
         methods
@@ -171,7 +170,7 @@ impl AccessTable {
             .unwrap_or_default()
     }
 
-    /// Every route that is listed.
+    /// Iterates over all listed routes.
     pub fn routes(&self) -> impl Iterator<Item = (&str, &Method)> {
         self.0.iter().flat_map(|(path, methods)| {
             methods.iter().map(move |(method, _)| (path.as_str(), method))

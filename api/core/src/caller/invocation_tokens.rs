@@ -1,7 +1,8 @@
 //! Invocation tokens: what a function receives instead of its caller's credential.
 //!
 //! The node that runs the function keeps the token in memory until the invocation ends. The token
-//! names that node, so other nodes ask it. Nothing is written to the log.
+//! identifies that node, so other nodes can ask it to verify the token. Nothing is written to the
+//! log.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ pub const NODE_CLAIM: &str = "aerodb_node";
 const TOPIC: &str = "invocation-tokens";
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// What a token stands for.
+/// The permissions that a token grants.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct InvocationGrant {
     key_id: String,
@@ -41,13 +42,13 @@ pub struct InvocationGrant {
 }
 
 impl InvocationGrant {
-    /// The rights of `caller`, or only those of them that a developer has too.
+    /// Grants the permissions of `caller`, optionally limited to those of a developer.
     pub fn new(caller: proto::Caller, is_limited_to_developer: bool, until_ms: u64) -> Self {
         let proto::Caller { key_id, client_key_id, session_id, operates: _ } = caller;
         Self { key_id, client_key_id, session_id, is_limited_to_developer, until_ms }
     }
 
-    /// The identity of the grant in `view`: it ends with the caller's key or session.
+    /// Resolves the grant in `view`. It is valid only as long as the caller's key or session is.
     pub(crate) fn identify(&self, state: &ApiState, view: &StateView) -> Result<Identity, Problem> {
         let Self { key_id, client_key_id, session_id, .. } = self.clone();
         let caller = proto::Caller { key_id, client_key_id, session_id, operates: false };
@@ -92,7 +93,7 @@ impl InvocationToken {
         Self { text, grants }
     }
 
-    /// The token as requests carry it.
+    /// The token string to send in requests.
     pub fn as_str(&self) -> &str {
         &self.text
     }

@@ -1,8 +1,8 @@
-//! The keys that sign access tokens and refresh tokens. They are one document of a system
-//! collection, the same for all nodes; the first node that needs it writes it.
+//! The keys that sign access tokens and refresh tokens. They are stored in one system document,
+//! which the first node that needs it creates.
 //!
-//! An access token proves which session asks, and nothing more: its user, and what this user may
-//! do, are read from documents (`aerodb_engine::credential`).
+//! An access token only identifies a session. The user and their permissions are read from
+//! documents (`aerodb_engine::credential`).
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -33,28 +33,27 @@ const AUTH_KEYS: SystemCollection =
     SystemCollection { name: "_auth_keys", indexes: &[], history_seconds: 0 };
 const ID: &str = "keys";
 
-/// Tokens whose signatures are known to be right.
+/// Maximum entries in the cache of verified tokens.
 const VERIFIED_MAX: usize = 10_000;
-/// By how much clocks of nodes may differ, seconds: a token is good for that much longer.
+/// Tolerated clock skew between nodes. Tokens remain valid this long after they expire.
 const LEEWAY_SECONDS: u64 = 5;
-/// For how long a new key is published before it signs, so that clients with a cached list have it
-/// by then.
+/// How long a new key is published before it is used, so that clients can refresh a cached JWKS.
 const PUBLISHED_BEFORE_MS: u64 = 15 * 60 * 1_000;
-/// Secrets before the current one that still count.
+/// The number of previous secrets that remain valid.
 const FORMER_SECRETS_MAX: usize = 2;
 
 type HmacSha256 = Hmac<Sha256>;
 
-/// The document.
+/// The stored key set.
 #[derive(Clone, Serialize, Deserialize)]
 struct KeySetDocument {
     signing: Vec<StoredKey>,
-    /// Base64. It makes refresh tokens, mailed links and signed URLs.
+    /// The base64 secret that signs refresh tokens, email links and signed URLs.
     refresh_secret: String,
-    /// The secrets before it, the newest first: what they have made is still good.
+    /// Previous secrets, newest first. Their signatures remain valid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     former_secrets: Vec<String>,
-    /// The epoch of the state that the keys were made in: a restored cluster makes new ones.
+    /// The state epoch in which the keys were created. A restored cluster rotates its keys.
     #[serde(default, skip_serializing_if = "is_first")]
     epoch: u64,
     #[serde(rename = "_revision", default, skip_serializing)]
@@ -70,7 +69,7 @@ struct StoredKey {
     kid: String,
     /// PKCS #8, base64.
     private: String,
-    /// From then on it signs, if no later one does.
+    /// The key signs from this time until a newer key takes over.
     signs_from_ms: u64,
 }
 
@@ -91,26 +90,25 @@ impl TokenClaims {
         !self.session_id.is_empty() || self.invocation_node.is_some()
     }
 
-    /// When the token ends, milliseconds since the epoch.
+    /// The expiry time, in milliseconds since the Unix epoch.
     pub(crate) fn until_ms(&self) -> u64 {
         self.exp.saturating_mul(1_000)
     }
 }
 
-/// The keys as this node knows them.
+/// This node's cached key set.
 #[derive(Default)]
 pub struct KeySetCache(ArcSwapOption<KeySet>);
 
-/// All keys, ready for use.
+/// A parsed key set.
 pub struct KeySet {
     stored: KeySetDocument,
     signing: Vec<SigningKey>,
-    /// The current one is the first.
+    /// The current secret comes first.
     secrets: Vec<Vec<u8>>,
-    /// Tokens with a right signature, and what they say: to check one takes a tenth of a
-    /// millisecond.
+    /// Caches the claims of verified tokens, because verifying a signature takes about 0.1 ms.
     verified: Mutex<HashMap<Box<str>, TokenClaims>>,
-    /// The public halves as text, once a function has needed them.
+    /// The serialized JWKS, cached when a function first needs it.
     published_text: OnceLock<String>,
 }
 
@@ -122,12 +120,12 @@ struct SigningKey {
     published: Jwk,
 }
 
-/// Which token of a session a refresh token is.
+/// The contents of a refresh token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RefreshToken {
     /// The session that the token renews.
     pub session: Uuid,
-    /// How many tokens the session had before.
+    /// The number of earlier tokens in the session.
     pub counter: u64,
 }
 
@@ -162,7 +160,7 @@ impl SigningKey {
 }
 
 impl KeySet {
-    /// New keys that no cluster has stored, for tests.
+    /// Generates keys without storing them, for tests.
     pub fn unstored() -> Result<Self, Problem> {
         let signing = vec![StoredKey::generate(0)?];
         Self::of(KeySetDocument { revision: 1, ..KeySetDocument::new(signing, [7; 32], 0) })
@@ -178,7 +176,7 @@ impl KeySet {
         Ok(Self { stored, signing, secrets, verified: Mutex::default(), published_text })
     }
 
-    /// An access token with these claims.
+    /// Signs an access token with these claims.
     pub fn sign(&self, claims: &impl Serialize, now_ms: u64) -> Result<String, Problem> {
         let in_use = self
             .signing
@@ -192,8 +190,8 @@ impl KeySet {
         jsonwebtoken::encode(&header, claims, &key.private).map_err(Problem::internal)
     }
 
-    /// Claims of `token`, if one of these keys has signed it and it has not expired. `None` if none
-    /// of them has signed it.
+    /// Verifies `token` and returns its claims, or an error if it is invalid or expired. Returns
+    /// `None` if it does not refer to one of these keys.
     pub fn verify(&self, token: &str, now_seconds: u64) -> Option<Result<TokenClaims, Problem>> {
         let known = self.verified.lock().get(token).cloned();
         let claims = match known {
@@ -201,7 +199,7 @@ impl KeySet {
             None => {
                 let kid = jsonwebtoken::decode_header(token).ok()?.kid?;
                 let key = self.signing.iter().find(|key| key.kid == kid)?;
-                // Whether its time is over is asked each time, below.
+                // Expiry is checked below, on every use.
                 let mut validation = Validation::new(Algorithm::ES256);
                 validation.validate_exp = false;
                 validation.set_audience(&[AUDIENCE]);
@@ -228,9 +226,9 @@ impl KeySet {
         Some(Ok(claims))
     }
 
-    /// Publishes a new key, which signs from a quarter of an hour later on. The one that signs
-    /// until then is kept, and the one before it for the tokens that it signed. `None`: a new one
-    /// is published already.
+    /// Publishes a new key that starts signing 15 minutes later. The current key and its
+    /// predecessor are kept to verify existing tokens. Returns `None` if a new key is already
+    /// pending.
     pub(crate) fn rotate(&self, now_ms: u64) -> Result<Option<SystemWrite>, Problem> {
         let mut stored = self.stored.clone();
         match stored.rotate_signing(now_ms)? {
@@ -239,16 +237,16 @@ impl KeySet {
         }
     }
 
-    /// Makes a new secret. What the former ones have made stays good, unless they are `revoked`:
-    /// then all sessions, mailed links and signed URLs end.
+    /// Rotates the secret. Earlier signatures remain valid unless `is_revoked` is set, which
+    /// invalidates all sessions, email links and signed URLs.
     pub(crate) fn rotate_secret(&self, is_revoked: bool) -> Result<SystemWrite, Problem> {
         let mut stored = self.stored.clone();
         stored.rotate_secret(is_revoked);
         stored.replacing()
     }
 
-    /// Keys of a cluster that was restored from a backup of another: what it issues is worth
-    /// nothing there.
+    /// Rotates the keys after a restore, so that tokens issued here are not valid in the source
+    /// cluster.
     pub(crate) fn after_restore(&self, epoch: u64, now_ms: u64) -> Result<SystemWrite, Problem> {
         let mut stored = KeySetDocument { epoch, ..self.stored.clone() };
         stored.rotate_signing(now_ms)?;
@@ -256,24 +254,24 @@ impl KeySet {
         stored.replacing()
     }
 
-    /// Whether the keys were made in this epoch of the state.
+    /// Whether the keys were created in this state epoch.
     pub(crate) fn are_of(&self, epoch: u64) -> bool {
         self.stored.epoch == epoch
     }
 
-    /// `/.well-known/jwks.json`: the public halves, also of keys that do not sign yet.
+    /// The JWKS for `/.well-known/jwks.json`, including keys that do not sign yet.
     pub fn published(&self) -> serde_json::Value {
         let keys: Vec<_> = self.signing.iter().map(|key| &key.published).collect();
         serde_json::json!({ "keys": keys })
     }
 
-    /// [`Self::published`] as text: each call of a function gets it.
+    /// [`Self::published`] as a string, which is passed to every function invocation.
     pub fn published_text(&self) -> &str {
         self.published_text.get_or_init(|| self.published().to_string())
     }
 
-    /// The text of a refresh token. It is computed, not stored, so a client whose answer was lost
-    /// can have it again.
+    /// Encodes a refresh token. It is derived instead of stored, so it can be issued again if the
+    /// response was lost.
     pub fn refresh_token(&self, token: RefreshToken) -> String {
         let mut bytes = token.named().to_vec();
         let mac = refresh_mac(&self.secrets[0], token);
@@ -281,7 +279,7 @@ impl KeySet {
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
-    /// The refresh token that `text` is, if it is one of ours.
+    /// Decodes and verifies a refresh token.
     pub fn read_refresh_token(&self, text: &str) -> Option<RefreshToken> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok().filter(|bytes| bytes.len() == 40)?;
         let token = RefreshToken {
@@ -294,18 +292,18 @@ impl KeySet {
         self.secrets.iter().any(is_made_by).then_some(token)
     }
 
-    /// A digest of `text` that only this cluster can make, in hexadecimal digits.
+    /// Returns a hex-encoded HMAC of `text` under the cluster's secret.
     pub fn keyed_digest(&self, purpose: &str, text: &str) -> String {
         digest(&self.secrets[0], purpose, text)
     }
 
-    /// That digest by the current secret, and by the former ones that still count.
+    /// Returns the HMAC under the current secret and under each previous secret that is still
+    /// valid.
     pub fn keyed_digests(&self, purpose: &str, text: &str) -> Vec<String> {
         self.secrets.iter().map(|secret| digest(secret, purpose, text)).collect()
     }
 
-    /// Whether `digest` is that of `text`, also by a former secret. The time that it takes tells
-    /// nothing of the right one.
+    /// Compares `given` with the HMAC of `text` under each valid secret, in constant time.
     pub fn is_keyed_digest(&self, purpose: &str, text: &str, given: &str) -> bool {
         let is_right = |secret: &Vec<u8>| {
             bool::from(digest(secret, purpose, text).as_bytes().ct_eq(given.as_bytes()))
@@ -320,7 +318,7 @@ impl KeySetDocument {
         Self { signing, refresh_secret, former_secrets: Vec::new(), epoch, revision: 0 }
     }
 
-    /// False if a new key is published already.
+    /// Returns false if a new key is already pending.
     fn rotate_signing(&mut self, now_ms: u64) -> Result<bool, Problem> {
         if self.signing.iter().any(|key| key.signs_from_ms > now_ms) {
             return Ok(false);
@@ -338,7 +336,7 @@ impl KeySetDocument {
         self.former_secrets.truncate(if is_revoked { 0 } else { FORMER_SECRETS_MAX });
     }
 
-    /// Writes these keys in the place of those that they were made of.
+    /// Builds a write that replaces the stored key set, provided that it has not changed.
     fn replacing(&self) -> Result<SystemWrite, Problem> {
         let unchanged = Condition::IfRevision(self.revision);
         Ok(SystemWrite::new().put(&AUTH_KEYS, ID, self)?.when(unchanged))
@@ -346,7 +344,7 @@ impl KeySetDocument {
 }
 
 fn hmac(secret: &[u8]) -> HmacSha256 {
-    // Any length of key will do.
+    // HMAC accepts keys of any length.
     HmacSha256::new_from_slice(secret).unwrap_or_else(|_| unreachable!())
 }
 
@@ -375,7 +373,7 @@ impl RefreshToken {
 }
 
 impl KeySetCache {
-    /// The keys that `view` has.
+    /// Returns the key set stored in `view`.
     pub fn of(&self, view: &StateView) -> Result<Option<Arc<KeySet>>, Problem> {
         let Some(collection) = view.system_collection(AUTH_KEYS.name) else { return Ok(None) };
         let Some(found) = view.get(&collection, ID)? else { return Ok(None) };
@@ -391,7 +389,7 @@ impl KeySetCache {
     }
 }
 
-/// Writes the first keys, unless there are some. `epoch` is that of the state.
+/// Builds a write that creates the initial keys for state `epoch`. It fails if keys already exist.
 pub fn create(epoch: u64) -> Result<SystemWrite, Problem> {
     let stored = KeySetDocument::new(vec![StoredKey::generate(0)?], rand::random(), epoch);
     Ok(SystemWrite::new().insert(&AUTH_KEYS, ID, &stored)?)
@@ -419,7 +417,7 @@ mod tests {
         let (ours, theirs) = (keys(&[0]), keys(&[0]));
         let token = ours.sign(&claims(), 0).unwrap();
         for _ in 0..2 {
-            // The second time it is known.
+            // The second verification hits the cache.
             assert_eq!(ours.verify(&token, 1_000).unwrap().unwrap().session_id, "s");
         }
         assert!(ours.verify(&token, 1_006).unwrap().is_err(), "expired");
@@ -427,7 +425,7 @@ mod tests {
         let mut audience = claims();
         audience["aud"] = "others".into();
         assert!(ours.verify(&ours.sign(&audience, 0).unwrap(), 0).unwrap().is_err());
-        // With our key's name, and another signature, or none.
+        // Our key ID with a wrong or missing signature.
         let parts: Vec<&str> = token.split('.').collect();
         let other = ours.sign(&audience, 0).unwrap();
         let header = |header: serde_json::Value| URL_SAFE_NO_PAD.encode(header.to_string());

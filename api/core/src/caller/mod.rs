@@ -1,9 +1,8 @@
-//! The caller of a request: a service key, a scoped or publishable key, or the access token of a
-//! user. `Authorization: Bearer <key>` decides; `apikey: <key>` counts only without it.
+//! The caller of a request: a service key, a scoped or publishable key, or a user's access token.
+//! `Authorization: Bearer <key>` takes precedence over `apikey: <key>`.
 //!
-//! The caller is looked up three times, each for its own reason: here, so that strangers cost
-//! nothing; in the view that answers a read ([`Caller::confirm`]); and at the write's place in the
-//! order of all writes (decide).
+//! The caller is checked three times: on arrival, so that unauthorized requests are cheap; in the
+//! view that serves a read ([`Caller::confirm`]); and when the leader decides a write.
 
 mod access;
 pub(crate) mod invocation_tokens;
@@ -37,40 +36,40 @@ pub use invocation_tokens::{
 };
 pub use keys::{AUDIENCE, KeySet, KeySetCache, RefreshToken, TokenClaims, create as create_keys};
 
-/// Bytes of a key that are looked at.
+/// Maximum length of an API key.
 pub const KEY_BYTES_MAX: usize = 1_024;
-/// How old what a node knows of a caller's rights may be.
+/// Maximum staleness of the state that a node uses to authorize a caller.
 pub(crate) const RIGHTS_AGE_MAX: Duration = Duration::from_secs(5);
-/// Bytes of an access token: it carries the user's metadata.
+/// Maximum length of an access token, which includes the user's metadata.
 const TOKEN_BYTES_MAX: usize = 16 << 10;
 
-/// A caller that the route admits. Cheap to clone.
+/// A caller that is authorized for the route. Cheap to clone.
 #[derive(Clone)]
 pub struct Caller {
     known: Arc<Identity>,
     access: RouteAccess,
-    /// Where an anonymous caller is: the network that is counted as one.
+    /// The client network of an anonymous caller, used for quotas.
     network: Option<IpAddr>,
     meter: RequestMeter,
 }
 
-/// Marks a request that this process makes for a caller that it knows already. No request that
-/// comes over a connection has one.
+/// Marks an internal request from an already authenticated caller. Requests from the network never
+/// have this extension.
 #[derive(Clone)]
 pub struct Preauthenticated(pub Arc<Identity>);
 
-/// The caller that a credential stands for.
+/// The identity behind a credential.
 pub struct Identity {
-    /// As commands name it.
+    /// The caller as recorded in commands.
     identity: proto::Caller,
     /// Identity to which cursors are bound.
     id: Arc<str>,
     who: Principal,
-    /// Where that was so: epoch and revision.
+    /// The epoch and revision at which the identity was resolved.
     valid_at: (u64, u64),
-    /// When an access token ends.
+    /// When the access token expires.
     until_ms: Option<u64>,
-    /// The cluster's time.
+    /// The cluster clock.
     clock: Arc<dyn Clock>,
     /// Set for requests of a function that a developer deployed.
     limit: Option<RightsLimit>,
@@ -78,7 +77,7 @@ pub struct Identity {
     is_invocation: bool,
 }
 
-/// How the rights of a request are limited because a developer deployed the function that sends it.
+/// A restriction on requests from a function that a developer deployed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RightsLimit {
     /// The function's own service key: everything that is not reserved for owners.
@@ -88,8 +87,8 @@ enum RightsLimit {
 }
 
 impl Identity {
-    /// The caller that `identity` names in `view`; a problem when there is none. An access token
-    /// ends at `until_ms` of the cluster's time, which `clock` tells.
+    /// Resolves `identity` in `view`, or fails if it is not valid. An access token expires at
+    /// `until_ms` according to `clock`, the cluster clock.
     pub fn of(
         identity: proto::Caller,
         until_ms: Option<u64>,
@@ -117,22 +116,22 @@ impl Identity {
 }
 
 impl Identity {
-    /// As commands name it.
+    /// The caller as recorded in commands.
     pub fn identity(&self) -> &proto::Caller {
         &self.identity
     }
 
-    /// The id of the caller, as records and the audit log name it.
+    /// The caller ID used in logs and the audit log.
     pub(crate) fn shared_id(&self) -> &Arc<str> {
         &self.id
     }
 
-    /// Whether the credential is an invocation token, which can end at any revision.
+    /// Whether the credential is an invocation token, which can expire without a revision change.
     pub(crate) fn is_invocation(&self) -> bool {
         self.is_invocation
     }
 
-    /// The same for functions that a developer has deployed: without what only owners may do.
+    /// Returns this identity without owner permissions, for functions that a developer deployed.
     pub fn for_developers(&self) -> Self {
         Self {
             identity: self.identity.clone(),
@@ -152,14 +151,13 @@ fn look_up(identity: &proto::Caller, view: &StateView, now_ms: u64) -> Result<Pr
     })
 }
 
-/// The last admitted caller. It is not looked up again at a revision at which its key was found
-/// already.
+/// Caches the most recently authenticated caller, to avoid repeated lookups at the same revision.
 #[derive(Default)]
 pub(crate) struct LastCaller(ArcSwapOption<(Box<str>, Arc<Identity>)>);
 
 impl LastCaller {
-    /// The identity behind `secret`, if it belongs to the last caller and was found at the epoch
-    /// and revision `place`.
+    /// Returns the cached identity if it belongs to `secret` and was resolved at `place`, an epoch
+    /// and revision.
     pub(crate) fn at(&self, secret: &str, place: (u64, u64)) -> Option<Arc<Identity>> {
         let last = self.0.load();
         let (known, caller) = last.as_deref()?;
@@ -168,12 +166,12 @@ impl LastCaller {
             .then(|| caller.clone())
     }
 
-    /// Keeps `known`, whose key is `secret`.
+    /// Caches `known` as the identity of `secret`.
     pub(crate) fn keep(&self, secret: &str, known: Arc<Identity>) {
         self.0.store(Some(Arc::new((secret.into(), known))));
     }
 
-    /// The key is valid no longer: it is not kept either.
+    /// Evicts a key that is no longer valid.
     pub(crate) fn forget(&self, secret: &str) {
         if self.0.load().as_deref().is_some_and(|(known, _)| is_same(known, secret)) {
             self.0.store(None);
@@ -181,7 +179,7 @@ impl LastCaller {
     }
 }
 
-/// In a time that tells nothing of the key but its length.
+/// Compares in constant time, revealing only the length.
 fn is_same(known: &str, secret: &str) -> bool {
     known.as_bytes().ct_eq(secret.as_bytes()).into()
 }
@@ -193,7 +191,7 @@ impl fmt::Debug for Caller {
 }
 
 impl Caller {
-    /// Lets `known` in at a route, if it is open to them.
+    /// Authorizes `known` for a route.
     pub fn authorized(known: Arc<Identity>, access: RouteAccess) -> Result<Self, Problem> {
         access.check(&known.who)?;
         let exceeds_limit = match known.limit {
@@ -211,7 +209,7 @@ impl Caller {
         Ok(Self { known, access, network: None, meter: RequestMeter::default() })
     }
 
-    /// As commands name it.
+    /// The caller as recorded in commands.
     pub fn identity(&self) -> proto::Caller {
         proto::Caller { operates: self.access.is_for_operators(), ..self.known.identity.clone() }
     }
@@ -226,7 +224,7 @@ impl Caller {
         self.known.until_ms.is_some_and(|until| until < self.now_ms())
     }
 
-    /// The role that policies know the caller by.
+    /// The caller's role in policies.
     pub fn role(&self) -> &str {
         match &self.known.who {
             Principal::Anonymous => "anon",
@@ -236,7 +234,7 @@ impl Caller {
         }
     }
 
-    /// The id of the user, if a user calls.
+    /// The user ID, if the caller is a user.
     pub fn user_id(&self) -> Option<&str> {
         match &self.known.who {
             Principal::User(user) => Some(&user.id),
@@ -249,12 +247,12 @@ impl Caller {
         matches!(self.known.who, Principal::Service)
     }
 
-    /// Whether this is a service key, or an admin who may work with collections.
+    /// Whether this is a service key or an admin who can manage collections.
     pub fn is_developer(&self) -> bool {
         self.known.who.is_developer()
     }
 
-    /// Whether this is a service key, or an admin who may do everything.
+    /// Whether this is a service key or an owner.
     pub fn is_owner(&self) -> bool {
         self.known.who.is_owner() && self.known.limit.is_none()
     }
@@ -275,12 +273,12 @@ impl Caller {
         self.known.limit == Some(RightsLimit::Developer)
     }
 
-    /// The cluster's time, milliseconds since the epoch.
+    /// The cluster time, in milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> u64 {
         self.known.clock.now_ms()
     }
 
-    /// The caller with the network of its `address`.
+    /// Sets the caller's client network from its IP `address`.
     pub fn with_address(self, address: Option<IpAddr>) -> Self {
         Self { network: address.map(client_network), ..self }
     }
@@ -290,7 +288,7 @@ impl Caller {
         matches!(self.known.who, Principal::Anonymous)
     }
 
-    /// Key of the caller's quota in shared bounds; a service key has no bound of its own.
+    /// The key for per-caller quotas. Service keys have no quota.
     pub(crate) fn quota_key(&self) -> Option<Cow<'_, str>> {
         match self.known.who {
             Principal::Service => None,
@@ -320,8 +318,8 @@ impl Caller {
             || (!self.is_service() && self.known.who.operator().is_some())
     }
 
-    /// Has the current request use this caller's shares of the memory budgets. An anonymous caller
-    /// keeps those of its IP address.
+    /// Charges the current request to this caller's share of the memory budgets. Anonymous requests
+    /// stay charged to their IP address.
     pub fn charge_request(&self) {
         if !self.is_anonymous() {
             budget::charge_to(self.budget_caller());
@@ -338,12 +336,12 @@ impl Caller {
         }
     }
 
-    /// Whether policies say what this caller may do to documents.
+    /// Whether row-level security policies apply to this caller.
     pub fn is_bound_by_policies(&self) -> bool {
         self.known.who.is_bound_by_policies()
     }
 
-    /// The refusal of an operation that nothing opens to this caller.
+    /// The error for an operation that this caller is not allowed to perform.
     pub fn operation_denied(&self, operation: AccessOperation, collection: &str) -> Problem {
         let operation = operation.name();
         match self.known.who {
@@ -369,7 +367,7 @@ impl Caller {
         }
     }
 
-    /// There is no such collection. An anonymous caller is asked to sign in first.
+    /// The error for a missing collection. Anonymous callers are told to sign in instead.
     pub(crate) fn no_collection(&self, collection: &str) -> Problem {
         match self.known.who {
             Principal::Anonymous => self.operation_denied(AccessOperation::Select, collection),
@@ -377,7 +375,7 @@ impl Caller {
         }
     }
 
-    /// A caller whose key is valid no longer, for tests.
+    /// A caller with a revoked key, for tests.
     pub fn revoked() -> Self {
         let identity = proto::Caller { key_id: "revoked".into(), ..Default::default() };
         let known = Identity {
@@ -398,9 +396,9 @@ impl Caller {
         }
     }
 
-    /// Refuses when the caller is not let in any more in `view`.
+    /// Checks that the caller is still authorized in `view`.
     pub fn confirm(&self, view: &StateView) -> Result<(), Problem> {
-        // A revision of an epoch is one state, wherever it is read (A4).
+        // An epoch and revision identify the same state on every node (A4).
         if state_position(view) == self.known.valid_at {
             return Ok(());
         }
@@ -421,7 +419,7 @@ impl Caller {
         Ok(who)
     }
 
-    /// The caller as `view` has it, if anything about them has changed.
+    /// Resolves the caller again in `view`. Returns `None` if nothing has changed.
     pub fn refreshed(&self, view: &StateView) -> Result<Option<Self>, Problem> {
         if state_position(view) == self.known.valid_at {
             return Ok(None);
@@ -439,8 +437,8 @@ impl Caller {
         }))
     }
 
-    /// Refuses a scoped key that is not for `operation` on documents of `collection`, whether it is
-    /// there or not.
+    /// Rejects a scoped key whose scope excludes `operation` on `collection`, whether or not the
+    /// collection exists.
     pub fn check(
         &self,
         who: &Principal,
@@ -467,17 +465,17 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
     }
 }
 
-/// The state that a view shows.
+/// The epoch and revision of a view.
 pub fn state_position(view: &StateView) -> (u64, u64) {
     (view.epoch(), view.revision())
 }
 
-/// The problem of a request whose key is unknown or revoked.
+/// The error for an unknown or revoked key.
 pub fn invalid_key() -> Problem {
     Problem::new(Code::Unauthorized, "the API key is invalid or has been revoked")
 }
 
-/// The key that the request brings.
+/// Extracts the API key or access token from the request headers.
 pub fn secret(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
     let value = match headers.get(header::AUTHORIZATION) {
         Some(value) => {

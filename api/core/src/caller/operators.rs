@@ -1,21 +1,22 @@
-//! What the roles of operators cover. Owners and the service key may call every route.
+//! The routes that each admin role can use. Owners and the service key can use every route.
 
 use aerodb_engine::credential::OperatorRole::{self, Developer, Support, Viewer};
 use http::Method;
 
-/// Roles that may read, and that may change, what lies under a path. The longest path counts.
+/// Path prefixes with the roles that can read them and the roles that can write them. The longest
+/// prefix wins.
 const ROUTES: &[(&str, &[OperatorRole], &[OperatorRole])] = &[
     ("/cluster", &[Developer, Support, Viewer], &[]),
     ("/admin/audit", &[Support, Viewer], &[]),
     ("/admin/logs", &[Developer, Support, Viewer], &[]),
     ("/admin/log-level", &[Developer, Support, Viewer], &[Developer]),
     ("/admin/metrics", &[], &[Developer]),
-    // Their changes are for owners.
+    // Only owners can change nodes.
     ("/admin/nodes", &[Developer, Support, Viewer], &[]),
     ("/admin/slow-queries", &[Developer, Support, Viewer], &[]),
     ("/admin/alerts", &[Developer, Support, Viewer], &[Developer]),
     ("/admin/disk-use", &[Developer, Support, Viewer], &[]),
-    // A question, though it has a body.
+    // A read, although it uses POST.
     ("/admin/metrics/query", &[], &[Developer, Support, Viewer]),
     ("/admin/revision", &[Developer, Support, Viewer], &[]),
     ("/admin/settings/dashboard", &[Developer, Support, Viewer], &[Developer]),
@@ -40,7 +41,7 @@ const ROUTES: &[(&str, &[OperatorRole], &[OperatorRole])] = &[
     ("/auth/v1/invite", &[], &[Support]),
 ];
 
-/// Operators beside owners that a route is for.
+/// The admin roles that can use a route, in addition to owners.
 pub(super) fn roles(path: &str, method: &Method) -> &'static [OperatorRole] {
     let lies_under = |known: &str| {
         path.strip_prefix(known).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -53,7 +54,7 @@ pub(super) fn roles(path: &str, method: &Method) -> &'static [OperatorRole] {
     }
 }
 
-/// Whether a route tells how the cluster is. It answers operators without a leader, too.
+/// Whether a route reports cluster status, and therefore serves admins even without a leader.
 pub(super) fn is_without_leader(path: &str, method: &Method) -> bool {
     match path {
         "/cluster"
@@ -66,7 +67,7 @@ pub(super) fn is_without_leader(path: &str, method: &Method) -> bool {
         | "/admin/nodes/{node}/settings"
         | "/admin/slow-queries"
         | "/admin/disk-use" => method.is_safe(),
-        // A question, though it has a body.
+        // A read, although it uses POST.
         "/admin/metrics/query" => true,
         _ => false,
     }

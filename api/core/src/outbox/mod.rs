@@ -1,10 +1,9 @@
-//! Work that must happen after a write, outside of the cluster: mails, for one. A job is written in
-//! the same command as what caused it, so neither comes without the other; some node does it, again
-//! and again until it succeeds.
+//! A transactional outbox for external side effects, such as sending email. A job is committed
+//! atomically with the write that causes it, and is retried until it succeeds or expires.
 //!
-//! A node that takes a job moves its time ahead, which is its lease: if the node dies, the job is
-//! due again by then. So a job is done at least once. The leader takes jobs at once; the others
-//! only what is left lying.
+//! A node leases a job by moving its due time forward. If the node crashes, the job becomes due
+//! again, so jobs run at least once. The leader takes jobs immediately; other nodes take only
+//! overdue ones.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -38,28 +37,28 @@ const OUTBOX: SystemCollection = SystemCollection {
     history_seconds: 0,
 };
 
-/// For how long a node has a job to itself, and how long one attempt may take.
+/// The duration of a lease, and the timeout of one attempt.
 const LEASE_MS: u64 = 60_000;
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(50);
-/// How long nodes that do not lead leave a due job to the leader.
+/// How long followers wait for the leader to take a due job.
 const LEFT_TO_LEADER_MS: u64 = 3_000;
-/// Jobs that one node does at once, and those that it looks at together.
+/// Maximum concurrent jobs per node, and the number fetched at a time.
 const RUNNING_MAX: usize = 8;
-/// The wait after the first failure; each doubles it.
+/// The delay after the first failure. It doubles with each further failure.
 const RETRY_MS_MIN: u64 = 2_000;
 const RETRY_MS_MAX: u64 = 3_600_000;
-/// A job that was not done by then is given up.
+/// A job is abandoned if it has not succeeded within this time.
 const GIVEN_UP_AFTER_MS: u64 = 2 * 86_400_000;
-/// For how long a job that failed can be looked at.
+/// How long a permanently failed job is retained.
 const KEPT_MS: u64 = 7 * 86_400_000;
-/// Jobs that failed and are listed together.
+/// Maximum failed jobs in one listing.
 const FAILED_MAX: usize = 1_000;
-/// How long a node sleeps when nothing is due; a write to the outbox wakes it.
+/// The polling interval when nothing is due. A write to the outbox wakes the worker earlier.
 const IDLE: Duration = Duration::from_secs(30);
-/// After a write it waits so long for more.
+/// How long to wait for further writes after a wakeup.
 const GATHER: Duration = Duration::from_millis(20);
 
-/// A job as it is stored.
+/// A stored job.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OutboxJob {
     /// The id of the job's document.
@@ -69,19 +68,19 @@ pub struct OutboxJob {
     revision: u64,
     /// The service that runs it.
     kind: String,
-    /// What the worker needs to know.
+    /// The input for the job's handler.
     pub data: Value,
     /// When the job was enqueued.
     pub created_ms: u64,
-    /// When it is to be done; absent once it has failed for good.
+    /// When the job is next due. Absent once it has failed permanently.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due_ms: Option<u64>,
-    /// How often the job has failed.
+    /// The number of attempts so far.
     pub attempts: u32,
     /// Why the last attempt failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// When one that has failed goes.
+    /// When a permanently failed job is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
 }
@@ -91,16 +90,16 @@ pub struct OutboxJob {
 pub enum JobOutcome {
     /// The job has succeeded.
     Done,
-    /// It may succeed later.
+    /// A transient failure. The job is retried.
     Failed(String),
-    /// It never will.
+    /// A permanent failure. The job is not retried.
     Hopeless(String),
 }
 
-/// Does jobs of one kind.
+/// Runs jobs of one kind.
 pub type JobHandler = fn(ApiState, OutboxJob) -> BoxFuture<'static, JobOutcome>;
 
-/// `write`, which also puts a job into the outbox.
+/// Adds a job to `write`.
 pub fn enqueue(
     write: SystemWrite,
     kind: &str,
@@ -121,7 +120,7 @@ pub fn enqueue(
     Ok(write.insert(&OUTBOX, &Uuid::now_v7().to_string(), &job)?)
 }
 
-/// Jobs of this kind that have failed at least once, the oldest first.
+/// Lists the jobs of this kind that have failed at least once, oldest first.
 pub fn failed(view: &StateView, kind: &str) -> Result<Vec<OutboxJob>, Problem> {
     let Some(collection) = view.system_collection(OUTBOX.name) else { return Ok(Vec::new()) };
     let text = |text: &str| json::Value::from(text);
@@ -140,7 +139,7 @@ pub fn failed(view: &StateView, kind: &str) -> Result<Vec<OutboxJob>, Problem> {
         .collect()
 }
 
-/// Has a job that failed be done again now, and for as long as a new one.
+/// Makes a failed job due now and resets its retry period.
 pub fn retry_job(job: OutboxJob, now_ms: u64) -> Result<SystemWrite, Problem> {
     let (id, unchanged) = (job.id.clone(), Condition::IfRevision(job.revision));
     let job = OutboxJob {
@@ -153,7 +152,7 @@ pub fn retry_job(job: OutboxJob, now_ms: u64) -> Result<SystemWrite, Problem> {
     Ok(SystemWrite::new().put(&OUTBOX, &id, &job)?.when(unchanged))
 }
 
-/// Has this node do jobs until it stops.
+/// Starts this node's outbox worker, which runs until shutdown.
 pub fn start(state: ApiState, work: HashMap<&'static str, JobHandler>) {
     tokio::spawn(async move {
         let stopped = state.shutdown().clone();
@@ -176,7 +175,7 @@ impl OutboxWorker {
     async fn run(self) {
         let mut changed = self.state.changed();
         loop {
-            // Before it looks: whatever comes later wakes it again.
+            // Mark before reading, so that no later write is missed.
             changed.mark_unchanged();
             let mark = self.mark();
             let wait = self.take_due().await.unwrap_or(Duration::from_secs(1));
@@ -189,21 +188,21 @@ impl OutboxWorker {
                     }
                 }
             };
-            // Ending early or late is no matter: it looks again.
+            // The loop checks again after either a wakeup or a timeout.
             let _ = timeout(wait, woken).await;
         }
     }
 
-    /// Moves with every write to the outbox.
+    /// A counter that changes with every write to the outbox.
     fn mark(&self) -> Option<u64> {
         let view = self.state.local().ok()?;
         view.events_mark(&*view.system_collection(OUTBOX.name)?).ok()
     }
 
-    /// Begins what is due, and says when to look again.
+    /// Starts the due jobs and returns the delay until the next check.
     async fn take_due(&self) -> Result<Duration, Problem> {
         if self.state.handle().holds_outside_effects() {
-            // A copy of another cluster must not send its mails once more.
+            // A copy of another cluster must not send that cluster's emails again.
             return Ok(IDLE);
         }
         let view = self.state.local()?;
@@ -216,7 +215,7 @@ impl OutboxWorker {
             let taken = OutboxJob { due_ms: Some(lease), attempts, ..job };
             let unchanged = Condition::IfRevision(taken.revision);
             let write = SystemWrite::new().put(&OUTBOX, &taken.id, &taken)?.when(unchanged);
-            // Another node may have it.
+            // Another node may have leased it first.
             let Ok(outcome) = self.state.write_as_service(write, None).await else { continue };
             let taken = OutboxJob { revision: outcome.revision, ..taken };
             let state = self.state.clone();
@@ -261,7 +260,7 @@ async fn attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
         Err(error) => Err(error.into()),
     };
     if let Err(problem) = written {
-        // It is done again when the lease is over.
+        // The job runs again when its lease expires.
         tracing::warn!(
             job = id,
             code = problem.code().name(),
@@ -270,7 +269,7 @@ async fn attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
     }
 }
 
-/// The job after an attempt; `None` once it is done.
+/// Returns the job's state after an attempt, or `None` if it succeeded.
 fn settled(job: OutboxJob, result: JobOutcome, now_ms: u64) -> Option<OutboxJob> {
     let (error, is_over) = match result {
         JobOutcome::Done => return None,
@@ -288,7 +287,7 @@ fn settled(job: OutboxJob, result: JobOutcome, now_ms: u64) -> Option<OutboxJob>
     })
 }
 
-/// Jobs that are due at `now_ms`, those that wait longest first.
+/// Returns the jobs that are due at `now_ms`, earliest first.
 fn due(view: &StateView, now_ms: u64) -> Result<Vec<OutboxJob>, Problem> {
     jobs(view, "$lte", now_ms, RUNNING_MAX)
 }

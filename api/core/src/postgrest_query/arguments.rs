@@ -1,5 +1,5 @@
-//! Parameters of stored queries: `city=eq.$city`. Arguments take their places once the text is
-//! read, so that none can bring conditions of its own.
+//! Parameters of stored queries, such as `city=eq.$city`. Arguments are bound after parsing, which
+//! prevents injection.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,17 @@ use serde_json::Value;
 use super::condition::{ColumnOperator, RowCondition};
 use super::scan;
 
-/// The arguments of a call, by the names of parameters without their `$`.
+/// The arguments of a call, by parameter name without the `$`.
 pub type QueryArguments = BTreeMap<String, Value>;
 
-/// The name of a parameter that a call has no argument for.
+/// The name of a parameter that has no argument.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MissingArgument(pub String);
 
-/// A part of a text with parameters.
+/// A segment of a parameterized string.
 enum TextPart<'t> {
     Plain(&'t str),
-    /// The name behind a `$`.
+    /// The name after a `$`.
     Parameter(&'t str),
 }
 
@@ -32,7 +32,7 @@ pub fn parameters(text: &str) -> Vec<&str> {
     names.collect()
 }
 
-/// `text` with arguments in the places of its parameters. `None` if one of them is null.
+/// Substitutes arguments for the parameters in `text`. Returns `None` if any of them is null.
 pub fn bind_text(
     text: &str,
     arguments: &QueryArguments,
@@ -51,8 +51,8 @@ pub fn bind_text(
 }
 
 impl RowCondition {
-    /// This condition with arguments in the places of its parameters. As in SQL, a comparison with
-    /// null is neither true nor false.
+    /// Substitutes arguments for this condition's parameters. As in SQL, a comparison with null is
+    /// neither true nor false.
     pub fn bind(self, arguments: &QueryArguments) -> Result<Self, MissingArgument> {
         let all = |items: Vec<Self>| {
             items.into_iter().map(|item| item.bind(arguments)).collect::<Result<Vec<_>, _>>()
@@ -94,12 +94,12 @@ impl RowCondition {
             },
         };
         let compared = Self::Compare { path, operator, operand: bound };
-        // What equals none of the elements may still equal the null among them.
+        // As in SQL, `IN` with a null element is unknown, not false, if nothing else matches.
         Ok(if has_null { Self::Any(vec![compared, Self::Unknown]) } else { compared })
     }
 
-    /// Whether the search is missing from `conditions` by which the order `rank` goes, because a
-    /// call has null in its place.
+    /// Whether the search that the sort key `rank` depends on is missing from `conditions` because
+    /// its argument was null.
     pub fn lack_search(conditions: &[Self], rank: &str) -> bool {
         let has = |test: &dyn Fn(&Self) -> bool| conditions.iter().any(|it| it.has(test));
         let is_ranking = |condition: &Self| match condition {
@@ -110,7 +110,7 @@ impl RowCondition {
         has(&|condition| matches!(condition, Self::Unknown)) && !has(&is_ranking)
     }
 
-    /// Whether `test` holds for one of its comparisons, at any depth.
+    /// Whether `test` is true for any comparison, at any depth.
     fn has(&self, test: &dyn Fn(&Self) -> bool) -> bool {
         match self {
             Self::All(items) | Self::Any(items) => items.iter().any(|item| item.has(test)),
@@ -146,7 +146,8 @@ fn parts(text: &str) -> Vec<TextPart<'_>> {
     parts
 }
 
-/// The name that `text` begins with; empty without one. An amount such as `$5` is none.
+/// Returns the parameter name at the start of `text`, or an empty string. An amount such as `$5` is
+/// not a parameter.
 fn name_of(text: &str) -> &str {
     let word = |text: &str| {
         let is_part = |character: char| character.is_ascii_alphanumeric() || character == '_';
@@ -159,7 +160,7 @@ fn name_of(text: &str) -> &str {
     }
 }
 
-/// An argument as text; `None` for null.
+/// Converts an argument to a string, or to `None` for null.
 fn text_of(value: &Value) -> Option<String> {
     match value {
         Value::Null => None,
@@ -168,7 +169,7 @@ fn text_of(value: &Value) -> Option<String> {
     }
 }
 
-/// `operand`, a list such as `($a,$b)` or `$all`, with arguments; and whether one of them is null.
+/// Binds a list operand such as `($a,$b)` or `$all`. Also returns whether any element is null.
 fn bind_list(
     operand: &str,
     (open, close): (char, char),
@@ -186,7 +187,7 @@ fn bind_list(
         };
         match given {
             Value::Array(items) => elements.extend(items.iter().map(text_of)),
-            // So do clients write arrays in a URL.
+            // Clients use this array syntax in URLs.
             Value::String(text) if text.starts_with('{') && text.ends_with('}') => {
                 let items = scan::elements(&text[1..text.len() - 1]);
                 let items = items.into_iter().map(|item| scan::unquoted(item.trim()).into_owned());
@@ -204,7 +205,7 @@ fn quoted(element: &str) -> String {
     format!("\"{}\"", element.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// `operand` with arguments, if it is JSON or stands for an object.
+/// Binds `operand` if it is JSON or a parameter whose argument is an object.
 fn bind_json(operand: &str, arguments: &QueryArguments) -> Result<Option<String>, MissingArgument> {
     if let [TextPart::Parameter(name)] = &parts(operand)[..] {
         let value = argument(name, arguments)?;

@@ -1,4 +1,4 @@
-//! Values: they arrive as text, and the collection's schema says what they are.
+//! Converts literals from strings to typed values, using the collection's schema.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use aerodb_proto as proto;
 use super::parsed_schema::parsed;
 use super::{QuerySyntaxError, nearest};
 
-/// The type of a column, as far as the schema names one.
+/// A column type declared in the schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LiteralType {
     Text,
@@ -17,7 +17,7 @@ pub(super) enum LiteralType {
     Boolean,
 }
 
-/// Digits of an integer id as it is stored.
+/// The number of digits in a stored integer ID.
 const ID_DIGITS: usize = 16;
 
 /// The types of a collection's columns.
@@ -25,33 +25,33 @@ const ID_DIGITS: usize = 16;
 pub struct TableSchema {
     /// The collection's name.
     table: String,
-    /// The schema in force.
+    /// The active schema.
     schema: Option<Arc<serde_json::Value>>,
-    /// The paths of columns with integer ids: `id`, and references to such collections. Documents
-    /// have them as text, rows as numbers.
+    /// The paths of columns with integer IDs: `id` and references to such collections. They are
+    /// strings in documents and numbers in rows.
     integer_ids: Vec<String>,
-    /// What rows call the id, if it is not `id`.
+    /// The name of the ID column, if it is not `id`.
     id_name: Option<String>,
-    /// Text indexes, whose names a search may have in the place of a column.
+    /// The names of full-text indexes, which a search can use instead of a column.
     text_indexes: Vec<String>,
-    /// The rows are no documents: their `id` may be anything, as any column.
+    /// The rows are not documents, so `id` is an ordinary column of any type.
     is_untyped: bool,
 }
 
 impl TableSchema {
-    /// The types of rows that are no documents: none.
+    /// A schema without type information, for rows that are not documents.
     pub fn untyped() -> Self {
         Self { is_untyped: true, ..Self::default() }
     }
 
-    /// The types that the schema in force names.
+    /// Derives column types from the collection's active schema.
     pub fn of(collection: &proto::Collection) -> Self {
         let schema = collection.schema.as_ref().filter(|schema| !schema.failed);
         let schema = schema.and_then(|schema| parsed(&schema.json));
         Self { schema, ..Self::of_ids(collection) }
     }
 
-    /// The form and the name of ids alone: no schema is parsed.
+    /// Derives only the type and name of IDs, without parsing the schema.
     pub fn of_ids(collection: &proto::Collection) -> Self {
         let refers = |index: &proto::Index| {
             index.reference.as_ref().is_some_and(|reference| reference.integer_ids)
@@ -63,7 +63,7 @@ impl TableSchema {
         let id_name = Some(collection.id_name.clone()).filter(|name| !name.is_empty());
         let texts =
             || collection.indexes.iter().filter_map(|index| Some((index, index.text.as_ref()?)));
-        // A field that is searched goes before an index of its name.
+        // An indexed field takes precedence over an index with the same name.
         let is_field = |name: &str| {
             texts().any(|(_, text)| text.fields.iter().any(|field| field.path == name))
         };
@@ -73,23 +73,23 @@ impl TableSchema {
         Self { table, integer_ids, id_name, text_indexes, ..Self::default() }
     }
 
-    /// Whether `path` is no column but a text index.
+    /// Whether `path` names a full-text index instead of a column.
     pub(super) fn is_text_index(&self, path: &str) -> bool {
         self.text_indexes.iter().any(|name| name == path)
     }
 
-    /// What rows call the id.
+    /// The name of the ID column.
     pub fn id_name(&self) -> &str {
         self.id_name.as_deref().unwrap_or("id")
     }
 
-    /// The path in documents of the column at `path`.
+    /// Maps a column path to its path in documents.
     pub fn stored_path<'p>(&self, path: &'p str) -> &'p str {
         if self.id_name.as_deref() == Some(path) { "id" } else { path }
     }
 
-    /// What rows that show all columns call a member of a document. `None` for those of the system,
-    /// and for one in whose place the id stands.
+    /// Maps a document field to its column name in `select=*`. Returns `None` for system fields and
+    /// for a field that the ID column shadows.
     pub fn row_name<'n>(&'n self, member: &'n str) -> Option<&'n str> {
         match &self.id_name {
             _ if member.starts_with('_') => None,
@@ -99,7 +99,7 @@ impl TableSchema {
         }
     }
 
-    /// A document as a row: integer ids are numbers.
+    /// Converts a document to a row, with integer IDs as numbers.
     pub fn document_to_row(&self, document: Value) -> Value {
         let row = self.convert(document, &number_of);
         match &self.id_name {
@@ -108,13 +108,12 @@ impl TableSchema {
         }
     }
 
-    /// Whether some values are shown in another form than they are stored in.
+    /// Whether any column needs conversion between documents and rows.
     pub fn has_integer_ids(&self) -> bool {
         !self.integer_ids.is_empty()
     }
 
-    /// One member of a document as a row has it: integer ids are numbers. `text` is its value, as
-    /// JSON.
+    /// Converts the JSON `text` of one document field to its row form, with integer IDs as numbers.
     pub fn member_to_row<'t>(&self, name: &str, text: &'t [u8]) -> Cow<'t, [u8]> {
         if self.has_integer_id(name)
             && let Some(number) = plain_number(text)
@@ -135,7 +134,7 @@ impl TableSchema {
         shown
     }
 
-    /// The value of the column at `path` as a row has it: integer ids are numbers.
+    /// Converts the value at `path` to its row form, with integer IDs as numbers.
     pub fn value_to_row(&self, path: &str, value: Value) -> Value {
         match self.has_integer_id(path) {
             true => at(value, "", &number_of),
@@ -143,12 +142,12 @@ impl TableSchema {
         }
     }
 
-    /// Whether the column at `path` holds integer ids, which documents have as text.
+    /// Whether the column at `path` holds integer IDs, which documents store as strings.
     pub fn has_integer_id(&self, path: &str) -> bool {
         self.integer_ids.iter().any(|integer| integer == path)
     }
 
-    /// A row as a document: integer ids are text.
+    /// Converts a row to a document, with integer IDs as strings.
     pub fn row_to_document(&self, row: Value) -> Value {
         let row = match &self.id_name {
             Some(name) => renamed(row, name, "id"),
@@ -157,7 +156,8 @@ impl TableSchema {
         self.convert(row, &stored_id)
     }
 
-    /// The value of the column at `path` as a document has it: integer ids are text, in lists, too.
+    /// Converts the value at `path` to its document form, with integer IDs as strings, including in
+    /// arrays.
     pub fn value_to_document(&self, path: &str, value: Value) -> Value {
         self.integer_ids.iter().fold(value, |value, integer| match integer.strip_prefix(path) {
             Some(rest) if rest.is_empty() || rest.starts_with('.') => {
@@ -171,7 +171,7 @@ impl TableSchema {
         self.integer_ids.iter().fold(document, |document, path| at(document, path, change))
     }
 
-    /// The type of the column at `path`, if the schema names exactly one beside null.
+    /// Returns the type of the column at `path`, if the schema declares exactly one non-null type.
     fn get(&self, path: &str) -> Option<LiteralType> {
         if path == "id" && !self.is_untyped {
             return Some(LiteralType::Text);
@@ -198,7 +198,7 @@ impl TableSchema {
         }
     }
 
-    /// Whether the schema says that the column at `path` has no arrays.
+    /// Whether the schema guarantees that the column at `path` is never an array.
     pub(super) fn is_scalar(&self, path: &str) -> bool {
         self.get(path).is_some() || self.has_integer_id(path)
     }
@@ -227,8 +227,8 @@ impl TableSchema {
         types.is_some_and(|types| types.iter().any(|name| name.as_str() == Some("null")))
     }
 
-    /// Refuses a column that no document can have: its schema allows no other properties, or the id
-    /// has another name.
+    /// Rejects a column that cannot exist, because the schema forbids additional properties or the
+    /// ID column was renamed.
     pub fn check(&self, path: &str) -> Result<(), QuerySyntaxError> {
         let name = path.split('.').next().unwrap_or(path);
         let is_closed = |schema: &&serde_json::Value| schema["additionalProperties"] == false;
@@ -272,9 +272,9 @@ impl TableSchema {
         properties.into_iter().flat_map(|all| all.keys().map(String::as_str))
     }
 
-    /// The values that `text` can stand for in the column at `path`: one where the schema names the
-    /// type, else the text and the number or boolean that it looks like. Blanks around these do not
-    /// count, as in PostgreSQL.
+    /// Returns the possible values of `text` for the column at `path`: one if the schema declares a
+    /// type, and otherwise the string and any number or boolean that it parses as. As in
+    /// PostgreSQL, whitespace around numbers and booleans is ignored.
     pub(super) fn values(&self, path: &str, text: &str) -> Result<Vec<Value>, QuerySyntaxError> {
         let (number, boolean) = (number(text.trim()), boolean(text.trim()));
         let wrong = |what: &str| {
@@ -298,19 +298,20 @@ impl TableSchema {
     }
 }
 
-/// An integer id as rows have it.
+/// Converts an integer ID to its row form.
 fn number_of(id: Value) -> Value {
     id.as_str().and_then(|text| text.parse().ok()).map_or(id, Value::Int)
 }
 
-/// The number in a stored integer id, both as JSON. `None` for other values.
+/// Strips the quotes and padding from the JSON of a stored integer ID. Returns `None` for other
+/// values.
 fn plain_number(text: &[u8]) -> Option<&[u8]> {
     let digits = text.strip_prefix(b"\"")?.strip_suffix(b"\"")?;
     let begin = digits.iter().position(|digit| *digit != b'0')?;
     (digits.len() == ID_DIGITS && digits.iter().all(u8::is_ascii_digit)).then(|| &digits[begin..])
 }
 
-/// An integer id as documents have it. Other values stay as they are.
+/// Converts an integer ID to its stored form. Other values are unchanged.
 fn stored_id(id: Value) -> Value {
     let text = match &id {
         Value::String(text) => id_text(text),
@@ -321,13 +322,13 @@ fn stored_id(id: Value) -> Value {
     text.map_or(id, Value::String)
 }
 
-/// The digits of an integer id as documents have them.
+/// Zero-pads an integer ID for storage.
 fn id_text(number: &str) -> Option<String> {
     let number: u64 = number.parse().ok()?;
     Some(format!("{number:0ID_DIGITS$}"))
 }
 
-/// `value` with what lies at `path` changed; in arrays, in each element.
+/// Applies `change` to the value at `path`, or to each element of an array.
 fn at(value: Value, path: &str, change: &dyn Fn(Value) -> Value) -> Value {
     match value {
         Value::Array(items) => {
@@ -345,7 +346,7 @@ fn at(value: Value, path: &str, change: &dyn Fn(Value) -> Value) -> Value {
     }
 }
 
-/// `object` with its member `from` called `to`, in the place of one that has this name.
+/// Renames the member `from` to `to`, replacing any existing member with that name.
 fn renamed(object: Value, from: &str, to: &str) -> Value {
     match object {
         Value::Object(mut members) if members.iter().any(|(name, _)| name == from) => {
@@ -359,7 +360,7 @@ fn renamed(object: Value, from: &str, to: &str) -> Value {
     }
 }
 
-/// A number in the notation of JSON.
+/// Parses a JSON number.
 fn number(text: &str) -> Option<Value> {
     let is_number = text.starts_with(|first: char| first == '-' || first.is_ascii_digit());
     let parsed: serde_json::Number =

@@ -1,8 +1,8 @@
-//! Documents as tables: the query language of PostgREST, which supabase-js speaks, translated to
-//! filters, orders and fields of documents.
+//! Translates PostgREST query syntax, which supabase-js uses, into document filters, sort orders
+//! and projections.
 //!
-//! SQL's logic for null holds: a comparison with a missing field or null is neither true nor false,
-//! so its negation selects nothing either. Negations are therefore pushed down to the comparisons
+//! SQL's three-valued logic applies: a comparison with null or a missing field is unknown, so its
+//! negation does not match either. Negations are therefore pushed down to the comparisons
 //! ([`RowCondition::filter`]).
 
 mod arguments;
@@ -24,16 +24,17 @@ pub use select::{
 };
 pub use similar::nearest;
 
-/// Why a text is none of this language.
+/// An error in PostgREST query syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuerySyntaxError {
-    /// The code that clients know: `PGRST100` for the language, `22P02` for another type's value.
+    /// The PostgREST error code, such as `PGRST100` for a syntax error or `22P02` for a type
+    /// mismatch.
     pub code: &'static str,
-    /// The parameter, or the part of it, that cannot be read.
+    /// The input that failed to parse.
     pub at: String,
-    /// What is wrong with it.
+    /// A description of the error.
     pub message: String,
-    /// What may have been meant.
+    /// A suggested correction.
     pub hint: Option<String>,
 }
 
@@ -42,12 +43,12 @@ impl QuerySyntaxError {
         Self { code: "PGRST100", at: shortened(at), message: message.into(), hint: None }
     }
 
-    /// A value that the column at `path` cannot have.
+    /// The error for a value that is invalid for the column at `path`.
     fn value(path: &str, message: String) -> Self {
         Self { code: "22P02", at: shortened(path), message: shortened(&message), hint: None }
     }
 
-    /// The error, its message beginning with the parameter of the URL.
+    /// Prefixes a syntax error's message with the name of the query parameter.
     pub fn within(mut self, parameter: &str) -> Self {
         if self.code == "PGRST100" {
             self.message
@@ -67,7 +68,7 @@ pub fn column_list(text: &str) -> Result<Vec<String>, QuerySyntaxError> {
     Ok(names.map(|name| scan::unquoted(name.trim()).into_owned()).collect())
 }
 
-/// The path of a field in the form of the engine: `data->a->>b` is `data.a.b`.
+/// Converts a column to an engine field path: `data->a->>b` becomes `data.a.b`.
 fn path(column: &str) -> Result<String, QuerySyntaxError> {
     let path = column.replace("->>", ".").replace("->", ".");
     let path = path.trim().trim_matches('"');

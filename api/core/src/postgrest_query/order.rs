@@ -1,12 +1,11 @@
-//! `order=due.desc.nullslast,title`.
+//! Parses sort orders, such as `order=due.desc.nullslast,title`.
 
 use aerodb_engine::order::RELEVANCE;
 
 use super::{QuerySyntaxError, TableSchema, path, scan};
 
-/// The order in the form of the engine. As in PostgreSQL, null comes last in ascending order, and
-/// first in descending order, unless the text says otherwise. A column that comes again decides
-/// nothing and is left out, as SQL allows it.
+/// Translates a sort order into the engine's syntax. As in PostgreSQL, nulls sort last in ascending
+/// order and first in descending order by default. Repeated columns have no effect and are dropped.
 pub fn order(text: &str, types: &TableSchema) -> Result<String, QuerySyntaxError> {
     let mut keys: Vec<(String, String)> = Vec::new();
     for key in scan::names(text)? {
@@ -40,7 +39,8 @@ pub fn order(text: &str, types: &TableSchema) -> Result<String, QuerySyntaxError
         let path = types.stored_path(&path).to_owned();
         let descending = descending.unwrap_or(false);
         let nulls = match nulls_first.unwrap_or(descending) {
-            // An index serves the engine's own position of null; without nulls any will do.
+            // If the column is never null, keep the engine's default null order, which an index can
+            // serve.
             _ if types.is_never_null(&path) => "",
             true => ".nullsfirst",
             false => ".nullslast",
@@ -53,27 +53,27 @@ pub fn order(text: &str, types: &TableSchema) -> Result<String, QuerySyntaxError
     Ok(keys.into_iter().map(|(_, key)| key).collect::<Vec<_>>().join(","))
 }
 
-/// An order that also goes by columns of embedded rows: `section(name).desc,id`.
+/// A sort order that includes embedded columns, such as `section(name).desc,id`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EmbeddedOrder {
-    /// The order, with a name in the place of each such column.
+    /// The sort order, with a placeholder for each embedded column.
     pub text: String,
-    /// These columns.
+    /// The embedded columns.
     pub columns: Vec<EmbeddedOrderColumn>,
 }
 
-/// A column of an embedded row that orders the rows around it.
+/// An embedded column that sorts the parent rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EmbeddedOrderColumn {
-    /// What the answer calls the embedded row.
+    /// The name of the embedded resource in the response.
     pub resource: String,
     /// The column's path.
     pub path: String,
-    /// The name in its place. No column has it.
+    /// The placeholder, which cannot collide with a column name.
     pub name: String,
 }
 
-/// Reads an order that goes by columns of embedded rows. `None` if it goes by none.
+/// Parses a sort order that includes embedded columns. Returns `None` if it has none.
 pub fn embedded_order(text: &str) -> Result<Option<EmbeddedOrder>, QuerySyntaxError> {
     let (mut keys, mut columns) = (Vec::new(), Vec::new());
     for key in scan::names(text)? {
@@ -89,14 +89,15 @@ pub fn embedded_order(text: &str) -> Result<Option<EmbeddedOrder>, QuerySyntaxEr
     Ok((!columns.is_empty()).then(|| EmbeddedOrder { text: keys.join(","), columns }))
 }
 
-/// The parts of `section(name).desc`. Only one level deep, as in PostgREST.
+/// Splits `section(name).desc`. As in PostgREST, only one level of embedding is supported.
 fn embedded_column(key: &str) -> Option<(&str, &str, &str)> {
     let (resource, rest) = key.split_once('(').filter(|_| !key.starts_with('"'))?;
     let (column, direction) = rest.split_once(')')?;
     (!column.contains('(')).then_some((resource, column, direction))
 }
 
-/// `text`, an order, by other columns: `find` has one for each. `None` where it has none.
+/// Maps the columns of the sort order `text` through `find`. Returns `None` if any column has no
+/// mapping.
 pub fn order_on_columns(
     text: &str,
     find: &dyn Fn(&str) -> Option<String>,

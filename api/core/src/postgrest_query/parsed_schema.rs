@@ -1,4 +1,4 @@
-//! Parsed schemas: every request to `/rest/v1` asks for the types of its columns.
+//! A cache of parsed schemas, because every `/rest/v1` request needs column types.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -6,14 +6,14 @@ use std::sync::{Arc, LazyLock};
 use parking_lot::Mutex;
 use serde_json::Value;
 
-/// Schemas that are kept, and bytes of each. What is longer is parsed each time.
+/// Maximum cached schemas, and the maximum size of each. Larger schemas are parsed on every use.
 const SCHEMAS_MAX: usize = 256;
 const SCHEMA_BYTES_MAX: usize = 16 << 10;
 
-/// By their own text: a changed schema is another one.
+/// Keyed by the schema's JSON, so entries never need invalidation.
 static PARSED: LazyLock<Mutex<HashMap<Vec<u8>, Arc<Value>>>> = LazyLock::new(Mutex::default);
 
-/// The JSON of a schema; `None` if it is none.
+/// Returns the parsed schema, or `None` if it is not valid JSON.
 pub(super) fn parsed(schema: &[u8]) -> Option<Arc<Value>> {
     if let Some(known) = PARSED.lock().get(schema) {
         return Some(known.clone());

@@ -1,15 +1,14 @@
-//! Where names, values and the elements of lists end.
+//! Finds the boundaries of names, values and list elements.
 //!
-//! Text is text: a quote, a parenthesis, a brace or a bracket has a meaning only at the beginning
-//! of a name, a value or an element, and only if what it opens is closed at the end of it. Clients
-//! quote only values with commas or parentheses, and escape nothing: `24" (wide)` comes as
-//! `"24" (wide)"`.
+//! A quote, parenthesis, brace or bracket is special only at the start of a name, value or element,
+//! and only if it is closed at the end. Clients quote only values that contain commas or
+//! parentheses, and escape nothing: `24" (wide)` arrives as `"24" (wide)"`.
 
 use std::borrow::Cow;
 
 use super::QuerySyntaxError;
 
-/// The names of a selection or an order. Commas in quotes and in parentheses separate none.
+/// Splits a selection or sort order at commas outside quotes and parentheses.
 pub(super) fn names(text: &str) -> Result<Vec<&str>, QuerySyntaxError> {
     let (mut names, mut begin, mut depth, mut at, mut begins) = (Vec::new(), 0, 0_usize, 0, true);
     while let Some(character) = text[at..].chars().next() {
@@ -45,8 +44,8 @@ pub(super) fn names(text: &str) -> Result<Vec<&str>, QuerySyntaxError> {
     Ok(names)
 }
 
-/// The name that `text` begins with, and what is behind `separator`. `None` if one of `ends` comes
-/// first.
+/// Splits `text` into the leading name and the rest after `separator`. Returns `None` if one of
+/// `ends` comes first.
 pub(super) fn split_name<'t>(
     text: &'t str,
     separator: char,
@@ -58,8 +57,9 @@ pub(super) fn split_name<'t>(
     text[end..].strip_prefix(separator).map(|rest| (&text[..end], rest))
 }
 
-/// The length of the value that `text` begins with: up to its closing quote or bracket if it begins
-/// with one, else up to one of `ends`. With `nested`, parentheses within it belong to it.
+/// Returns the length of the value at the start of `text`: up to its closing quote or bracket if it
+/// starts with one, and otherwise up to one of `ends`. With `nested`, the value can contain
+/// balanced parentheses.
 pub(super) fn value_len(text: &str, ends: &[char], nested: bool) -> usize {
     let closed = match text.chars().next() {
         Some('"') => quoted_value_len(text, ends, &mut true),
@@ -83,7 +83,7 @@ pub(super) fn value_len(text: &str, ends: &[char], nested: bool) -> usize {
     })
 }
 
-/// The elements of a list, without the parentheses or braces around it.
+/// Splits a list, given without its enclosing parentheses or braces, into elements.
 pub(super) fn elements(list: &str) -> Vec<&str> {
     let (mut elements, mut rest, mut has_quote) = (Vec::new(), list, true);
     if list.is_empty() {
@@ -102,8 +102,7 @@ pub(super) fn elements(list: &str) -> Vec<&str> {
     }
 }
 
-/// The text that a value or an element stands for: all of it, or what is in its quotes, without the
-/// backslashes before quotes and other signs.
+/// Removes the quotes and backslash escapes from a quoted value. Unquoted values are unchanged.
 pub(super) fn unquoted(text: &str) -> Cow<'_, str> {
     let quoted = text.trim();
     if quoted_value_len(quoted, &[], &mut true).is_none() {
@@ -124,7 +123,7 @@ pub(super) fn within(text: &str, open: char, close: char) -> Result<&str, QueryS
     inner.ok_or_else(|| QuerySyntaxError::new(text, format!("a list, such as `{open}a,b{close}`")))
 }
 
-/// The length of the quoted text that `text` begins with, if it has a closing quote.
+/// Returns the length of the quoted string at the start of `text`, if it is terminated.
 fn quoted_len(text: &str) -> Option<usize> {
     let (inner, mut escaped) = (text.strip_prefix('"')?, false);
     let closing = inner.find(|character| match character {
@@ -141,9 +140,9 @@ fn quoted_len(text: &str) -> Option<usize> {
     closing.map(|at| at + 2)
 }
 
-/// The length of the quoted value that `text` begins with, if its closing quote is followed by one
-/// of `ends` or by nothing. Quotes may stand within a value that has to be quoted. `has_quote`
-/// becomes false if no such quote follows: then none follows any later value either.
+/// Returns the length of the quoted value at the start of `text`, if its closing quote is followed
+/// by one of `ends` or the end of the input. A value that needs quoting can contain unescaped
+/// quotes. If there is no closing quote, `has_quote` is cleared so that later values skip the scan.
 fn quoted_value_len(text: &str, ends: &[char], has_quote: &mut bool) -> Option<usize> {
     let inner = text.strip_prefix('"').filter(|_| *has_quote)?;
     let (mut escaped, mut is_first) = (false, true);
@@ -163,7 +162,8 @@ fn quoted_value_len(text: &str, ends: &[char], has_quote: &mut bool) -> Option<u
     None
 }
 
-/// The length of the list, array or JSON object that `text` begins with, if it is closed.
+/// Returns the length of the list, array or JSON object at the start of `text`, if it is
+/// terminated.
 fn list_len(text: &str, nested: bool) -> Option<usize> {
     let (mut closing, mut at, mut begins, mut has_quote) = (Vec::new(), 0, true, true);
     while let Some(character) = text[at..].chars().next() {

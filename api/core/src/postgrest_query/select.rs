@@ -1,70 +1,71 @@
-//! `select=id,task,due:due_at,data->a->>b,author:users(name),comments(count),amount.sum()`.
+//! Parses selections: `select=id,due:due_at,data->a->>b,author:users(name),amount.sum()`.
 
 use super::{QuerySyntaxError, TableSchema, path, scan};
 
-/// Levels of embedded collections, at most.
+/// Maximum nesting depth of embedded collections.
 const DEPTH_MAX: usize = 5;
-/// The aggregate that may stand without parentheses, where nothing else is selected.
+/// The aggregate that can be written without parentheses if nothing else is selected.
 const COUNT: &str = "count";
 
-/// A part of a selection.
+/// An item in a selection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SelectItem {
     /// `*`
     Everything,
     /// A column of the row.
     Column(SelectedColumn),
-    /// A figure of all rows, or of those that share the other columns.
+    /// An aggregate over all rows, grouped by the other selected columns.
     Aggregate(SelectedAggregate),
-    /// Rows of another collection.
+    /// Rows embedded from another collection.
     Embedded(EmbeddedResource),
 }
 
 impl SelectedColumn {
-    /// Whether this is a whole member of a document, as it is.
+    /// Whether this selects a top-level field without conversion.
     pub fn is_member(&self) -> bool {
         !self.as_text && !self.path.contains('.')
     }
 }
 
-/// One column of the answer.
+/// A column of the response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SelectedColumn {
-    /// The column's name in the answer.
+    /// The column name in the response.
     pub name: String,
     /// The path in the document.
     pub path: String,
-    /// `->>` and `::text`: the value as text.
+    /// Whether the value is cast to text, by `->>` or `::text`.
     pub as_text: bool,
 }
 
 /// `total:amount.sum()::int`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SelectedAggregate {
-    /// The figure's name in the answer.
+    /// The aggregate's name in the response.
     pub name: String,
-    /// How it is computed.
+    /// The aggregate function.
     pub function: AggregateFunction,
-    /// The path in the document of what is summed up; without one, rows are counted.
+    /// The document path to aggregate. Without one, rows are counted.
     pub path: Option<String>,
-    /// The form of the result, if it is to have another one.
+    /// The cast to apply to the result, if any.
     pub cast: Option<AggregateCast>,
-    /// `count` without parentheses: a column, where there is one of this name.
+    /// Whether this is `count` without parentheses, which refers to a column of that name if one
+    /// exists.
     pub is_bare: bool,
 }
 
-/// The functions that sum up rows. Null does not count.
+/// Aggregate functions. They ignore nulls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AggregateFunction {
-    /// How many there are.
+    /// The number of values.
     Count,
     /// The sum of numbers.
     Sum,
     /// The mean of numbers.
     Avg,
-    /// The least value.
+    /// The minimum value.
     Min,
-    /// The greatest value.
+    /// The maximum value.
     Max,
 }
 
@@ -75,7 +76,7 @@ pub enum AggregateCast {
     Text,
     /// `::int`: rounded.
     Integer,
-    /// `::numeric`: as it is.
+    /// `::numeric`: unchanged.
     Number,
 }
 
@@ -103,26 +104,27 @@ impl AggregateCast {
     }
 }
 
-/// Rows of another collection that a reference leads to, or that refer to this one.
+/// Rows of another collection that are related through a reference in either direction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EmbeddedResource {
-    /// The member's name in the answer.
+    /// The field name in the response.
     pub name: String,
-    /// The collection, or the column that refers to it.
+    /// The collection, or the foreign key column.
     pub target: String,
-    /// The column that refers, where there are several.
+    /// The foreign key column, to disambiguate between several references.
     pub hint: Option<String>,
-    /// `!inner`, or `users=not.is.null`: whether rows must have such a row (or, with
-    /// `users=is.null`, must not).
+    /// Whether a related row must exist (`!inner`, `users=not.is.null`) or must not
+    /// (`users=is.null`).
     pub required: Option<bool>,
-    /// `...users(name)`: its columns become those of the row.
+    /// Whether its columns are flattened into the parent row, as in `...users(name)`.
     pub spread: bool,
-    /// What is selected of the embedded rows.
+    /// The selection for the embedded rows.
     pub items: Vec<SelectItem>,
 }
 
 impl EmbeddedResource {
-    /// Whether the answer has it. One without columns, `users()`, only serves conditions.
+    /// Whether it appears in the response. An empty embed such as `users()` is used only for
+    /// filtering.
     pub fn is_shown(&self) -> bool {
         let is_shown = |item: &SelectItem| match item {
             SelectItem::Embedded(inner) => inner.is_shown(),
@@ -131,7 +133,7 @@ impl EmbeddedResource {
         self.items.iter().any(is_shown)
     }
 
-    /// The columns that a spread gives to the row, as far as the selection names them.
+    /// The explicitly selected columns that a spread adds to the parent row.
     pub fn column_names(&self) -> Vec<&str> {
         let names = self.items.iter().flat_map(|item| match item {
             SelectItem::Everything => Vec::new(),
@@ -145,13 +147,13 @@ impl EmbeddedResource {
     }
 }
 
-/// Reads a selection; an empty one is `*`.
+/// Parses a selection. An empty selection means `*`.
 pub fn items(text: &str) -> Result<Vec<SelectItem>, QuerySyntaxError> {
     level(text, 0)
 }
 
-/// Whether a selection has figures of its rows, and so has groups in their place. A spread gives
-/// its figures to the rows that it is spread in.
+/// Whether a selection has aggregates and therefore returns groups. Aggregates in a spread apply to
+/// the parent rows.
 pub fn has_aggregates(items: &[SelectItem]) -> bool {
     items.iter().any(|item| match item {
         SelectItem::Aggregate(_) => true,
@@ -160,7 +162,7 @@ pub fn has_aggregates(items: &[SelectItem]) -> bool {
     })
 }
 
-/// `items`, where `count` without parentheses is a column if the schema has one of this name.
+/// Resolves a bare `count` to a column if the schema has one with that name.
 pub fn with_own_count(items: Vec<SelectItem>, types: &TableSchema) -> Vec<SelectItem> {
     let is_column = |aggregate: &SelectedAggregate| {
         aggregate.is_bare && types.columns().any(|column| column == COUNT)
@@ -173,7 +175,7 @@ pub fn with_own_count(items: Vec<SelectItem>, types: &TableSchema) -> Vec<Select
 }
 
 impl SelectedAggregate {
-    /// The column called `count`, in the place of the number of rows.
+    /// Converts a bare `count` into a selection of the column named `count`.
     pub fn into_column(self) -> SelectItem {
         let path = COUNT.to_owned();
         SelectItem::Column(SelectedColumn { name: self.name, path, as_text: false })
@@ -201,8 +203,8 @@ fn level(text: &str, depth: usize) -> Result<Vec<SelectItem>, QuerySyntaxError> 
     Ok(if items.is_empty() && depth == 0 { vec![SelectItem::Everything] } else { items })
 }
 
-/// Refuses different embedded rows with one name: the answer has one member for both, and a filter
-/// on them would have two meanings.
+/// Rejects different embeds with the same name, which would collide in the response and make
+/// filters ambiguous.
 fn check_embedded_names(items: &[SelectItem]) -> Result<(), QuerySyntaxError> {
     let embedded = items.iter().filter_map(|item| match item {
         SelectItem::Embedded(embedded) => Some(embedded),
@@ -250,7 +252,7 @@ fn split_alias(text: &str) -> (Option<&str>, &str) {
     }
 }
 
-/// Reads `total:amount.sum()::int` or `count()`. `None` for what is no aggregate.
+/// Parses `total:amount.sum()::int` or `count()`. Returns `None` if the item is not an aggregate.
 fn aggregate(item: &str) -> Result<Option<SelectedAggregate>, QuerySyntaxError> {
     let (call, cast) = match item.rsplit_once("::") {
         Some((call, cast)) if call.ends_with("()") => (call, Some(cast)),
@@ -272,7 +274,7 @@ fn aggregate(item: &str) -> Result<Option<SelectedAggregate>, QuerySyntaxError> 
         }
     };
     let column = match column.and_then(|column| column.split_once("::")) {
-        // A number is summed up as one, whatever it is called.
+        // A cast on the input has no effect: numbers are aggregated as numbers.
         Some((column, cast)) if AggregateCast::named(cast).is_some() => Some(column),
         Some(_) => return Err(QuerySyntaxError::new(item, "a cast to text or to a number")),
         None => column,
@@ -292,8 +294,8 @@ fn aggregate(item: &str) -> Result<Option<SelectedAggregate>, QuerySyntaxError> 
     }))
 }
 
-/// The name that a column has in the answer: the last one of its path. A position in an array is no
-/// name, so `data->tags->0` is called `tags`.
+/// Returns a column's name in the response: the last path segment that is not an array index. For
+/// example, `data->tags->0` is named `tags`.
 fn last_name(column: &str) -> &str {
     let is_position = |step: &str| {
         let digits = step.strip_prefix('-').unwrap_or(step);
@@ -438,7 +440,7 @@ mod tests {
         for wrong in ["n.median()", "n.sum()::date", "n::date.sum()", ".sum()"] {
             assert!(items(wrong).is_err(), "{wrong}");
         }
-        // Beside others it is a column.
+        // Alongside other columns, `count` is a column.
         assert_eq!(items("count,id").unwrap()[0], column("count", "count", false));
         let types = TableSchema::for_tests(Some(r#"{"properties":{"count":{}}}"#), &[]);
         let own = with_own_count(items("count").unwrap(), &types);

@@ -1,9 +1,9 @@
-//! Suggests the name that a client may have meant.
+//! Suggests corrections for misspelled names.
 
-/// Characters of a name that are compared.
+/// Maximum characters of a name to compare.
 const NAME_CHARS_MAX: usize = 64;
 
-/// The one of `names` that is nearest to `given`, if it is near enough for a mistake.
+/// Returns the name closest to `given`, if it is close enough to be a typo.
 pub fn nearest<'n>(given: &str, names: impl Iterator<Item = &'n str>) -> Option<&'n str> {
     let given: Vec<char> = given.chars().take(NAME_CHARS_MAX).collect();
     let changes_max = 1 + given.len() / 4;
@@ -11,7 +11,7 @@ pub fn nearest<'n>(given: &str, names: impl Iterator<Item = &'n str>) -> Option<
     measured.filter(|(changes, _)| *changes <= changes_max).min().map(|(_, name)| name)
 }
 
-/// How many characters are to be changed, added or left out to come from `a` to `b` (Levenshtein).
+/// Computes the Levenshtein distance between `a` and `b`.
 fn distance(a: &[char], b: &str) -> usize {
     let mut row: Vec<usize> = (0..=a.len()).collect();
     for (at, character) in b.chars().take(NAME_CHARS_MAX).enumerate() {

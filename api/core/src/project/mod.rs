@@ -1,5 +1,5 @@
-//! A cluster's setup as files: what services share to give their part of it, and to turn files into
-//! writes. `/admin/project` puts the parts together.
+//! Project files: the interface through which each service exports its configuration as files and
+//! turns files into writes. `/admin/project` combines the parts.
 
 mod secrets;
 
@@ -18,28 +18,28 @@ use aerodb_api_http::error::Problem;
 
 pub use secrets::{ProjectSecrets, secret_name, thing_part, variable_part};
 
-/// Files by their paths, such as `webhooks/orders`: the kind, and the name of the thing.
+/// Files by path. A path such as `webhooks/orders` consists of a resource kind and a name.
 pub type ProjectFiles = BTreeMap<String, Value>;
 
-/// Adds what a file comes to to the one write of a push.
+/// Adds a file's changes to the single write of a push.
 pub type FileWrite = Box<dyn FnOnce(SystemWrite) -> Result<SystemWrite, Problem> + Send>;
 
-/// The setup of one service.
+/// One service's part of the project configuration.
 pub trait ProjectPart: Sync {
     /// Whether the file `kind/name` belongs to this service.
     fn has_file(&self, kind: &str, name: &str) -> bool;
 
-    /// Its files as `view` has them: without ids, times and revisions, and with names of secrets in
-    /// the place of their values.
+    /// Exports the service's files from `view`, without IDs, timestamps or revisions, and with
+    /// secrets replaced by their names.
     ///
     /// # Errors
-    /// When the state cannot be read.
+    /// If the state cannot be read.
     fn files(&self, view: &StateView) -> Result<ProjectFiles, Problem>;
 
-    /// Checks a file, and says what it comes to.
+    /// Validates a file and plans its changes.
     ///
     /// # Errors
-    /// When the file is wrong. Mistakes have their places within it.
+    /// If the file is invalid. Error paths are relative to the file.
     fn plan(
         &self,
         context: &PushContext,
@@ -48,10 +48,10 @@ pub trait ProjectPart: Sync {
         secrets: &mut ProjectSecrets,
     ) -> Result<PlannedFile, Problem>;
 
-    /// Adds to `write` that the thing of a file goes.
+    /// Adds the deletion of a file's resource to `write`.
     ///
     /// # Errors
-    /// When it cannot go.
+    /// If the resource cannot be deleted.
     fn remove(
         &self,
         context: &PushContext,
@@ -60,24 +60,24 @@ pub trait ProjectPart: Sync {
     ) -> Result<SystemWrite, Problem>;
 }
 
-/// What a push begins with, and what it does to collections.
+/// The initial state of a push and its effect on collections.
 pub struct PushContext {
     /// The state that the files are compared with.
     pub view: Arc<StateView>,
-    /// Who pushes.
+    /// The caller of the push.
     pub caller: Caller,
-    /// The cluster's time.
+    /// The cluster time.
     pub now_ms: u64,
-    /// The collections that are there after the push. Those without a definition are created or
-    /// changed by it.
+    /// The collections that will exist after the push. The value is `None` for those that it
+    /// creates or changes.
     pub collections: BTreeMap<String, Option<Arc<proto::Collection>>>,
 }
 
 impl PushContext {
-    /// Refuses a collection that is not there after the push.
+    /// Checks that a collection will exist after the push.
     ///
     /// # Errors
-    /// When it is not.
+    /// If it will not.
     pub fn check_collection(&self, name: &str) -> Result<(), Problem> {
         match self.collections.contains_key(name) {
             true => Ok(()),
@@ -86,29 +86,28 @@ impl PushContext {
     }
 }
 
-/// What a file comes to.
+/// The planned changes for one file.
 pub struct PlannedFile {
-    /// The file as [`ProjectPart::files`] gives it after the push: two forms of one thing are equal
-    /// in it.
+    /// The normalized file, as [`ProjectPart::files`] will return it after the push.
     pub file: Value,
-    /// Whether a secret gets another value, which the file does not show.
+    /// Whether a secret's value changes, which is not visible in the file.
     pub has_new_secret: bool,
-    /// The write, for a file that changes something.
+    /// The write to apply if the file has changed.
     pub write: FileWrite,
 }
 
-/// Reads a file strictly.
+/// Deserializes a file strictly.
 ///
 /// # Errors
-/// When a member is unknown or missing, or has a value that it cannot have.
+/// If a field is unknown, missing or invalid.
 pub fn read_file<T: DeserializeOwned>(file: Value) -> Result<T, Problem> {
     serde_json::from_value(file).map_err(|error| Problem::parameter("", error.to_string()))
 }
 
-/// `value` as a file.
+/// Serializes `value` as a file.
 ///
 /// # Errors
-/// When it is no JSON, which is a bug.
+/// If it cannot be serialized as JSON, which is a bug.
 pub fn file_of(value: &impl Serialize) -> Result<Value, Problem> {
     serde_json::to_value(value).map_err(Problem::internal)
 }

@@ -1,17 +1,18 @@
-//! Secrets of a project. Files only name them, as `$AERODB_SECRET_…`; a push brings their values.
+//! Project secrets. Files refer to them by name, as `$AERODB_SECRET_…`, and a push supplies their
+//! values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_api_http::error::Problem;
 
-/// How the names of secrets begin. No other variable of a machine that pushes can be named, so a
-/// file cannot have it sent.
+/// The required prefix of secret names. It prevents a file from exfiltrating other environment
+/// variables from the machine that pushes.
 const PREFIX: &str = "AERODB_SECRET_";
-/// Digits that tell names apart which would have one variable.
+/// Length of the digest that distinguishes names that would map to the same variable.
 const DIGEST_DIGITS: usize = 8;
 
-/// The text that stands for a secret in a file, such as `$AERODB_SECRET_WEBHOOK_ORDERS`. `parts`
-/// tell the secret from all others.
+/// Builds the placeholder for a secret, such as `$AERODB_SECRET_WEBHOOK_ORDERS`. `parts` must
+/// identify the secret uniquely.
 pub fn secret_name(parts: &[&str]) -> String {
     let word = |part: &&str| {
         let letter = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' };
@@ -20,16 +21,16 @@ pub fn secret_name(parts: &[&str]) -> String {
     format!("${PREFIX}{}", parts.iter().map(word).collect::<Vec<_>>().join("_"))
 }
 
-/// The part of [`secret_name`] for a thing that people have named. Variables have fewer characters
-/// than such names: `new_orders` gets a digest, and so another variable than `new-orders`.
+/// Encodes a resource name for [`secret_name`]. Variable names allow fewer characters, so
+/// `new_orders` gets a digest to distinguish it from `new-orders`.
 pub fn thing_part(name: &str) -> String {
     let is_kept = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    // Two underscores part a function from its variable.
+    // Two underscores separate a function's name from its variable's name.
     let is_parted = name.contains("--") || name.ends_with('-');
     told_apart(name, name.chars().all(is_kept) && !is_parted)
 }
 
-/// The same for a variable of a function, whose name has capital letters as a rule.
+/// Like [`thing_part`], for a function's environment variable, which is usually uppercase.
 pub fn variable_part(name: &str) -> String {
     let is_kept = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
     told_apart(name, name.chars().all(is_kept))
@@ -43,7 +44,7 @@ fn told_apart(name: &str, is_plain: bool) -> String {
     format!("{name}-{}", &digest[..DIGEST_DIGITS])
 }
 
-/// The secrets that a push brings, and those that it lacks.
+/// The secrets that a push supplies, and those that are missing.
 #[derive(Default)]
 pub struct ProjectSecrets {
     given: BTreeMap<String, String>,
@@ -51,14 +52,14 @@ pub struct ProjectSecrets {
 }
 
 impl ProjectSecrets {
-    /// The values that a push brings, by name.
+    /// Takes the supplied values, by name.
     pub fn new(given: BTreeMap<String, String>) -> Self {
         Self { given, missing: BTreeSet::new() }
     }
 
-    /// The value of a member that holds a secret: the one that the push brings, else the one that
-    /// the cluster has. A text that names no secret is the value itself. A missing one stays as it
-    /// is named, and is noted.
+    /// Resolves a secret field to the supplied value, or else to the cluster's current value. A
+    /// string that is not a placeholder is used literally. A missing secret is recorded and its
+    /// placeholder is returned.
     pub fn value(&mut self, text: &str, known: Option<&str>) -> String {
         let Some(name) = text.strip_prefix('$').filter(|name| name.starts_with(PREFIX)) else {
             return text.to_owned();
@@ -72,10 +73,11 @@ impl ProjectSecrets {
         }
     }
 
-    /// The same for a member whose value must not stand in a file.
+    /// Like [`Self::value`], for a field that must be a placeholder.
     ///
     /// # Errors
-    /// When it does. `expected` is the name that a pull gives it.
+    /// If the field contains a literal value. `expected` is the placeholder that a pull would
+    /// write.
     pub fn named_value(
         &mut self,
         member: &str,
@@ -95,12 +97,12 @@ impl ProjectSecrets {
         }
     }
 
-    /// Whether `value` is the name of a missing secret, which stands in the place of its value.
+    /// Whether `value` is the placeholder of a missing secret.
     pub fn is_missing(&self, value: &str) -> bool {
         value.strip_prefix('$').is_some_and(|name| self.missing.contains(name))
     }
 
-    /// Names of secrets that neither the push brings nor the cluster has.
+    /// The names of secrets that are neither supplied nor stored in the cluster.
     pub fn missing(&self) -> &BTreeSet<String> {
         &self.missing
     }

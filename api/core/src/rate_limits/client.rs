@@ -6,7 +6,7 @@ use super::rule::{RateLimitCaller, RateLimitKey};
 use crate::caller::Caller;
 use aerodb_api_http::address::client_network;
 
-/// What rate limit rules know of a client.
+/// A client's identity for rate limiting.
 #[derive(Clone, Debug)]
 pub struct RateLimitClient {
     pub(super) class: RateLimitCaller,
@@ -35,8 +35,8 @@ impl RateLimitClient {
         Self::new(RateLimitCaller::Anonymous, String::new(), address)
     }
 
-    /// The sender of a CORS preflight request. Preflights have counters of their own, so that they
-    /// do not use up the requests that they announce.
+    /// The sender of a CORS preflight request. Preflights have separate counters, so that they do
+    /// not consume the allowance of the actual requests.
     pub fn preflight(address: Option<IpAddr>) -> Self {
         Self { is_preflight: true, ..Self::anonymous(address) }
     }
@@ -59,7 +59,7 @@ impl RateLimitClient {
         Self::new(class, id, address)
     }
 
-    /// What a rule that counts `per` user, key or IP address counts this client by.
+    /// Returns this client's counter key for a rule that counts `per` user, API key or IP address.
     pub(super) fn subject(&self, per: RateLimitKey) -> CounterSubject<'_> {
         if self.is_preflight {
             return CounterSubject::Preflights(self.network);

@@ -1,4 +1,4 @@
-//! The rules in force on this node, their counters and their metrics.
+//! The active rate limit rules on this node, with their counters and metrics.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub(super) struct NamedRule {
 pub(crate) struct RateLimiter {
     cached: ArcSwapOption<CachedRules>,
     buckets: Mutex<LeakyBuckets<RuleCost>>,
-    /// Keyed at random, so that no client can aim at the counter of another.
+    /// Randomly keyed, so that a client cannot force a collision with another client's counter.
     hasher: RandomState,
     /// Counters use a monotonic clock: a correction of the cluster's time does not affect them.
     started: Instant,

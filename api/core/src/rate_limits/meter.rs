@@ -1,4 +1,4 @@
-//! What one request counts against the rules.
+//! Charges one request against the rate limit rules.
 //!
 //! A request often touches its target several times: it is checked before its body is read, reads
 //! before it writes, or is retried internally. So the meter remembers what each rule was charged,
@@ -39,7 +39,7 @@ struct MeterState {
 struct RequestUsage {
     /// What each rule was charged, by its index.
     charged: BTreeMap<usize, u64>,
-    /// The collection that the request writes. Reading it is part of that write.
+    /// The collection that the request writes. Reads of it count as part of the write.
     written: Option<String>,
     /// The request writes by filter, so the number of documents does not count.
     is_by_filter: bool,
@@ -51,7 +51,7 @@ struct TargetAccess<'a> {
     /// `None`: every target of this kind.
     target: Option<&'a str>,
     operations: &'a [AccessOperation],
-    /// The documents that it names and writes. A request that writes none counts once.
+    /// The number of documents written by ID. A request that writes none counts once.
     documents: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The operations that a command does to each collection.
+//! Counts the operations that a command performs on each collection.
 
 use std::collections::HashMap;
 
@@ -8,7 +8,7 @@ use proto::command::Op;
 use proto::operation::Action;
 use proto::precondition::Kind as Condition;
 
-/// What a write may turn out to be: an upsert is an insert or an update.
+/// The operations that a write may perform: an upsert is an insert or an update.
 type Operations = &'static [AccessOperation];
 
 /// Numbers of documents, by collection and operations.

@@ -1,5 +1,5 @@
-//! The name of a snapshot in the place of a revision: in `as_of` of a URL or a body, and in the
-//! header `Aerodb-As-Of`.
+//! Resolves snapshot names to revisions, in the `as_of` query parameter or body field and in the
+//! `Aerodb-As-Of` header.
 
 use aerodb_engine::snapshots::check_name;
 use aerodb_raft::ReadConsistency;
@@ -13,22 +13,22 @@ use aerodb_api_http::error::Problem;
 const AS_OF: &str = "as_of";
 const HEADER: &str = "aerodb-as-of";
 
-/// Whether `text` can be a snapshot's name. Revisions are none.
+/// Whether `text` is a valid snapshot name. Revision numbers are not.
 pub fn is_name(text: &str) -> bool {
     check_name(text).is_ok()
 }
 
-/// Puts the revision of a snapshot in the place of its name, where the URL has one.
+/// Replaces a snapshot name in the query string with its revision.
 pub async fn resolve(state: &ApiState, params: &mut QueryParams) -> Result<(), Problem> {
     if let Some(name) = params.value(AS_OF).filter(|text| is_name(text)).map(str::to_owned) {
-        // Boxed: most requests name none.
+        // Boxed to keep the future small, because most requests name no snapshot.
         let revision = Box::pin(revision_of(state, &name)).await?;
         params.set(AS_OF, revision.to_string());
     }
     Ok(())
 }
 
-/// As [`resolve`]; the body, a JSON object, may have the name too.
+/// Like [`resolve`], but also accepts the name in a JSON body.
 pub async fn resolve_in_body(
     state: &ApiState,
     params: &mut QueryParams,
@@ -42,7 +42,7 @@ pub async fn resolve_in_body(
     if !body.windows(AS_OF.len()).any(|part| part == AS_OF.as_bytes()) {
         return Ok(());
     }
-    // What is wrong with the body is found by who reads all of it.
+    // A malformed body is reported later, when it is fully parsed.
     let named = serde_json::from_slice(body).ok().map(|AsOfMember { as_of }| as_of);
     let Some(name) = named.filter(|text| is_name(text)) else { return Ok(()) };
     let revision = Box::pin(revision_of(state, &name)).await?.to_string();
@@ -53,7 +53,7 @@ pub async fn resolve_in_body(
     Ok(())
 }
 
-/// As [`resolve`], for the header.
+/// Like [`resolve`], for the header.
 pub async fn resolve_header(state: &ApiState, headers: &mut HeaderMap) -> Result<(), Problem> {
     let named = headers.get(HEADER).and_then(|value| value.to_str().ok());
     if let Some(name) = named.filter(|text| is_name(text)).map(str::to_owned) {
@@ -67,7 +67,7 @@ async fn revision_of(state: &ApiState, name: &str) -> Result<u64, Problem> {
     let mut view = state.local()?;
     for is_fresh in [false, true] {
         if is_fresh {
-            // This node may lag behind the one that made the snapshot.
+            // This node may not have applied the snapshot's creation yet.
             view = state.fresh(ReadConsistency::Linearizable).await?.view;
         }
         let (view, name) = (view.clone(), name.to_owned());

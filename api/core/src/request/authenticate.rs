@@ -1,4 +1,4 @@
-//! From the credential that a request brings to its caller.
+//! Authenticates and authorizes requests.
 
 use std::sync::Arc;
 
@@ -26,13 +26,13 @@ use aerodb_telemetry::stages::RequestStage;
 /// State for [`require`].
 #[derive(Clone)]
 pub struct AccessGuard {
-    /// The cluster that knows the keys.
+    /// Provides access to the cluster's keys.
     pub state: ApiState,
     /// Access rules of each route.
     pub table: &'static AccessTable,
 }
 
-/// Admits only callers that the route is open to, and no more requests than the node takes.
+/// Middleware that enforces the route's access rules and the node's limit on concurrent requests.
 pub async fn require(
     State(guard): State<AccessGuard>,
     route: Option<MatchedPath>,
@@ -50,7 +50,7 @@ pub async fn require(
                 .await?;
         let changes = !request.method().is_safe() && !access.is_without_leader();
         if access.is_for_operators() && !caller.is_service() && changes {
-            // Not every operation goes through the log, where rights are looked at again.
+            // Some operations bypass the log, where permissions would be checked again.
             guard.state.read(&caller, ReadConsistency::Linearizable).await?;
         }
         request.extensions_mut().insert(caller);
@@ -59,13 +59,13 @@ pub async fn require(
     answering.await.into_response()
 }
 
-/// The place that a request takes while it is under way.
+/// Counts a request as in flight until it is dropped.
 pub struct RequestPermit<'s> {
     _among_all: SemaphorePermit<'s>,
     _of_caller: Option<CallerQuota>,
 }
 
-/// The caller of a route that is open to `access`, and the request's place.
+/// Authorizes a request for a route with `access`. Returns its permit and its caller.
 pub async fn authorize_request<'s>(
     state: &'s ApiState,
     headers: &HeaderMap,
@@ -106,8 +106,8 @@ async fn authenticate(
     caller(state, secret(headers)?, access).await
 }
 
-/// The caller that `secret`, a key or an access token, stands for, if a route with `access` is open
-/// to it. Without a secret the caller is anonymous.
+/// Authenticates `secret`, an API key or access token, and authorizes it for a route with `access`.
+/// Without a secret, the caller is anonymous.
 pub async fn caller(
     state: &ApiState,
     secret: Option<&str>,
@@ -122,7 +122,7 @@ pub async fn caller(
     let known = match state.last_caller().at(secret, state_position(&view)) {
         Some(known) => known,
         None => {
-            // Boxed: a request whose caller is known has no room for it.
+            // Boxed to keep the future small when the caller is cached.
             let known = Arc::new(Box::pin(identify(state, secret, &view)).await?);
             state.note_use(known.identity());
             if !known.is_invocation() {
@@ -131,7 +131,7 @@ pub async fn caller(
             known
         }
     };
-    // Also of one that the route is not open to.
+    // Record the caller even if authorization fails.
     record_caller(known.shared_id());
     let caller = Caller::authorized(known, access)?;
     if !access.is_without_leader() {
@@ -140,8 +140,8 @@ pub async fn caller(
     Ok(caller)
 }
 
-/// Whose key `secret` is, which a request brings beside the credential of its caller, as far as
-/// this node knows. It is not recorded as the caller.
+/// Identifies a secondary API key that accompanies the caller's credential, using this node's local
+/// state. It is not recorded as the caller.
 pub fn key_holder(state: &ApiState, secret: &str) -> Result<Caller, Problem> {
     let (view, id) = (state.local()?, api_key_id(secret));
     if let Some(grant) = find_local_grant(state, &id) {
@@ -161,7 +161,7 @@ pub async fn credential_holder(state: &ApiState, secret: &str) -> Result<Caller,
     Caller::authorized(Arc::new(known), RouteAccess::OPEN)
 }
 
-/// The identity that `secret` stands for.
+/// Resolves `secret` to an identity.
 async fn identify(state: &ApiState, secret: &str, local: &StateView) -> Result<Identity, Problem> {
     let token = state.read_token(secret).await?;
     let issuer =
@@ -190,8 +190,7 @@ async fn identify(state: &ApiState, secret: &str, local: &StateView) -> Result<I
     if let Ok(known) = find(local) {
         return Ok(known);
     }
-    // This node may lag behind what let the caller in: a suspicion, until a read barrier has
-    // passed.
+    // This node may not have applied a new key or session yet, so confirm with a linearizable read.
     let fresh = state.fresh(ReadConsistency::Linearizable).await?.view;
     find(&fresh).inspect_err(|_| state.last_caller().forget(secret))
 }

@@ -1,4 +1,4 @@
-//! Bodies: read whole, within bounds of size, time and memory.
+//! Reads whole request bodies, within size, time and memory limits.
 
 use aerodb_engine::json::count_values;
 use aerodb_telemetry::stages::RequestStage;
@@ -15,7 +15,7 @@ use aerodb_api_http::route::begin_stage;
 
 /// Larger bodies also reserve memory for their parsed form.
 const COUNTED_BYTES_MIN: usize = 16 << 10;
-/// Larger bodies can take milliseconds to parse, and other requests do not wait for that.
+/// Larger bodies can take milliseconds to parse, so they are isolated from other requests.
 const ISOLATED_BYTES_MIN: usize = 128 << 10;
 /// Approximate memory of a parsed JSON value or member name.
 const PARSED_VALUE_BYTES: usize = 32;
@@ -27,8 +27,7 @@ pub struct BufferedBody {
     pub bytes: Bytes,
 }
 
-/// Reads a body of at most `bytes_max`, which is the route's own bound; no body is longer than the
-/// node's.
+/// Reads a request body, limited by both the route's `bytes_max` and the node's `body_bytes_max`.
 pub async fn read_body(
     state: &ApiState,
     headers: &HeaderMap,
@@ -53,7 +52,7 @@ pub async fn read_body(
     Ok(BufferedBody { bytes })
 }
 
-/// How long the body is, where that is known: a request without one says nothing of it.
+/// Returns the declared length of the body, if known.
 fn announced(headers: &HeaderMap, body: &Body) -> Option<usize> {
     let said = || headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok();
     let known = body.size_hint().exact().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
@@ -63,7 +62,7 @@ fn announced(headers: &HeaderMap, body: &Body) -> Option<usize> {
 async fn read(body: Body, bytes_max: usize, time_max: Duration) -> Result<Bytes, Problem> {
     let deadline = Instant::now() + time_max;
     let mut stream = body.into_data_stream();
-    // Not allocated by the announced length: only bytes that have arrived are reserved.
+    // Do not preallocate the declared length: only received bytes are reserved in the budget.
     let mut whole = BytesMut::new();
     loop {
         match timeout_at(deadline, stream.next()).await {
@@ -85,12 +84,12 @@ fn too_large(bytes_max: usize) -> Problem {
     )
 }
 
-/// The problem of a body that arrives too slowly.
+/// The error for a body that arrives too slowly.
 pub fn body_timeout() -> Problem {
     Problem::new(Code::RequestTimeout, "timed out reading the request body")
 }
 
-/// The problem of a body that ended early.
+/// The error for a truncated body.
 pub fn body_interrupted() -> Problem {
     Problem::new(Code::BadRequest, "the request body ended unexpectedly")
 }

@@ -1,4 +1,4 @@
-//! How fresh a read must be: `consistency`, `max_staleness_ms`, `as_of` and `Aerodb-Min-Revision`.
+//! Read consistency options: `consistency`, `max_staleness_ms`, `as_of` and `Aerodb-Min-Revision`.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use crate::request::params::{QueryParams, number};
 use crate::state::{Freshness, FreshnessMode};
 use aerodb_api_http::error::Problem;
 
-/// The revision that a client has seen and must not fall behind.
+/// The header with the minimum revision for a session read.
 const MIN_REVISION: &str = "aerodb-min-revision";
 
 impl Freshness {
-    /// Takes the parameters that say it.
+    /// Consumes the consistency parameters, including `as_of`.
     pub fn take(params: &mut QueryParams, headers: &HeaderMap) -> Result<Self, Problem> {
         let as_of = params.take_number("as_of", 0, u64::MAX)?;
         Ok(Self { mode: FreshnessMode::take(params, headers)?, as_of })
@@ -20,7 +20,7 @@ impl Freshness {
 }
 
 impl FreshnessMode {
-    /// Takes what the URL and the headers say of freshness.
+    /// Consumes the consistency mode from the query parameters and headers.
     pub fn take(params: &mut QueryParams, headers: &HeaderMap) -> Result<Self, Problem> {
         let max_staleness_ms = params.take_number("max_staleness_ms", 0, u64::MAX)?;
         let min_revision = match headers.get(MIN_REVISION) {
@@ -34,8 +34,7 @@ impl FreshnessMode {
             }
         };
         let mode = match params.take("consistency").as_deref() {
-            // Everything acknowledged is at or above what any client has seen: the minimum holds by
-            // itself.
+            // A linearizable read already satisfies any minimum revision.
             None | Some("linearizable") => FreshnessMode::Linearizable,
             Some("session") => FreshnessMode::Session { min_revision: min_revision.unwrap_or(0) },
             Some("stale") if min_revision.is_some() => {

@@ -1,4 +1,4 @@
-//! Parameters that several routes have, as `/openapi.json` describes them.
+//! OpenAPI descriptions of parameters that several routes share.
 
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
 use utoipa::openapi::{RefOr, Required, Schema};
@@ -49,7 +49,7 @@ impl IntoParams for NodePath {
     }
 }
 
-/// How fresh a read must be.
+/// The read consistency parameters.
 pub struct FreshnessParams;
 
 impl IntoParams for FreshnessParams {

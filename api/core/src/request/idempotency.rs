@@ -1,4 +1,4 @@
-//! `Idempotency-Key`: a retry of the same request gets the first answer.
+//! `Idempotency-Key`: a retry of the same request returns the original response.
 
 use aerodb_proto as proto;
 use bytes::Bytes;
@@ -10,10 +10,10 @@ use crate::request::prefer;
 use aerodb_api_http::error::Problem;
 
 const HEADER: &str = "idempotency-key";
-/// Bytes of a key.
+/// Maximum length of a key.
 const BYTES_MAX: usize = 255;
 
-/// The key that the request brings, if any.
+/// Returns the request's idempotency key, if any.
 pub fn key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let mut values = headers.get_all(HEADER).iter();
     let Some(value) = values.next() else { return Ok(None) };
@@ -29,8 +29,7 @@ pub fn key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     }
 }
 
-/// The key as the cluster remembers it: scoped to method and path (and the caller), bound to the
-/// body.
+/// Builds the stored form of the key, scoped to the method, path and caller, and bound to the body.
 pub fn scoped(
     headers: &HeaderMap,
     method: &Method,
@@ -40,8 +39,7 @@ pub fn scoped(
     bound(headers, method, path, &[body])
 }
 
-/// The scoped key of a request whose query says what is to be done. It is bound to the query as
-/// much as to the body.
+/// Like [`scoped`], but also binds the key to the query string.
 pub fn with_query(parts: &Parts, body: &[u8]) -> Result<Option<proto::IdempotencyKey>, Problem> {
     let (headers, method, path) = (&parts.headers, &parts.method, parts.uri.path());
     match parts.uri.query() {

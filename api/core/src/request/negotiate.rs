@@ -1,10 +1,10 @@
-//! Which form an answer takes: what `Accept` says, and which bodies a route takes.
+//! Content negotiation: `Accept` for responses and `Content-Type` for request bodies.
 
 use http::{HeaderMap, header};
 
 use aerodb_api_http::error::{Code, Problem};
 
-/// The forms of a list or a feed.
+/// The response formats of a list or change feed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MediaFormat {
     /// One JSON value.
@@ -29,7 +29,7 @@ impl MediaFormat {
         }
     }
 
-    /// The `Content-Type` of this form.
+    /// The `Content-Type` of this format.
     pub const fn content_type(self) -> &'static str {
         match self {
             MediaFormat::Json => "application/json",
@@ -40,8 +40,8 @@ impl MediaFormat {
     }
 }
 
-/// The best of `offered` for `Accept`; the first of them when the client does not mind or asks for
-/// none of them.
+/// Chooses the best of `offered` for the `Accept` header. Defaults to the first if the client has
+/// no preference or accepts none of them.
 pub fn accept(headers: &HeaderMap, offered: &[MediaFormat]) -> MediaFormat {
     let first = offered.first().copied().unwrap_or(MediaFormat::Json);
     let mut ranges: Vec<(String, f32)> = Vec::new();
@@ -55,7 +55,7 @@ pub fn accept(headers: &HeaderMap, offered: &[MediaFormat]) -> MediaFormat {
             ranges.push((name, quality));
         }
     }
-    // The most specific range that covers a form decides about it.
+    // The most specific matching media range determines a format's quality.
     let quality = |form: MediaFormat| {
         let exact = ranges.iter().find(|(name, _)| form.names().contains(&name.as_str()));
         let kind = form.names()[0].split('/').next().unwrap_or_default();
@@ -85,7 +85,7 @@ pub enum BodyFormat {
 
 const JSON_PATCH: &str = "application/json-patch+json";
 
-/// Format by the `Content-Type` header; JSON without one.
+/// Determines the body format from `Content-Type`. Defaults to JSON.
 pub fn body_form(headers: &HeaderMap) -> Result<BodyFormat, Problem> {
     let refused = |detail: String| Problem::new(Code::UnsupportedMediaType, detail);
     let encoded = headers

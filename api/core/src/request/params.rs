@@ -1,16 +1,15 @@
-//! The query of a URL, read strictly: what is unknown, comes twice or cannot be decoded is an
-//! error, never ignored.
+//! Strict query string parsing. Unknown, duplicate and undecodable parameters are errors.
 
 use aerodb_api_http::error::{Code, Problem};
 
-/// More than any route has: each is compared with all before it.
+/// More than any route needs. It bounds the quadratic duplicate check.
 const PARAMS_MAX: usize = 64;
 
-/// The parameters of a request that its handler has not taken yet.
+/// The query parameters that the handler has not consumed yet.
 #[derive(Debug, Default)]
 pub struct QueryParams(Vec<(String, String)>);
 
-/// All parameters in their order; a name may come several times.
+/// Parses all parameters in order, allowing duplicate names.
 pub fn pairs(query: Option<&str>) -> Result<Vec<(String, String)>, Problem> {
     let mut pairs = Vec::new();
     for part in query.unwrap_or_default().split('&').filter(|part| !part.is_empty()) {
@@ -34,7 +33,7 @@ pub fn pairs(query: Option<&str>) -> Result<Vec<(String, String)>, Problem> {
 }
 
 impl QueryParams {
-    /// Reads `a=1&b=%C3%A4+c`.
+    /// Parses a query string such as `a=1&b=%C3%A4+c`.
     pub fn parse(query: Option<&str>) -> Result<Self, Problem> {
         let mut params: Vec<(String, String)> = Vec::new();
         for (name, value) in pairs(query)? {
@@ -51,7 +50,7 @@ impl QueryParams {
         self.0.iter().find(|(given, _)| given == name).map(|(_, value)| &**value)
     }
 
-    /// Gives the parameter `name` another value.
+    /// Sets or replaces the parameter `name`.
     pub fn set(&mut self, name: &str, value: String) {
         self.take(name);
         self.0.push((name.to_owned(), value));
@@ -63,7 +62,7 @@ impl QueryParams {
         Some(self.0.swap_remove(at).1)
     }
 
-    /// Takes a whole number from 0 to `max`.
+    /// Takes an integer from `min` to `max`.
     pub fn take_number(&mut self, name: &str, min: u64, max: u64) -> Result<Option<u64>, Problem> {
         let Some(text) = self.take(name) else { return Ok(None) };
         number(&text, min, max).map(Some).map_err(|message| Problem::parameter(name, message))
@@ -79,18 +78,17 @@ impl QueryParams {
         }
     }
 
-    /// The parameters that the handler has not taken, for another service.
+    /// Returns the remaining parameters, to pass to another service.
     pub fn into_rest(self) -> Vec<(String, String)> {
         self.0
     }
 
-    /// Refuses parameters that the handler has not taken.
+    /// Rejects any remaining parameters.
     pub fn finish(self) -> Result<(), Problem> {
         self.finish_with(|_, _| "not supported by this route".to_owned())
     }
 
-    /// Refuses parameters that the handler has not taken; `advice` says what a parameter of this
-    /// name and value should be.
+    /// Rejects any remaining parameters. `advice` builds a hint from a parameter's name and value.
     pub fn finish_with(self, advice: impl FnOnce(&str, &str) -> String) -> Result<(), Problem> {
         match self.0.first() {
             None => Ok(()),
@@ -104,7 +102,7 @@ impl QueryParams {
     }
 }
 
-/// A whole number from `min` to `max`, or what it would have to be.
+/// Parses an integer from `min` to `max`. The error describes the valid range.
 pub fn number(text: &str, min: u64, max: u64) -> Result<u64, String> {
     let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     match text.parse::<u64>().ok().filter(|number| digits && (min..=max).contains(number)) {
@@ -114,7 +112,7 @@ pub fn number(text: &str, min: u64, max: u64) -> Result<u64, String> {
     }
 }
 
-/// Undoes percent encoding; `+` is a blank.
+/// Percent-decodes `text`, treating `+` as a space.
 fn decode(text: &str) -> Result<String, Code> {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());

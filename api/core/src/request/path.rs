@@ -1,4 +1,4 @@
-//! Collection and id in the path of a request.
+//! Extractors for path parameters.
 
 use axum::extract::{FromRequestParts, RawPathParams};
 use http::request::Parts;
@@ -60,7 +60,7 @@ impl<S: Send + Sync> FromRequestParts<S> for DocumentPath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let params = params(parts, state).await?;
-        // A route such as `/api/{collection}/query` is also the document of that id.
+        // A path such as `/api/{collection}/query` also addresses the document with that ID.
         let id = segment(&params, "id").unwrap_or_else(|| last_segment(parts.uri.path()));
         Self::of(segment(&params, "collection").unwrap_or_default(), id)
     }
@@ -102,7 +102,7 @@ fn collection(params: &RawPathParams) -> Result<String, Problem> {
     collection_name(segment(params, "collection").unwrap_or_default())
 }
 
-/// A name that no collection can have, a system collection's among them, is one that is not there.
+/// Reports an invalid name, including that of a system collection, as not found.
 fn collection_name(name: &str) -> Result<String, Problem> {
     match aerodb_engine::prepare::check_collection_name(name) {
         Ok(()) => Ok(name.to_owned()),

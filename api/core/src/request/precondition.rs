@@ -1,4 +1,4 @@
-//! `If-Match` and `If-None-Match`. The entity tag of a document is its revision in quotes.
+//! `If-Match` and `If-None-Match`. A document's entity tag is its revision in quotes.
 
 use aerodb_proto::precondition::Kind;
 use aerodb_proto::{Precondition, Revisions};
@@ -6,13 +6,13 @@ use http::{HeaderMap, HeaderName, header};
 
 use aerodb_api_http::error::Problem;
 
-/// Tags of one header, at most.
+/// Maximum tags in one header.
 const TAGS_MAX: usize = 100;
 
 /// Tags listed in a header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum EntityTags {
-    /// `*`: whatever there is.
+    /// `*`: any existing document.
     Any,
     List(Vec<EntityTag>),
 }
@@ -21,17 +21,17 @@ enum EntityTags {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct EntityTag {
     weak: bool,
-    /// `None` when it is no tag that this API gives: it matches nothing.
+    /// `None` for a tag that this API would not issue, which matches nothing.
     revision: Option<u64>,
 }
 
-/// Preconditions of a write; all must hold.
+/// Parses the preconditions of a write, all of which must be met.
 pub fn for_write(headers: &HeaderMap) -> Result<Vec<Precondition>, Problem> {
     let mut conditions = Vec::new();
     match tags(headers, header::IF_MATCH)? {
         None => {}
         Some(EntityTags::Any) => conditions.push(Kind::IfExists(true)),
-        // Writes compare strongly, so a weak tag matches nothing; an empty list holds for no
+        // Writes use strong comparison, so weak tags never match. An empty list matches no
         // document.
         Some(EntityTags::List(tags)) => {
             let strong = tags.into_iter().filter(|tag| !tag.weak);
@@ -65,22 +65,22 @@ pub struct ReadConditions {
 /// Result of a read's conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PreconditionResult {
-    /// Send it.
+    /// Send the document.
     Send,
-    /// The client has it: 304.
+    /// The client's copy is current: 304.
     NotModified,
-    /// It is not what the client wants: 412.
+    /// `If-Match` failed: 412.
     Failed,
 }
 
 impl ReadConditions {
-    /// Reads `If-Match` and `If-None-Match`.
+    /// Parses `If-Match` and `If-None-Match`.
     pub fn parse(headers: &HeaderMap) -> Result<Self, Problem> {
         let if_match = tags(headers, header::IF_MATCH)?;
         Ok(Self { if_match, if_none_match: tags(headers, header::IF_NONE_MATCH)? })
     }
 
-    /// The verdict for a document that exists, at `revision`.
+    /// Evaluates the conditions for an existing document at `revision`.
     pub fn judge(&self, revision: u64) -> PreconditionResult {
         let lists = |tags: &EntityTags, weak_counts: bool| match tags {
             EntityTags::Any => true,
@@ -124,8 +124,8 @@ fn tags(headers: &HeaderMap, name: HeaderName) -> Result<Option<EntityTags>, Pro
     }
 }
 
-/// Reads `"1", W/"2"`. Tags may hold commas, so this is no split. Elements may be empty (RFC 9110,
-/// 5.6.1).
+/// Parses `"1", W/"2"`. Tags can contain commas, so splitting is not enough. Empty elements are
+/// allowed (RFC 9110, 5.6.1).
 fn parse_list(mut rest: &[u8], list: &mut Vec<EntityTag>) -> Option<()> {
     loop {
         rest = rest.trim_ascii_start();
@@ -154,7 +154,7 @@ fn parse_list(mut rest: &[u8], list: &mut Vec<EntityTag>) -> Option<()> {
     }
 }
 
-/// A revision as [`etag`] writes it: `07` is another tag than `7`.
+/// Parses a revision in canonical form. `07` and `7` are different tags.
 fn canonical(opaque: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(opaque).ok()?;
     text.parse().ok().filter(|revision: &u64| revision.to_string() == text)

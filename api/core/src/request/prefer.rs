@@ -1,20 +1,20 @@
-//! `Prefer: return=minimal` (RFC 7240): a write that is not to be answered with what was written.
+//! `Prefer: return=minimal` (RFC 7240): omits the written documents from the response.
 
 use axum::body::Body;
 use axum::response::Response;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 const HEADER: &str = "prefer";
-/// Which preference was followed.
+/// The response header that reports which preference was applied.
 pub const APPLIED: HeaderName = HeaderName::from_static("preference-applied");
 const MINIMAL: &str = "return=minimal";
 
-/// Whether the client does without the documents that it wrote. Of preferences that contradict each
-/// other the first counts; others are not known here, and ignored, as the RFC wants it.
+/// Whether the client prefers a minimal response. As the RFC requires, the first of conflicting
+/// preferences wins and unknown ones are ignored.
 pub fn minimal(headers: &HeaderMap) -> bool {
     let values = headers.get_all(HEADER).into_iter().filter_map(|value| value.to_str().ok());
-    // After a semicolon follow a preference's parameters; `return` has none. A comma in a quoted
-    // value is taken for the end of it: no preference that is known here has one.
+    // Parameters follow a semicolon, and `return` has none. Quoted commas are treated as
+    // separators, which is safe because no supported preference contains one.
     let mut names = values
         .flat_map(|value| value.split(','))
         .filter_map(|preference| preference.split(';').next());
@@ -25,7 +25,7 @@ pub fn minimal(headers: &HeaderMap) -> bool {
     wanted.is_some_and(|value| value.eq_ignore_ascii_case("minimal"))
 }
 
-/// The answer of a write that gives nothing back, instead of one with `status`.
+/// Builds an empty response for a write that would otherwise return `status` with a body.
 pub fn no_content(status: StatusCode) -> Response {
     let mut answer = Response::new(Body::empty());
     *answer.status_mut() = if status == StatusCode::OK { StatusCode::NO_CONTENT } else { status };

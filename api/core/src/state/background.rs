@@ -1,5 +1,5 @@
-//! Threads for requests that read much for one client, such as one that comes back after days. They
-//! give way to short requests, so that a thousand such clients at once slow nobody else down.
+//! Low-priority threads for large reads, such as syncing a client that was offline for days. They
+//! yield to short requests, so that many such clients do not slow down others.
 
 use std::io;
 use std::thread;
@@ -7,12 +7,12 @@ use std::thread;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// How much longer than others such a thread waits for a processor, as the system counts it.
+/// The nice value of low-priority threads.
 const NICENESS: i32 = 15;
-/// Threads that may wait for the disk at one time.
+/// Maximum threads that can block on disk at once.
 const BLOCKING_MAX: usize = 16;
 
-/// They start with the first request that needs them.
+/// A runtime that starts on first use.
 #[derive(Default)]
 pub(super) struct BackgroundThreads(Mutex<Option<Runtime>>);
 
@@ -28,7 +28,8 @@ impl BackgroundThreads {
             .max_blocking_threads(BLOCKING_MAX)
             .thread_name("background")
             .on_thread_start(|| {
-                // Of this thread only. If it fails, the work is done at the normal priority.
+                // This affects only the current thread. If it fails, the work runs at normal
+                // priority.
                 let _ = rustix::process::setpriority_process(None, NICENESS);
             })
             .enable_all()

@@ -1,23 +1,22 @@
-//! Quotas of callers: how many permits of a node's shared bounds one caller holds. So no caller
-//! takes them all.
+//! Per-caller quotas, which keep one caller from taking all of a node's shared permits.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Permits that each caller holds. Cheap to clone.
+/// The number of permits that each caller holds. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct CallerQuotas(Arc<Mutex<HashMap<Arc<str>, usize>>>);
 
-/// A caller's permit, for as long as this lives.
+/// A caller's permit, released on drop.
 pub struct CallerQuota {
     shares: CallerQuotas,
     holder: Arc<str>,
 }
 
 impl CallerQuotas {
-    /// A permit for `holder`, which may have `max` of them.
+    /// Acquires a permit for `holder`, unless it already has `max`.
     pub(super) fn take(&self, holder: &str, max: usize) -> Option<CallerQuota> {
         let mut held = self.0.lock();
         let holder = match held.get_key_value(holder) {

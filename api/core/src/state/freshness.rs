@@ -1,4 +1,4 @@
-//! How fresh a read must be.
+//! Read consistency levels.
 
 use std::time::Duration;
 
@@ -13,26 +13,26 @@ pub struct Freshness {
     pub as_of: Option<u64>,
 }
 
-/// How the node makes sure that it is fresh enough.
+/// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FreshnessMode {
-    /// Every write that was acknowledged before the read.
+    /// Sees every write that was acknowledged before the read.
     Linearizable,
-    /// Every write up to a revision that the client names.
+    /// Sees every write up to a revision that the client specifies.
     Session {
         /// The revision that the client has seen.
         min_revision: u64,
     },
-    /// What this node has, unless that is too old.
+    /// Reads this node's local state, unless it is too stale.
     Stale {
-        /// The greatest age, if the client names one.
+        /// The maximum staleness, if the client specifies one.
         max_staleness: Option<Duration>,
     },
 }
 
 impl Freshness {
-    /// The consistency for the cluster. For `as_of` the node only has to reach that revision, which
-    /// does not change afterwards.
+    /// Converts to the Raft read consistency. With `as_of`, the node only needs to reach that
+    /// revision, because history is immutable.
     pub fn consistency(self) -> ReadConsistency {
         match (self.as_of, self.mode) {
             (Some(revision), _) => ReadConsistency::AtLeast { revision },
@@ -46,12 +46,12 @@ impl Freshness {
         }
     }
 
-    /// Whether this reads an earlier revision, by what is known of every acknowledged write.
+    /// Whether this is a historical read in linearizable mode.
     pub(super) fn reads_back(self) -> bool {
         self.as_of.is_some() && self.mode == FreshnessMode::Linearizable
     }
 
-    /// Whether the answer must say how old it may be.
+    /// Whether the response must report its staleness.
     pub fn shows_age(self) -> bool {
         self.as_of.is_none() && matches!(self.mode, FreshnessMode::Stale { .. })
     }

@@ -1,4 +1,4 @@
-//! The keys behind tokens: read from the state, and made when they are first needed.
+//! Token signing keys, which are read from the replicated state and created on first use.
 
 use std::sync::Arc;
 
@@ -15,18 +15,18 @@ use crate::caller::{Caller, Identity, KeySet, TokenClaims, create_keys};
 use aerodb_api_http::error::{Code, Problem};
 
 const HOUR_MS: u64 = 3_600_000;
-/// Keys whose use this node remembers.
+/// Maximum API keys whose last use this node tracks.
 const KEYS_USED_MAX: usize = 10_000;
 
 impl ApiState {
-    /// The keys that sign tokens, if this node knows some. It asks no other and makes none.
+    /// Returns the signing keys from this node's local state, without creating them.
     pub fn known_token_keys(&self) -> Result<Option<Arc<KeySet>>, Problem> {
         self.0.keys.of(&*self.local()?)
     }
 
-    /// The keys that sign tokens; they are made if there are none yet.
+    /// Returns the signing keys, creating them if necessary.
     pub async fn token_keys(&self) -> Result<Arc<KeySet>, Problem> {
-        // Older nodes do not know that former secrets count.
+        // Older nodes do not accept previous secrets.
         let are_current = |keys: &KeySet, view: &StateView| {
             keys.are_of(view.epoch()) || view.feature_level() < proto::FEATURE_LEVEL_7
         };
@@ -42,7 +42,7 @@ impl ApiState {
                 None => create_keys(view.epoch())?,
             };
             match self.write_as_service(write, None).await {
-                // Another node may have been first.
+                // Another node may have written the keys first.
                 Err(problem) if !matches!(problem.code(), Code::AlreadyExists | Code::Conflict) => {
                     return Err(problem);
                 }
@@ -51,8 +51,8 @@ impl ApiState {
         }
     }
 
-    /// Publishes a new key for access tokens, and signs with it a quarter of an hour later. False
-    /// if the newest key does not sign yet: it stays the newest.
+    /// Publishes a new signing key that takes effect 15 minutes later. Returns false, and changes
+    /// nothing, if a new key is already pending.
     pub async fn rotate_token_keys(&self, caller: &Caller) -> Result<(Arc<KeySet>, bool), Problem> {
         let write = self.token_keys().await?.rotate(self.now_ms())?;
         let is_new = write.is_some();
@@ -70,8 +70,8 @@ impl ApiState {
         Ok((self.token_keys().await?, is_new))
     }
 
-    /// Makes a new secret for refresh tokens, mailed links and signed URLs. What the former one has
-    /// made ends only if it is `revoked`.
+    /// Rotates the secret for refresh tokens, email links and signed URLs. Existing ones remain
+    /// valid unless `is_revoked` is set.
     pub async fn rotate_token_secret(
         &self,
         caller: &Caller,
@@ -86,8 +86,7 @@ impl ApiState {
         self.write_as_service(write, Some(caller)).await.map(drop)
     }
 
-    /// Notes in a key's document when it was used: the first time in each hour. Requests do not
-    /// wait for that.
+    /// Updates an API key's last-used time, at most once per hour and in the background.
     pub(crate) fn note_use(&self, identity: &proto::Caller) {
         let (collection, id) = match (&*identity.key_id, &*identity.client_key_id) {
             ("", "") => return,
@@ -107,7 +106,7 @@ impl ApiState {
         }
         let state = self.clone();
         tokio::spawn(async move {
-            // The first service key, which the cluster was made with, stays as it is.
+            // The cluster's initial service key is never updated.
             let found = state.local().ok().and_then(|view| {
                 view.get(&*view.system_collection(collection.name)?, &id).ok().flatten()
             });
@@ -120,14 +119,14 @@ impl ApiState {
             }
             let note = serde_json::json!({ "last_used_ms": now_ms });
             if let Ok(write) = SystemWrite::new().patch(collection, &id, &note) {
-                // Another hour will do.
+                // On failure, the next hour's update is sufficient.
                 let _ = state.write_as_service(write, None).await;
             }
         });
     }
 
-    /// The service caller, which may do everything: for what a service asks by itself. It goes by
-    /// one of the cluster's service keys, of which there is always one.
+    /// Returns an unrestricted identity for a service's internal requests. It uses one of the
+    /// cluster's service keys, at least one of which always exists.
     pub fn service_caller(&self) -> Result<Arc<Identity>, Problem> {
         let view = self.local()?;
         let keys = view.system_collection(SERVICE_KEYS.name);
@@ -141,9 +140,10 @@ impl ApiState {
         Ok(Arc::new(Identity::of(key, None, &view, self.clock())?))
     }
 
-    /// Claims of `token`; `None` if it is no access token of this cluster.
+    /// Verifies `token` and returns its claims, or `None` if it is not an access token of this
+    /// cluster.
     pub(crate) async fn read_token(&self, token: &str) -> Result<Option<TokenClaims>, Problem> {
-        // Three parts of base64, the first of which is a JSON object: everything else is a key.
+        // A JWT has three base64 parts and starts with a JSON object. Anything else is an API key.
         if !token.starts_with("ey") || token.bytes().filter(|byte| *byte == b'.').count() != 2 {
             return Ok(None);
         }
@@ -153,7 +153,7 @@ impl ApiState {
         if let Some(found) = known {
             return found.map(Some);
         }
-        // This node may lag behind a new key.
+        // This node may not have applied a new signing key yet.
         let fresh = self.0.keys.of(&self.fresh(ReadConsistency::Linearizable).await?.view)?;
         fresh.and_then(|keys| keys.verify(token, now_seconds)).transpose()
     }

@@ -56,10 +56,10 @@ use query_threads::QueryThreads;
 pub(crate) use query_threads::keep_priority;
 use services::ServiceRegistry;
 
-/// One caller holds at most one in so many of the places that all share.
+/// One caller can hold at most the total number of permits divided by this.
 const SHARE: usize = 4;
 
-/// Everything that the API works with. Cheap to clone.
+/// The shared state of the API. Cheap to clone.
 #[derive(Clone)]
 pub struct ApiState(Arc<ApiResources>);
 
@@ -71,19 +71,19 @@ struct ApiResources {
     /// The revision applied on this node.
     revision: watch::Receiver<u64>,
     feed: feed::FeedHandle,
-    /// Content of files.
+    /// File content storage.
     content: ContentService,
     last_caller: LastCaller,
     /// Signing keys of tokens known to this node.
     keys: KeySetCache,
-    /// The hour in which each API key was used last at this node.
+    /// The hour in which each API key was last used on this node.
     keys_used: Mutex<HashMap<String, u64>>,
     services: ServiceRegistry,
     slow_queries: Arc<SlowQueries>,
-    /// Reads that the audit log has yet to tell.
+    /// Reads that have not been written to the audit log yet.
     document_reads: DocumentReadLog,
     requests: Semaphore,
-    /// Those of them that a caller holds; service keys are not counted.
+    /// Request permits per caller. Service keys are not counted.
     requests_held: CallerQuotas,
     streams_held: CallerQuotas,
     queries: QueryPermits,
@@ -98,22 +98,22 @@ impl FromRef<ApiState> for NodeInfo {
     }
 }
 
-/// A collection as one view has it.
+/// A collection in one snapshot.
 pub struct CollectionView {
     /// The snapshot that was read.
     pub view: Arc<StateView>,
-    /// The collection as the snapshot has it.
+    /// The collection's definition in that snapshot.
     pub collection: Arc<proto::Collection>,
-    /// The revision of the read, as answers name it.
+    /// The revision to report in the response.
     pub at: ReadRevision,
     /// The documents that the caller may read.
     pub access: DocumentAccess,
-    /// Policies say so.
+    /// Whether policies apply to the caller.
     pub(crate) is_bound: bool,
 }
 
 impl ApiState {
-    /// An API on top of `handle`. Call it within the runtime that serves.
+    /// Creates the API state on top of `handle`. Call it within the runtime that serves requests.
     pub fn new(front: NodeInfo, handle: Handle, limits: Limits) -> Self {
         let semaphore = |permits: usize| Semaphore::new(permits.min(Semaphore::MAX_PERMITS));
         let (options, revision) = (front.options(), handle.watch_revision());
@@ -161,7 +161,7 @@ impl ApiState {
         }))
     }
 
-    /// The part of the API that exists before the node serves.
+    /// The state that is available before the node is ready.
     pub fn front(&self) -> &NodeInfo {
         &self.0.front
     }
@@ -186,12 +186,12 @@ impl ApiState {
         &self.0.limits
     }
 
-    /// The limits of a query that begins now.
+    /// The engine limits for a query that starts now.
     pub fn query_limits(&self) -> Limits {
         Limits { query_ms_max: self.live_limits().query_ms_max(), ..self.0.limits.clone() }
     }
 
-    /// The bounds that can change while the node runs.
+    /// The limits that can be changed at runtime.
     pub fn live_limits(&self) -> &LiveLimits {
         self.0.front.live_limits()
     }
@@ -215,17 +215,17 @@ impl ApiState {
         self.0.front.shutdown()
     }
 
-    /// Wakes whenever this node has applied a revision.
+    /// Notifies whenever this node applies a revision.
     pub fn changed(&self) -> watch::Receiver<u64> {
         self.0.revision.clone()
     }
 
-    /// Where to subscribe to what happens to documents.
+    /// The change feed.
     pub fn feed(&self) -> &feed::FeedHandle {
         &self.0.feed
     }
 
-    /// Which queries cost most on this node.
+    /// This node's slow query statistics.
     pub fn slow_queries(&self) -> &Arc<SlowQueries> {
         &self.0.slow_queries
     }
@@ -234,32 +234,32 @@ impl ApiState {
         &self.0.document_reads
     }
 
-    /// Bytes of any length beside the documents.
+    /// File content storage.
     pub fn content(&self) -> &ContentService {
         &self.0.content
     }
 
-    /// Whatever this node has, fresh or not.
+    /// This node's local state, which may be stale.
     pub fn local(&self) -> Result<Arc<StateView>, Problem> {
         Ok(self.0.handle.local_view()?)
     }
 
-    /// The cluster's time, milliseconds since the epoch.
+    /// The cluster time, in milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> u64 {
         self.0.clock.now_ms()
     }
 
-    /// The clock that tells the cluster's time: this node's own may be wrong.
+    /// The cluster clock. This node's own clock may be skewed.
     pub fn clock(&self) -> Arc<dyn Clock> {
         self.0.clock.clone()
     }
 
-    /// The collections, as far as this node knows.
+    /// This node's local copy of the catalog.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.0.handle.catalog()
     }
 
-    /// A place among the requests under way.
+    /// Acquires a permit for an in-flight request.
     pub fn acquire_request(&self) -> Result<SemaphorePermit<'_>, Problem> {
         let permit = self.0.requests.try_acquire();
         permit.map_err(|_| {
@@ -267,7 +267,7 @@ impl ApiState {
         })
     }
 
-    /// A place among the requests under way of one caller.
+    /// Acquires a request permit from the caller's quota.
     pub(crate) fn acquire_for(&self, caller: &Caller) -> Result<Option<CallerQuota>, Problem> {
         share(
             &self.0.requests_held,
@@ -277,7 +277,7 @@ impl ApiState {
         )
     }
 
-    /// A place for a write, asked for before anything else is done for it.
+    /// Checks that the cluster can accept a write. Call this before doing any other work for it.
     pub fn acquire_write(&self) -> Result<(), Problem> {
         match self.0.handle.has_room() {
             true => Ok(()),
@@ -288,7 +288,7 @@ impl ApiState {
         }
     }
 
-    /// A place among the open streams.
+    /// Acquires a permit for an open stream.
     pub fn acquire_stream(&self) -> Result<OwnedSemaphorePermit, Problem> {
         let permit = self.0.streams.clone().try_acquire_owned();
         permit.map_err(|_| {
@@ -296,18 +296,17 @@ impl ApiState {
         })
     }
 
-    /// A permit for an open stream, within the quota that `caller` has of them.
+    /// Acquires a permit for an open stream, within `caller`'s quota.
     pub fn acquire_stream_of(&self, caller: &Caller) -> Result<StreamPermit, Problem> {
-        // Refused before its first page is read, which would find no memory.
+        // Reject the stream early if the caller has no memory budget left for its first page.
         self.front().budgets().responses.check_share(&caller.budget_caller())?;
         let of_caller =
             share(&self.0.streams_held, caller, self.options().streams_open_max, "open streams")?;
         Ok(StreamPermit { _of_caller: of_caller, _among_all: self.acquire_stream()? })
     }
 
-    /// Runs `work`, which reads more than a document or two, where it may block. `work` is handed a
-    /// question to ask now and then: whether it should give up, because its time is over or its
-    /// caller has left.
+    /// Runs a query on a thread that can block. `work` must periodically call its argument, which
+    /// returns true if the query has timed out or its caller has disconnected.
     pub fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&(dyn Fn() -> bool + Sync)) -> Result<T, QueryError> + Send + 'static,
@@ -315,7 +314,7 @@ impl ApiState {
         self.blocking_of(None, work)
     }
 
-    /// Runs `work` like [`Self::blocking`], within the share that `caller` has of the queries.
+    /// Like [`Self::blocking`], within `caller`'s query quota.
     pub fn blocking_of<T: Send + 'static>(
         &self,
         caller: Option<&Caller>,
@@ -324,8 +323,7 @@ impl ApiState {
         self.blocking_for(caller, Duration::from_millis(self.live_limits().query_ms_max()), work)
     }
 
-    /// Runs `work` like [`Self::blocking_of`], for at most `time`. Waiting for a free thread does
-    /// not count.
+    /// Like [`Self::blocking_of`], with the timeout `time`, which excludes time spent queued.
     pub(crate) async fn blocking_for<T: Send + 'static>(
         &self,
         caller: Option<&Caller>,
@@ -344,11 +342,12 @@ impl ApiState {
         self.blocking_with_permit(turn?, time, work).await
     }
 
-    /// A turn among the queries of this node, however long that takes: a stream waits for as long
-    /// as its client does.
+    /// Waits for a query permit without a timeout, because a stream waits as long as its client
+    /// does.
     pub async fn query_permit(&self, caller: Option<&Caller>) -> Result<QueryPermit, Problem> {
         let holder = caller.and_then(Caller::quota_key);
-        // Its large results would be refused, after they have cost CPU time and memory.
+        // Throttle callers whose large results would be rejected anyway, after using CPU time and
+        // memory.
         let is_throttled = || {
             let responses = &self.front().budgets().responses;
             caller.is_some_and(|caller| responses.is_share_full(&caller.budget_caller()))
@@ -356,7 +355,7 @@ impl ApiState {
         self.0.queries.acquire(holder.as_deref(), is_throttled).await.map_err(Problem::internal)
     }
 
-    /// Runs `work` like [`Self::blocking_for`], for a caller that has a query permit already.
+    /// Like [`Self::blocking_for`], for a caller that already has a query permit.
     pub(crate) async fn blocking_with_permit<T: Send + 'static>(
         &self,
         turn: QueryPermit,
@@ -379,7 +378,7 @@ impl ApiState {
         Ok(done.map_err(|panic| panicked(panics::text(&*panic)))??)
     }
 
-    /// Answers a request that reads much for one client on threads that give way to short requests.
+    /// Runs a large read on low-priority threads that yield to short requests.
     pub async fn in_background(
         &self,
         answering: impl Future<Output = Result<Response, Problem>> + Send + 'static,
@@ -390,8 +389,7 @@ impl ApiState {
         answering.await.map_err(Problem::from_join_error)?
     }
 
-    /// Runs `work`, which reads a document, where it may wait for the disk. It does not queue
-    /// behind queries.
+    /// Runs a point read on a thread that can block on disk. It does not queue behind queries.
     pub async fn fetching<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, QueryError> + Send + 'static,
@@ -400,8 +398,8 @@ impl ApiState {
         Ok(panics::spawn_blocking(work).await.map_err(Problem::from_join_error)??)
     }
 
-    /// A view that is as fresh as asked, in which the caller is still let in: rights and data come
-    /// from one snapshot.
+    /// Returns a view at the requested consistency and checks that the caller is still authorized
+    /// in it, so that permissions and data come from the same snapshot.
     pub async fn read(
         &self,
         caller: &Caller,
@@ -415,18 +413,18 @@ impl ApiState {
         Ok((read.view, read.age))
     }
 
-    /// Refuses when this node may know too little of what the caller may do. A node that is cut off
-    /// would for ever admit users that the others have signed out. Service keys are exempt.
+    /// Fails if this node's state is too stale to authorize the caller. Otherwise a partitioned
+    /// node would accept revoked sessions indefinitely. Service keys are exempt.
     pub async fn check_age(&self, caller: &Caller) -> Result<(), Problem> {
         if !caller.is_service() {
-            // Boxed, as most requests come with a service key.
+            // Boxed to keep the future small for service keys, which send most requests.
             Box::pin(self.fresh(ReadConsistency::Stale { max_staleness: Some(RIGHTS_AGE_MAX) }))
                 .await?;
         }
         Ok(())
     }
 
-    /// A view with the requested freshness, for any caller.
+    /// Returns a view at the requested consistency, without checking a caller.
     pub async fn fresh(&self, consistency: ReadConsistency) -> Result<FreshView, Problem> {
         // A stale read does not wait.
         let is_stale = matches!(consistency, ReadConsistency::Stale { .. });
@@ -435,8 +433,8 @@ impl ApiState {
         Ok(panics::of_cluster(reading).await?)
     }
 
-    /// The collection `name`, as fresh as asked, and what the caller may read of it: something, or
-    /// this is refused.
+    /// Opens the collection `name` at the requested consistency, with the caller's read access.
+    /// Fails if the caller has none.
     pub async fn read_collection(
         &self,
         caller: &Caller,
@@ -457,8 +455,7 @@ impl ApiState {
         }
     }
 
-    /// The collection `name` like [`Self::read_collection`], also where no policy opens it to the
-    /// caller.
+    /// Like [`Self::read_collection`], but succeeds even if no policy grants the caller access.
     pub async fn read_table(
         &self,
         caller: &Caller,
@@ -468,12 +465,12 @@ impl ApiState {
         caller.meter().count_read(Some(name))?;
         let (mut view, age) = self.read(caller, freshness.consistency()).await?;
         if caller.is_bound_by_policies() && freshness.reads_back() {
-            // A former version is shown only where the document as it is now is visible, too.
+            // An earlier version is visible only if the current version is visible too.
             view = self.read(caller, ReadConsistency::Linearizable).await?.0;
         }
         if view.collection(name).is_none() && freshness.as_of.is_some() {
-            // A node that has reached the revision may still lag: that it knows no such collection
-            // is a suspicion.
+            // The node may be lagging even though it has reached the revision, so confirm that the
+            // collection is missing with a linearizable read.
             view = self.read(caller, ReadConsistency::Linearizable).await?.0;
         }
         let who = if caller.is_service() { None } else { Some(caller.who(&view)?) };
@@ -482,15 +479,15 @@ impl ApiState {
         let at = ReadRevision { revision, age: freshness.shows_age().then_some(age) };
         let collection = view.collection_at(name, revision);
         let collection = collection.ok_or_else(|| Problem::collection_not_found(name).at(at))?;
-        // During a restore readers see what was there before it. Whoever follows from the revision
-        // of the answer on gets all that comes back.
+        // During a restore, readers see the state before it. A subscriber that starts from the
+        // response's revision then receives all restored documents.
         let at = match freshness.as_of {
             Some(_) => at,
             None => ReadRevision { revision: view.settled_revision(&collection), ..at },
         };
         let is_bound = who.as_ref().is_some_and(Principal::is_bound_by_policies);
         let access = match who.filter(|_| is_bound) {
-            // Boxed, as most requests come with a service key.
+            // Boxed to keep the future small for service keys, which send most requests.
             Some(who) => {
                 Box::pin(self.access(who, &view, &collection, AccessOperation::Select)).await?
             }
@@ -499,7 +496,7 @@ impl ApiState {
         Ok(CollectionView { view, collection, at, access, is_bound })
     }
 
-    /// The documents, as they are found, for which `operation` is open to the caller `who`.
+    /// Evaluates which existing documents `who` can perform `operation` on.
     pub async fn access(
         &self,
         who: Principal,
@@ -519,7 +516,7 @@ impl ApiState {
         Ok(view.access(collection, &who, operation, PolicySide::Before, now_ms)?)
     }
 
-    /// Has the cluster decide `op` for `caller`. A refusal is a problem.
+    /// Submits `op` for `caller`. A rejected write is returned as an error.
     pub async fn write(
         &self,
         caller: &Caller,
@@ -530,8 +527,8 @@ impl ApiState {
             .await
     }
 
-    /// Has the cluster decide `command` for `caller`. A command can say more than [`Self::write`]
-    /// of how it is to be answered.
+    /// Submits `command` for `caller`. Unlike [`Self::write`], this allows setting response
+    /// options.
     pub async fn submit(
         &self,
         caller: &Caller,
@@ -542,8 +539,8 @@ impl ApiState {
         self.decided(proto::Command { caller, snapshot_first: true, ..command }).await
     }
 
-    /// Has the cluster decide what a service writes: by itself, or for a caller that must then
-    /// still be admitted.
+    /// Submits a service's write to system collections. If `caller` is given, it must still be
+    /// authorized when the write is decided.
     pub async fn write_as_service(
         &self,
         write: SystemWrite,
@@ -577,13 +574,13 @@ impl ApiState {
     }
 }
 
-/// A place among the open streams.
+/// Counts a stream as open until it is dropped.
 pub struct StreamPermit {
     _of_caller: Option<CallerQuota>,
     _among_all: OwnedSemaphorePermit,
 }
 
-/// A permit for `caller`, of those that one caller may have of `all`.
+/// Acquires a permit from `caller`'s share of `all`.
 fn share(
     held: &CallerQuotas,
     caller: &Caller,
@@ -601,7 +598,7 @@ fn share(
     share.map(Some)
 }
 
-/// Bounds of the change feed: the API's options, within the engine's limits.
+/// The change feed limits: the API options, capped by the engine limits.
 fn feed_options(options: &ApiOptions, limits: &Limits) -> feed::Options {
     feed::Options {
         page_events_max: limits.changes_page_max,

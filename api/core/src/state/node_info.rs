@@ -1,5 +1,5 @@
-//! Layers in front of every route, also before the node has joined its cluster: the node's name,
-//! metrics, and common headers.
+//! State that every route needs, even before the node has joined its cluster: the node ID, metrics
+//! and common headers.
 
 use std::sync::{Arc, OnceLock};
 
@@ -17,24 +17,24 @@ use aerodb_api_blobs;
 use aerodb_api_http::budget::MemoryBudgets;
 use aerodb_api_http::metrics::HttpMetrics;
 
-/// The id of a node that has none yet.
+/// The ID reported by a node that has not been assigned one yet.
 static UNKNOWN: HeaderValue = HeaderValue::from_static("0");
 
-/// Of static memory, once a process: each answer has a copy, and copies of anything else are
-/// counted, by all processors in one place.
+/// Leaks the value, once per process. Every response clones it, and cloning a non-static value
+/// would make all cores contend on one reference count.
 fn header(node_id: u64) -> HeaderValue {
     HeaderValue::from_static(node_id.to_string().leak())
 }
 
-/// The part of the API that exists before the node serves. Cheap to clone.
+/// The API state that is available before the node is ready. Cheap to clone.
 #[derive(Clone)]
 pub struct NodeInfo(Arc<NodeInfoState>);
 
 struct NodeInfoState {
-    /// This node's id, as answers name it; unknown until a node that joins has got one.
+    /// This node's ID as a header value. Unset until a joining node is assigned one.
     node: OnceLock<HeaderValue>,
     options: ApiOptions,
-    /// Those of the options that can change; handlers read them here.
+    /// The options that can be changed at runtime. Handlers must read them here.
     live_limits: LiveLimits,
     registry: Registry,
     metrics: HttpMetrics,
@@ -44,18 +44,18 @@ struct NodeInfoState {
     rate_limiter: Arc<RateLimiter>,
     quota_rejections: IntCounter,
     shutdown: CancellationToken,
-    /// The revision applied on this node, once it takes part.
+    /// The revision applied on this node, once it has joined.
     revision: OnceLock<watch::Receiver<u64>>,
-    /// The collections, once it takes part.
+    /// Provides the catalog, once the node has joined.
     collections: OnceLock<Handle>,
 }
 
 impl NodeInfo {
-    /// The front of the node `node_id`; its metrics go to `registry`. Streams end when `shutdown`
-    /// is cancelled.
+    /// Creates the state for node `node_id` and registers its metrics in `registry`. Streams end
+    /// when `shutdown` is cancelled.
     ///
     /// # Errors
-    /// When the registry has metrics of these names already.
+    /// If metrics with the same names are already registered.
     pub fn new(
         node_id: u64,
         registry: Registry,
@@ -93,7 +93,7 @@ impl NodeInfo {
         })))
     }
 
-    /// This node's id, as answers name it.
+    /// This node's ID as a header value.
     pub fn node(&self) -> &HeaderValue {
         self.0.node.get().unwrap_or(&UNKNOWN)
     }
@@ -103,7 +103,7 @@ impl NodeInfo {
         &self.0.options
     }
 
-    /// The bounds that can change while the node runs.
+    /// The limits that can be changed at runtime.
     pub fn live_limits(&self) -> &LiveLimits {
         &self.0.live_limits
     }
@@ -144,15 +144,15 @@ impl NodeInfo {
         &self.0.shutdown
     }
 
-    /// From now on answers name the node behind `handle` and its revision.
+    /// Attaches the running node, so that responses report its ID and revision.
     pub(super) fn follow(&self, handle: &Handle) {
         self.0.node.get_or_init(|| header(handle.node_id()));
-        // A second one would follow the same node.
+        // A second call would attach the same node.
         let _ = self.0.revision.set(handle.watch_revision());
         let _ = self.0.collections.set(handle.clone());
     }
 
-    /// Whether the schema of `collection` names every part of `path`, a place in its documents.
+    /// Whether the schema of `collection` declares every segment of the JSON Pointer `path`.
     pub fn is_declared(&self, collection: &str, path: &str) -> bool {
         let Some(handle) = self.0.collections.get() else { return false };
         let catalog = handle.catalog();
@@ -163,7 +163,7 @@ impl NodeInfo {
             let is_number = part.parse::<usize>().is_ok();
             at = at.and_then(|schema| match schema["properties"].get(part) {
                 Some(member) => Some(member),
-                // The place of a document among several.
+                // The index of a document in a batch.
                 None if is_number && depth == 0 => Some(schema),
                 None => schema.get("items").filter(|_| is_number),
             });
@@ -171,17 +171,17 @@ impl NodeInfo {
         at.is_some()
     }
 
-    /// Whether there is a collection of this name, as far as this node knows.
+    /// Whether the collection exists in this node's local catalog.
     pub fn has_collection(&self, name: &str) -> bool {
         self.0.collections.get().is_some_and(|handle| handle.catalog().get(name).is_some())
     }
 
-    /// Where clients reach the members (`host:port`), as far as this node knows.
+    /// The client addresses (`host:port`) of the members known to this node.
     pub fn client_addresses(&self) -> Vec<String> {
         self.0.collections.get().map(Handle::client_addresses).unwrap_or_default()
     }
 
-    /// The revision that this node has applied; none while it does not know.
+    /// The revision that this node has applied, or `None` before it has joined.
     pub fn revision(&self) -> Option<u64> {
         self.0.revision.get().map(|revision| *revision.borrow())
     }

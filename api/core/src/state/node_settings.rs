@@ -1,4 +1,4 @@
-//! What this node runs with, and the bounds that can change while it runs.
+//! This node's settings, and the limits that can be changed at runtime.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -59,10 +59,10 @@ pub struct NodeSetting {
     pub is_set: bool,
 }
 
-/// Reads a bound by its name and its text, as at the start; says why it cannot be taken.
+/// Parses a limit from its name and value with the same rules as at startup.
 type ParseLimit = dyn Fn(&str, &str) -> Result<u64, String> + Send + Sync;
 
-/// The settings with which a node has started. Cheap to clone.
+/// The settings that a node started with. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct NodeSettings(Option<Arc<SettingsAtStart>>);
 
@@ -78,7 +78,7 @@ impl fmt::Debug for NodeSettings {
 }
 
 impl NodeSettings {
-    /// The `settings` of a node, in the order of its help, and its parser of bounds.
+    /// Takes the node's `settings`, in help order, and its parser for limits.
     pub fn new(
         settings: Vec<NodeSetting>,
         parse: impl Fn(&str, &str) -> Result<u64, String> + Send + Sync + 'static,
@@ -86,15 +86,15 @@ impl NodeSettings {
         Self(Some(Arc::new(SettingsAtStart { settings, parse: Box::new(parse) })))
     }
 
-    /// The settings as the node has started with them.
+    /// The settings at startup.
     pub fn at_start(&self) -> &[NodeSetting] {
         self.0.as_ref().map_or(&[], |start| &start.settings)
     }
 
-    /// The value of the bound `name` that `text` stands for.
+    /// Parses `text` as a value of the limit `name`.
     ///
     /// # Errors
-    /// When the node would not start with it: why.
+    /// If the value would be rejected at startup.
     pub fn parse_limit(&self, name: &str, text: &str) -> Result<u64, String> {
         match &self.0 {
             Some(start) => (start.parse)(name, text),
@@ -103,38 +103,38 @@ impl NodeSettings {
     }
 }
 
-/// Bounds that can change while the node runs. They are only compared with: requests that are under
-/// way keep what they have begun with.
+/// Limits that can be changed at runtime. Requests in flight keep the values that they started
+/// with.
 #[derive(Debug)]
 pub struct LiveLimits {
     body_bytes_max: AtomicU64,
     request_ms_max: AtomicU64,
     query_ms_max: AtomicU64,
     slow_request_ms: AtomicU64,
-    /// What was changed since the start, by name.
+    /// The limits changed since startup, by name.
     changed: Mutex<BTreeMap<String, u64>>,
 }
 
 impl LiveLimits {
-    /// The bounds at the start.
+    /// Initializes the limits from the startup options.
     pub(super) fn new(options: &ApiOptions) -> Self {
         let ms = |time: Duration| AtomicU64::new(time.as_millis() as u64);
         Self {
             body_bytes_max: AtomicU64::new(options.body_bytes_max as u64),
             request_ms_max: ms(options.request_timeout),
-            // The engine's limits have it, which come later.
+            // Set later, from the engine limits.
             query_ms_max: AtomicU64::new(0),
             slow_request_ms: ms(options.slow_request),
             changed: Mutex::default(),
         }
     }
 
-    /// The bound of queries at the start.
+    /// Sets the initial query timeout.
     pub(super) fn begin_with_query_ms_max(&self, ms: u64) {
         self.query_ms_max.store(ms, Ordering::Relaxed);
     }
 
-    /// Bytes of a body that is read as a whole.
+    /// Maximum size of a buffered request body.
     pub fn body_bytes_max(&self) -> usize {
         self.body_bytes_max.load(Ordering::Relaxed) as usize
     }
@@ -144,27 +144,27 @@ impl LiveLimits {
         Duration::from_millis(self.request_ms_max.load(Ordering::Relaxed))
     }
 
-    /// How long a query may run, milliseconds.
+    /// The query timeout, in milliseconds.
     pub fn query_ms_max(&self) -> u64 {
         self.query_ms_max.load(Ordering::Relaxed)
     }
 
-    /// After how long a request counts as slow.
+    /// The threshold for slow requests.
     pub fn slow_request(&self) -> Duration {
         Duration::from_millis(self.slow_request_ms.load(Ordering::Relaxed))
     }
 
-    /// Whether `name` is one of these bounds.
+    /// Whether `name` is one of these limits.
     pub fn has(&self, name: &str) -> bool {
         self.by_name(name).is_some()
     }
 
-    /// What was changed since the start, by name.
+    /// The limits changed since startup, by name.
     pub fn changed(&self) -> BTreeMap<String, u64> {
         self.changed.lock().clone()
     }
 
-    /// Changes the bound `name` until the node restarts.
+    /// Overrides the limit `name` until the node restarts.
     pub fn change(&self, name: &str, value: u64) {
         let mut changed = self.changed.lock();
         if let Some(bound) = self.by_name(name) {
@@ -173,7 +173,7 @@ impl LiveLimits {
         }
     }
 
-    /// Returns to the `value` that the bound `name` had at the start.
+    /// Resets the limit `name` to its startup `value`.
     pub fn restore(&self, name: &str, value: u64) {
         let mut changed = self.changed.lock();
         if let Some(bound) = self.by_name(name) {

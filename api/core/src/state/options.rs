@@ -9,94 +9,93 @@ use aerodb_wasm::Options as FunctionOptions;
 use super::NodeSettings;
 use aerodb_api_http::address::IpNetwork;
 
-/// Settings and bounds of the API. The defaults suit a node with a few gigabytes of memory.
+/// API settings and limits. The defaults suit a node with a few gigabytes of memory.
 #[derive(Clone, Debug)]
 pub struct ApiOptions {
-    /// The program's version, as `/openapi.json` names it.
+    /// The version reported in `/openapi.json`.
     pub version: String,
-    /// Origins whose pages may call this API from a browser: none, some, or `*` for all.
+    /// The allowed CORS origins, or `*` for all.
     pub cors_origins: Vec<String>,
-    /// Clients speak HTTPS with this node.
+    /// Whether clients connect over HTTPS.
     pub https: bool,
-    /// Proxies whose `X-Forwarded-For` is believed.
+    /// Proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<IpNetwork>,
-    /// The path below which clients reach the node, such as `/db`; mostly empty.
+    /// The URL path prefix under which clients reach the node, such as `/db`. Usually empty.
     pub path_prefix: String,
-    /// How long a request waits for the cluster (a commit, a read index, a revision) before it is
-    /// answered with 503 or 504.
+    /// How long a request waits for the cluster (a commit, a read index or a revision) before it
+    /// fails with 503 or 504.
     pub request_timeout: Duration,
-    /// How long a read waits for a leader, or for this node to catch up. Longer than an election
-    /// takes; shorter than a write's time, because a read that fails can be asked anywhere else.
+    /// How long a read waits for a leader or for this node to catch up. It is longer than an
+    /// election, but shorter than the write timeout, because a failed read can be retried on any
+    /// node.
     pub read_timeout: Duration,
-    /// How long a promotion may take, catching up included.
+    /// The timeout for a promotion, including catch-up.
     pub promote_timeout: Duration,
-    /// How long a client may take to send a body. Longer ones are streams of lines: there, how long
-    /// between two parts.
+    /// The timeout for receiving a request body. For streamed bodies, it applies between chunks.
     pub body_timeout: Duration,
-    /// Requests under way at once; more are answered with 503 `overloaded`.
+    /// Maximum concurrent requests. Further requests fail with 503 `overloaded`.
     pub requests_in_flight_max: usize,
-    /// Bytes of a body that is read as a whole, whatever the route; more are answered with 413. A
-    /// stream of lines has a bound for each line instead.
+    /// Maximum size of a buffered request body on any route. Larger bodies fail with 413. NDJSON
+    /// streams are limited per line instead.
     pub body_bytes_max: usize,
-    /// Bytes of request bodies in memory at once, with what they are parsed into. Each caller gets
-    /// a share.
+    /// The memory budget for request bodies and their parsed forms. Each caller gets a share.
     pub body_bytes_in_flight_max: usize,
     /// Bytes of responses over 64 KiB that their clients have not read yet. Each caller gets a
     /// share.
     pub answer_bytes_unread_max: usize,
     /// Bytes of file content that downloads hold in memory. Each caller gets a share.
     pub download_bytes_max: usize,
-    /// Queries, exports and digests that run at once; more wait for their turn.
+    /// Maximum concurrent queries, exports and digests. Further ones are queued.
     pub queries_running_max: usize,
-    /// Open change feeds, event streams, exports and NDJSON inserts of this node.
+    /// Maximum open change feeds, event streams, exports and NDJSON inserts on this node.
     pub streams_open_max: usize,
-    /// Bytes of a body that describes a query or a collection.
+    /// Maximum size of a request body that describes a query or a collection.
     pub request_body_bytes_max: usize,
-    /// Bytes of a CSV file that is imported, and of any file that is tried.
+    /// Maximum size of an imported CSV file, and of any file in an import dry run.
     pub import_bytes_max: u64,
-    /// Lines of an NDJSON insert that are on their way through the log at once.
+    /// Maximum lines of an NDJSON insert that are in flight at once.
     pub ndjson_lines_in_flight_max: usize,
-    /// Lines of the report of an NDJSON insert that are kept for a client that does not read yet.
+    /// Maximum result lines of an NDJSON insert that are buffered until the client reads them.
     pub ndjson_reports_buffered_max: usize,
-    /// Bytes of documents that a change feed reads at a time; beside these, it holds them once more
-    /// as text. To finish a revision it reads up to twice as many.
+    /// Bytes of documents that a change feed reads at a time. It also holds a serialized copy, and
+    /// may read up to twice as much to finish a revision.
     pub feed_page_bytes_max: usize,
-    /// Pages that change feeds read from disk at once; more wait for their turn, however long that
-    /// takes.
+    /// Maximum concurrent disk reads by change feeds. Further ones are queued without a timeout.
     pub feed_reads_running_max: usize,
-    /// Bytes of new changes that are read together for all subscribers of a collection. Each
-    /// subscriber filters them on its own task, so that they are few.
+    /// Bytes of new changes read in one batch for all subscribers of a collection. It is small
+    /// because each subscriber filters the batch on its own task.
     pub feed_batch_bytes_max: usize,
-    /// Bytes of the last changes that are kept in memory for all subscribers. A subscriber that is
-    /// further behind reads from disk.
+    /// Bytes of recent changes cached for all subscribers. Subscribers that are further behind read
+    /// from disk.
     pub feed_recent_bytes_max: usize,
-    /// Bytes of the last events that are kept in memory for realtime channels with equal filters.
+    /// Bytes of recent events cached for realtime channels with identical filters.
     pub feed_events_bytes_max: usize,
     /// Documents that an export reads at a time.
     pub export_page_items: usize,
-    /// Bytes of them, about, where every page repeats all the work, because documents are sorted or
-    /// groups made. A query may keep eight times as many.
+    /// The approximate page size of an export that sorts or groups, and so repeats the whole query
+    /// for each page. A query can hold eight times as much.
     pub export_sorted_page_bytes: usize,
-    /// Columns that a CSV export finds by itself; beyond it, `select` has to name them.
+    /// Maximum columns that a CSV export detects automatically. Beyond that, `select` must list
+    /// them.
     pub csv_columns_max: usize,
-    /// After how much silence a stream says that it is still there.
+    /// The idle time after which a stream sends a keep-alive.
     pub keep_alive: Duration,
-    /// How functions run; none are called without.
+    /// The function runtime options. `None` disables functions.
     pub functions: Option<FunctionOptions>,
-    /// The program that proves backups in a process of its own, and its arguments; none are proven
-    /// without.
+    /// The executable and arguments that verify backups in a separate process. `None` disables
+    /// verification.
     pub backup_prover: Option<(PathBuf, Vec<String>)>,
-    /// Private addresses that functions may reach.
+    /// Private IP ranges that functions can connect to.
     pub private_networks: Vec<IpNetwork>,
-    /// The longest time for which a collection may keep its history, seconds.
+    /// The maximum history retention of a collection, in seconds.
     pub history_seconds_max: u64,
-    /// How long the content of a file is kept once nothing refers to it.
+    /// How long unreferenced file content is kept.
     pub unused_content: Duration,
-    /// After how long a request counts as slow, and has a record.
+    /// Requests that take longer than this are logged as slow.
     pub slow_request: Duration,
-    /// Where the node keeps what it knows about itself.
+    /// The node's logs, metric history and traces.
     pub telemetry: Telemetry,
-    /// What the node runs with, to be shown.
+    /// The node's startup settings, for display.
     pub node_settings: NodeSettings,
 }
 

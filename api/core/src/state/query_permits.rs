@@ -1,5 +1,5 @@
-//! Permits for the queries that run at one time on a node. One caller gets a share of them, and its
-//! further queries wait behind its own: they do not keep those of other callers waiting.
+//! Limits concurrent queries on a node. Each caller gets a share of the permits, and its further
+//! queries wait behind its own instead of delaying other callers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -10,9 +10,9 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 /// The permits of a node.
 pub(super) struct QueryPermits {
     all: Arc<Semaphore>,
-    /// Permits that one caller may have.
+    /// Maximum permits per caller.
     share: usize,
-    /// Of callers whose queries run or wait, and of some former ones.
+    /// The semaphores of callers with running or queued queries, and some stale entries.
     shares: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
@@ -28,8 +28,8 @@ impl QueryPermits {
         Self { all, share: share.clamp(1, Semaphore::MAX_PERMITS), shares: Mutex::default() }
     }
 
-    /// Waits for a permit, within the share of `holder` if there is one. A holder that
-    /// `is_throttled` when its turn comes runs one query at a time.
+    /// Waits for a permit, within `holder`'s share if given. A holder that `is_throttled` runs only
+    /// one query at a time.
     pub(super) async fn acquire(
         &self,
         holder: Option<&str>,
@@ -53,7 +53,7 @@ impl QueryPermits {
         if let Some(share) = shares.get(holder).and_then(Weak::upgrade) {
             return share;
         }
-        // Former callers go before the map would grow.
+        // Evict stale entries before the map would grow.
         if shares.len() == shares.capacity() {
             shares.retain(|_, share| share.strong_count() > 0);
         }

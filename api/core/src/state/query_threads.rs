@@ -1,10 +1,10 @@
-//! The threads that run queries. One whose query runs long gives way to short requests.
+//! The query thread pool. Long-running queries yield to short requests.
 //!
-//! A thread can lower its priority, and cannot raise it again. So these are not tokio's blocking
-//! threads: one that has lowered its priority ends with its query.
+//! A thread can lower its priority but cannot raise it again, so tokio's blocking pool is
+//! unsuitable. A thread that has lowered its priority exits after its query.
 //!
-//! Many threads of a low priority still delay others. So only one long query for each processor
-//! runs at a time, and they take turns.
+//! Many low-priority threads still delay others, so only one long query per core runs at a time, in
+//! round-robin order.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -17,45 +17,45 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-/// How long a query runs before it lets others go first, and after that between two such times. The
-/// system alone would let it run for several milliseconds at a time.
+/// The time slice after which a query yields. The OS scheduler alone would let it run for several
+/// milliseconds at a time.
 const TURN: Duration = Duration::from_millis(1);
-/// After so many turns a query is long, and its thread lowers its priority.
+/// After this many time slices, a query counts as long and its thread lowers its priority.
 const SHORT_TURNS_MAX: u32 = 10;
-/// Turns for which a long query keeps its slot while others wait for one.
+/// The number of time slices for which a long query keeps its slot while others are waiting.
 const SLOT_TURNS: u32 = 20;
-/// How much longer than others such a thread waits for a processor, as the system counts it.
+/// The nice value of low-priority threads.
 const NICENESS: i32 = 10;
-/// A thread without a query ends after this time.
+/// An idle thread exits after this time.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
-/// Runs a query, and gives what delivers its result.
+/// Runs a query and returns a closure that delivers its result.
 type QueryJob = Box<dyn FnOnce() -> Box<dyn FnOnce()> + Send>;
 
 thread_local! {
     static TURNS: Cell<QueryTurns> = Cell::default();
-    /// Set on the threads of the pool. Those that help them wait for no slot.
+    /// Set on pool threads only. A query's auxiliary threads do not wait for a slot.
     static SLOT: RefCell<Option<LongQuerySlot>> = const { RefCell::new(None) };
 }
 
-/// A thread's place among the long queries that run.
+/// A thread's permit to run a long query.
 struct LongQuerySlot {
     slots: Arc<Semaphore>,
     held: Option<OwnedSemaphorePermit>,
 }
 
 impl LongQuerySlot {
-    /// Waits for a slot behind all threads that wait already.
+    /// Releases the slot and rejoins the back of the queue.
     fn renew(&mut self) {
         self.held = None;
         self.held = futures::executor::block_on(self.slots.clone().acquire_owned()).ok();
     }
 }
 
-/// The turns of the query that a thread runs, or helps with.
+/// The time slices used by this thread's current query.
 #[derive(Clone, Copy, Default)]
 struct QueryTurns {
-    /// Of the present one.
+    /// When the current time slice started.
     began: Option<Instant>,
     count: u32,
     keeps_priority: bool,
@@ -67,12 +67,12 @@ impl QueryTurns {
     }
 }
 
-/// Has this thread's query keep its priority however long it runs.
+/// Keeps this thread's query at normal priority, however long it runs.
 pub(crate) fn keep_priority() {
     TURNS.set(QueryTurns { keeps_priority: true, ..TURNS.get() });
 }
 
-/// Lets threads of other requests go first if the turn of this thread's query is over.
+/// Yields to other threads if the current time slice has ended.
 pub(super) fn give_way(now: Instant) {
     let before = TURNS.get();
     let Some(began) = before.began else {
@@ -83,7 +83,7 @@ pub(super) fn give_way(now: Instant) {
     }
     let turns = QueryTurns { count: before.count.saturating_add(1), ..before };
     if turns.is_lowered() && !before.is_lowered() {
-        // Of this thread only. If it fails, the work is done at the normal priority.
+        // This affects only the current thread. If it fails, the work runs at normal priority.
         let _ = rustix::process::setpriority_process(None, NICENESS.max(niceness()));
     }
     if turns.is_lowered() && (turns.count - SHORT_TURNS_MAX - 1).is_multiple_of(SLOT_TURNS) {
@@ -93,17 +93,17 @@ pub(super) fn give_way(now: Instant) {
     TURNS.set(QueryTurns { began: Some(Instant::now()), ..turns });
 }
 
-/// Of the calling thread. Threads that it starts inherit it.
+/// The nice value of the calling thread, which new threads inherit.
 fn niceness() -> i32 {
     rustix::process::getpriority_process(None).unwrap_or(0)
 }
 
-/// The pool. Its threads start with the queries that need them.
+/// The pool. Threads are started on demand.
 #[derive(Clone)]
 pub(super) struct QueryThreads {
-    /// The most recent one last.
+    /// The most recently used thread is last.
     idle: Arc<Mutex<Vec<IdleThread>>>,
-    /// Of all threads of the pool.
+    /// The nice value of the pool's threads.
     niceness: i32,
     long_query_slots: Arc<Semaphore>,
 }
@@ -114,15 +114,15 @@ struct IdleThread {
 }
 
 impl QueryThreads {
-    /// A pool with the priority of the calling thread, and a slot for each processor.
+    /// Creates a pool with the calling thread's priority and one long-query slot per core.
     pub(super) fn new() -> Self {
         let processors = thread::available_parallelism().map_or(1, usize::from);
         let long_query_slots = Arc::new(Semaphore::new(processors));
         Self { idle: Arc::default(), niceness: niceness(), long_query_slots }
     }
 
-    /// Starts `work`. The receiver gets its result, or its panic. A caller of a lower priority gets
-    /// a thread of that priority, which does not join the pool.
+    /// Starts `work`. The receiver gets its result or its panic. A lower-priority caller gets a
+    /// dedicated thread at that priority, outside the pool.
     pub(super) fn spawn<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -130,7 +130,7 @@ impl QueryThreads {
         let (sender, result) = oneshot::channel();
         let job: QueryJob = Box::new(move || {
             let done = catch_unwind(AssertUnwindSafe(work));
-            // The caller may have left.
+            // The caller may have dropped the receiver.
             Box::new(move || drop(sender.send(done)))
         });
         if niceness() > self.niceness {
@@ -160,7 +160,8 @@ impl QueryThreads {
                 SLOT.take();
                 return deliver();
             }
-            // Before the result: the caller's next query finds this thread.
+            // Become idle before delivering the result, so that the caller's next query reuses this
+            // thread.
             self.idle.lock().push(IdleThread { id, jobs: sender.clone() });
             deliver();
             next = self.next_job(id, &jobs);
@@ -174,7 +175,7 @@ impl QueryThreads {
                 idle.remove(place);
                 return None;
             }
-            // A query has taken this thread just now.
+            // A query claimed this thread just as it timed out.
             drop(idle);
             jobs.recv().ok()
         })
@@ -187,7 +188,7 @@ mod tests {
 
     use super::*;
 
-    /// A query of so many turns. Gives its thread, and the niceness at the end.
+    /// Simulates a query of `turns` time slices. Returns its thread and its final nice value.
     fn take_turns(turns: u32) -> (ThreadId, i32) {
         give_way(Instant::now());
         (0..turns).for_each(|_| give_way(Instant::now() + TURN));

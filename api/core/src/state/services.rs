@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::ApiState;
 
-/// The values, by their types.
+/// The values, keyed by type.
 #[derive(Default)]
 pub(super) struct ServiceRegistry(Mutex<HashMap<TypeId, Arc<dyn Any + Send + Sync>>>);
 

@@ -210,7 +210,7 @@ pub(super) async fn follow(hub: ChannelHub) {
     let mut changed = hub.0.state.changed();
     let mut marks = TopicMarks::default();
     loop {
-        // Before it looks: whatever comes later wakes it again.
+        // Mark before reading, so that no later write is missed.
         changed.mark_unchanged();
         if let Err(problem) = look(&hub, &mut marks).await {
             tracing::warn!(

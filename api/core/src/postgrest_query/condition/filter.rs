@@ -1,4 +1,4 @@
-//! Translates conditions to filters of the engine.
+//! Translates conditions into engine filters.
 
 use aerodb_engine::json::Value;
 
@@ -7,8 +7,9 @@ use super::{ColumnOperator, RowCondition};
 use crate::postgrest_query::{QuerySyntaxError, TableSchema, scan};
 
 impl RowCondition {
-    /// The filter that selects the same documents. `negated`: those for which the condition is
-    /// false; where it is neither, because a field is missing or null, both leave a document out.
+    /// Returns the equivalent filter or, with `negated`, the filter for documents where the
+    /// condition is false. Neither matches if the condition is unknown because a field is missing
+    /// or null.
     pub fn filter(&self, types: &TableSchema, negated: bool) -> Result<Value, QuerySyntaxError> {
         let all = |items: &[Self]| {
             items.iter().map(|item| item.filter(types, negated)).collect::<Result<Vec<_>, _>>()
@@ -42,7 +43,7 @@ fn compare(
     operand: &str,
     negated: bool,
 ) -> Result<Value, QuerySyntaxError> {
-    // A search may name a text index in the place of a column.
+    // A search can name a full-text index instead of a column.
     let is_index = matches!(operator, ColumnOperator::Text { .. }) && types.is_text_index(path);
     if !is_index {
         types.check(path)?;
@@ -51,7 +52,7 @@ fn compare(
     let test = |operator: &str, value: Value| object([(path, object([(operator, value)]))]);
     let list = |values: Vec<Value>| Value::Array(values);
     let found = match operator {
-        // These know no third answer: null is a value like any other.
+        // These operators treat null as an ordinary value, so their result is never unknown.
         ColumnOperator::Is => return is(types, path, operand, negated),
         ColumnOperator::Distinct => {
             let operator = if negated { "$in" } else { "$nin" };
@@ -65,7 +66,8 @@ fn compare(
                     items.iter().map(|item| types.values(path, &scan::unquoted(text(item))));
                 values.collect::<Result<Vec<_>, _>>().map(|values| list(values.concat()))
             };
-            // Blanks are a part of the text. But people write `(a, b, c)`.
+            // Whitespace is part of a value, but users often write `(a, b, c)`, so match both
+            // forms.
             let is_spaced = items.split_first().is_some_and(|(first, others)| {
                 let has_blank = |item: &&str| item.starts_with(' ');
                 !others.is_empty() && !has_blank(first) && others.iter().all(has_blank)
@@ -87,7 +89,7 @@ fn compare(
         }
         ColumnOperator::Like { any_case } => test("$regex", Value::String(like(operand, any_case))),
         ColumnOperator::Match { any_case } => {
-            // As in PostgreSQL, a dot is any character, line breaks too.
+            // As in PostgreSQL, a dot also matches line breaks.
             let flags = if any_case { "(?is)" } else { "(?s)" };
             test("$regex", Value::String(format!("{flags}{operand}")))
         }
@@ -135,7 +137,7 @@ fn compare(
     };
     match negated {
         false => Ok(found),
-        // Documents have no field with the name of an index: it is never null.
+        // An index name is not a field, so it needs no null check.
         true if is_index => Ok(object([("$nor", list(vec![found]))])),
         true => {
             let is_there = not_null(path, types.is_scalar(path));
@@ -171,8 +173,8 @@ fn is(
     })
 }
 
-/// Filter for values other than null. One for `$ne` alone looks into arrays, and leaves out those
-/// that have a null.
+/// A filter for non-null values. `$ne` alone would inspect array elements and exclude arrays that
+/// contain null.
 fn not_null(path: &str, is_scalar: bool) -> Value {
     let found = object([(path, object([("$ne", Value::Null)]))]);
     match is_scalar {
@@ -185,7 +187,7 @@ fn array_type() -> Value {
     object([("$type", Value::String("array".into()))])
 }
 
-/// The elements of `{a,"b,c"}`, each with the values that it can stand for.
+/// Parses `{a,"b,c"}` into the possible typed values of each element.
 fn elements(
     types: &TableSchema,
     path: &str,
@@ -228,7 +230,8 @@ fn value(scalar: &serde_json::Value) -> Value {
     }
 }
 
-/// The regular expression for a pattern of `like`. `*` stands for `%`, which a URL must escape.
+/// Converts a `like` pattern to a regular expression. `*` is an alias for `%`, which must be
+/// escaped in URLs.
 fn like(pattern: &str, any_case: bool) -> String {
     let mut regex = String::from(if any_case { "(?is)^" } else { "(?s)^" });
     let mut characters = pattern.chars();
@@ -262,7 +265,7 @@ fn every(filters: Vec<Value>) -> Value {
 }
 
 fn any(mut filters: Vec<Value>) -> Value {
-    // One that selects nothing adds nothing, and would keep an index from the others.
+    // Drop branches that match nothing, because they would prevent index use for the others.
     let nothing = nothing();
     if filters.iter().any(|filter| *filter != nothing) {
         filters.retain(|filter| *filter != nothing);

@@ -11,28 +11,28 @@ use aerodb_engine::search::text::{SearchSyntax, TextLanguage};
 /// Condition on rows.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RowCondition {
-    /// Each condition holds.
+    /// All conditions are true.
     All(Vec<RowCondition>),
-    /// At least one condition holds.
+    /// At least one condition is true.
     Any(Vec<RowCondition>),
     /// The condition is false.
     Not(Box<RowCondition>),
-    /// A column compares with an operand as the operator says.
+    /// Compares a column with an operand.
     Compare {
         /// The column, as a path in the document.
         path: String,
-        /// How it is compared.
+        /// The comparison operator.
         operator: ColumnOperator,
-        /// What it is compared with, as the client wrote it.
+        /// The operand, as the client wrote it.
         operand: String,
     },
-    /// This filter of the engine selects the document: that is true or false, and never unknown.
+    /// The document matches this engine filter. The result is never unknown.
     Selected(Value),
     /// Neither true nor false: a comparison with null.
     Unknown,
 }
 
-/// How a column is compared.
+/// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ColumnOperator {
     Equal,
@@ -40,7 +40,7 @@ pub enum ColumnOperator {
     Range(&'static str),
     In,
     Is,
-    /// `%` stands for any text, `_` for any character.
+    /// `%` matches any string, and `_` any single character.
     Like {
         any_case: bool,
     },
@@ -50,14 +50,14 @@ pub enum ColumnOperator {
     Contains,
     ContainedBy,
     Overlaps,
-    /// The column's text has the words of a search.
+    /// Full-text search.
     Text {
         syntax: SearchSyntax,
         language: Option<TextLanguage>,
-        /// A word that no text has may stand for one that differs by a letter.
+        /// Enables fuzzy matching: a word with no exact match can match with one typo.
         is_forgiving: bool,
     },
-    /// `near` and `within`, which PostgREST lacks: around a place or a vector, or in an area.
+    /// `near` and `within`, which extend PostgREST with geospatial and vector search.
     Around(&'static str),
 }
 
@@ -92,7 +92,7 @@ impl ColumnOperator {
 }
 
 impl RowCondition {
-    /// The column that is compared with null, and whether it must be null.
+    /// For a null test, returns the column and whether it must be null.
     pub fn null_test(&self) -> Option<(&str, bool)> {
         match self {
             Self::Not(condition) => condition.null_test().map(|(path, is_null)| (path, !is_null)),
@@ -107,7 +107,7 @@ impl RowCondition {
         }
     }
 
-    /// Adds the columns that are compared with null, at any depth.
+    /// Collects the columns that are tested for null, at any depth.
     pub fn null_tested<'c>(&'c self, columns: &mut Vec<&'c str>) {
         match self {
             Self::All(items) | Self::Any(items) => {
@@ -119,7 +119,7 @@ impl RowCondition {
         }
     }
 
-    /// This condition on other columns: `find` has one for each. `None` where it has none.
+    /// Maps this condition's columns through `find`. Returns `None` if any column has no mapping.
     pub fn on_columns(&self, find: &dyn Fn(&str) -> Option<String>) -> Option<Self> {
         let all = |items: &[Self]| {
             items.iter().map(|item| item.on_columns(find)).collect::<Option<Vec<_>>>()
@@ -136,7 +136,8 @@ impl RowCondition {
         })
     }
 
-    /// This condition, where a column of `present` is not null if its filter selects the document.
+    /// Replaces null tests on the columns in `present`: such a column is non-null if its filter
+    /// matches the document.
     #[must_use]
     pub fn with_presence(&self, present: &BTreeMap<&str, Value>) -> Self {
         let all = |items: &[Self]| items.iter().map(|item| item.with_presence(present)).collect();
@@ -166,12 +167,12 @@ mod tests {
     use super::*;
     use crate::postgrest_query::TableSchema;
 
-    /// The documents of `all` that `name=text` selects.
+    /// Returns the indexes of the documents in `all` that `name=text` matches.
     pub(super) fn selected(name: &str, text: &str, all: &[&str]) -> Vec<usize> {
         matching(&RowCondition::parameter(name, text).unwrap(), all)
     }
 
-    /// The documents of `all` that meet `condition`.
+    /// Returns the indexes of the documents in `all` that match `condition`.
     pub(super) fn matching(condition: &RowCondition, all: &[&str]) -> Vec<usize> {
         let filter =
             Filter::parse(&condition.filter(&TableSchema::default(), false).unwrap()).unwrap();

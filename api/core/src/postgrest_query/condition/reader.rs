@@ -1,4 +1,4 @@
-//! Reads conditions as clients write them: `gte.21`, `(a.eq.1,and(b.gt.2,c.is.null))`.
+//! Parses PostgREST conditions, such as `gte.21` and `(a.eq.1,and(b.gt.2,c.is.null))`.
 
 use std::borrow::Cow;
 
@@ -8,11 +8,11 @@ use aerodb_engine::search::text::TextLanguage;
 use super::{ColumnOperator, RowCondition};
 use crate::postgrest_query::{QuerySyntaxError, path, scan};
 
-/// Nested `and` and `or`, at most.
+/// Maximum nesting depth of `and` and `or`.
 const DEPTH_MAX: usize = 16;
 
 impl RowCondition {
-    /// Reads a parameter of the URL.
+    /// Parses a query parameter.
     pub fn parameter(name: &str, value: &str) -> Result<Self, QuerySyntaxError> {
         match name {
             "and" | "or" | "not.and" | "not.or" => {
@@ -22,8 +22,7 @@ impl RowCondition {
         }
     }
 
-    /// Whether a parameter's value is a condition: it begins with an operator of PostgREST, also
-    /// with one that is unknown here.
+    /// Whether a parameter value starts with a PostgREST operator, including unsupported ones.
     pub fn begins_with_operator(value: &str) -> bool {
         let value = value.trim_start_matches("not.");
         let Some((operator, _)) = value.split_once('.') else { return false };
@@ -35,14 +34,14 @@ impl RowCondition {
         ColumnOperator::named(name).is_some() || others.contains(&name)
     }
 
-    /// Reads `id=gt.5,status=eq.open`: all of them must hold. Quotes keep commas in a value.
+    /// Parses a conjunction such as `id=gt.5,status=eq.open`. Quoted values can contain commas.
     pub fn list(text: &str) -> Result<Self, QuerySyntaxError> {
         ConditionReader::read(text, ConditionReader::list)
     }
 
-    /// Reads `gte.21` or `not.eq.5`. In a list, quotes keep commas and parentheses in a value.
+    /// Parses `gte.21` or `not.eq.5`. In a list, quoted values can contain commas and parentheses.
     fn comparison(path: &str, text: &str, in_list: bool) -> Result<Self, QuerySyntaxError> {
-        // Two negations are none. A client may send any number, each of which would take stack.
+        // Cancel pairs of negations here, because recursing on each could overflow the stack.
         let positive = text.trim_start_matches("not.");
         let negations = (text.len() - positive.len()) / "not.".len();
         if negations % 2 == 1 {
@@ -92,8 +91,8 @@ impl RowCondition {
     }
 }
 
-/// `fts(english)`: a search in texts of this language. `wfts(forgiving)`: one that forgives a wrong
-/// letter.
+/// Parses the option of a full-text operator: a language, as in `fts(english)`, or fuzzy matching,
+/// as in `wfts(forgiving)`.
 fn search_by(name: &str, rules: &str) -> Result<Option<ColumnOperator>, QuerySyntaxError> {
     let Some(ColumnOperator::Text { syntax, .. }) = ColumnOperator::named(name) else {
         return Ok(None);
@@ -108,20 +107,20 @@ fn search_by(name: &str, rules: &str) -> Result<Option<ColumnOperator>, QuerySyn
     Ok(Some(ColumnOperator::Text { syntax, language: Some(language), is_forgiving: false }))
 }
 
-/// Reads lists of conditions from left to right.
+/// A left-to-right parser for condition lists.
 struct ConditionReader<'t> {
-    /// What is yet to be read.
+    /// The remaining input.
     rest: &'t str,
-    /// Parentheses within a value belong to it, and so do commas between them.
+    /// Whether values can contain balanced parentheses, and commas between them.
     nested: bool,
-    /// Comparisons that may still follow. A filter takes no more, and each may look for its end in
-    /// all of the text.
+    /// The number of comparisons still allowed. This bounds parsing time, because each comparison
+    /// may scan the whole input.
     left: usize,
 }
 
 impl<'t> ConditionReader<'t> {
-    /// Reads all of `text` by `read`. A value ends at the next comma or parenthesis, as PostgREST
-    /// has it; where that makes no sense, parentheses are taken for a part of it.
+    /// Parses all of `text` with `read`. As in PostgREST, a value ends at the next comma or
+    /// parenthesis. If that fails, parsing is retried with parentheses as part of values.
     fn read(
         text: &'t str,
         read: impl Fn(&mut Self) -> Result<RowCondition, QuerySyntaxError>,
@@ -141,13 +140,13 @@ impl<'t> ConditionReader<'t> {
         attempt(false).or_else(|malformed| attempt(true).map_err(|_| malformed))
     }
 
-    /// Takes `wanted` if it comes next.
+    /// Consumes `wanted` if it is the next character.
     fn takes(&mut self, wanted: char) -> bool {
         let rest = self.rest.trim_start().strip_prefix(wanted);
         rest.map(|rest| self.rest = rest).is_some()
     }
 
-    /// Reads `id=gt.5,or=(a.eq.1,b.eq.2)`.
+    /// Parses `id=gt.5,or=(a.eq.1,b.eq.2)`.
     fn list(&mut self) -> Result<RowCondition, QuerySyntaxError> {
         let mut items = Vec::new();
         while !(items.is_empty() && self.rest.trim().is_empty()) {
@@ -166,7 +165,7 @@ impl<'t> ConditionReader<'t> {
         Ok(RowCondition::All(items))
     }
 
-    /// Reads `(a.eq.1,or(..))` behind `and`, `or`, `not.and` or `not.or`.
+    /// Parses `(a.eq.1,or(..))` after `and`, `or`, `not.and` or `not.or`.
     fn tree(&mut self, operator: &str, depth: usize) -> Result<RowCondition, QuerySyntaxError> {
         let list = self.rest;
         if depth == DEPTH_MAX {
@@ -206,7 +205,7 @@ impl<'t> ConditionReader<'t> {
         self.comparison(column, &[',', ')'])
     }
 
-    /// Reads `not.eq.5`, up to one of `ends`: the value begins behind the operator.
+    /// Parses a comparison such as `not.eq.5`. Its value extends to one of `ends`.
     fn comparison(
         &mut self,
         column: &str,
@@ -230,7 +229,7 @@ const FORM: &str = "a column, an operator and a value, such as `age.gte.21`";
 const LIST_FORM: &str = "a column, an operator and a value, such as `age=gte.21`; enclose values \
                          that contain commas in double quotes";
 
-/// The elements of `{a,"b,c"}`. As in PostgreSQL, blanks around them do not count.
+/// Splits `{a,"b,c"}` into elements. As in PostgreSQL, surrounding whitespace is ignored.
 pub(super) fn array_elements(
     operand: &str,
 ) -> Result<impl Iterator<Item = Cow<'_, str>>, QuerySyntaxError> {
@@ -244,7 +243,7 @@ mod tests {
     use super::*;
     use crate::postgrest_query::TableSchema;
 
-    /// Clients put quotes only around values with commas and parentheses, and escape nothing.
+    /// Clients quote only values that contain commas or parentheses, and escape nothing.
     #[test]
     fn quotes_and_brackets_in_values_are_text() {
         const TEXTS: [&str; 9] = [

@@ -1,5 +1,5 @@
-//! Access checks for callers that have joined channels: by this node's state, whenever keys,
-//! sessions or users have changed, and by the clock. One task checks all connections.
+//! Periodically re-authorizes connected callers against this node's state, to detect expired tokens
+//! and changes to keys, sessions, users and policies. One task checks all connections.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,10 +12,10 @@ use aerodb_api_core::access::{callers_version, refresh_callers};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_http::error::{Code, Problem};
 
-/// A caller of a connection: of the channel that is named, or the one that opened the connection.
+/// Identifies a caller: that of the named channel or, without a topic, that of the connection.
 type CallerSlot = (Arc<ConnectionEntry>, Option<String>);
 
-/// Looks after `connections` until the node stops.
+/// Checks `connections` until the node shuts down.
 pub(super) fn start(connections: ConnectionRegistry) {
     let stopped = connections.state().shutdown().clone();
     tokio::spawn(async move { stopped.run_until_cancelled(run(connections)).await });
@@ -36,14 +36,14 @@ async fn run(connections: ConnectionRegistry) {
         revision.mark_unchanged();
         let is_old = |entry: &&Arc<ConnectionEntry>| match has_changed {
             true => entry.depends_on_policies(),
-            // Documents may have changed while it joined.
+            // Documents may have changed while the client was joining.
             false => {
                 (entry.has_joined.swap(false, Ordering::Relaxed) || has_moved) && entry.may_change()
             }
         };
         entries.iter().filter(is_old).for_each(|entry| entry.order(ConnectionCommand::Follow));
         let callers = callers(&entries);
-        // A node that is cut off does not know which users were signed out.
+        // A partitioned node cannot know which sessions were revoked.
         let user = callers.iter().map(|(_, caller)| caller).find(|caller| !caller.is_service());
         if let Some(user) = user
             && let Err(problem) = state.check_age(user).await
@@ -68,7 +68,7 @@ async fn run(connections: ConnectionRegistry) {
     }
 }
 
-/// The refusal of a caller whose access token was good once.
+/// The error for an expired access token.
 pub(super) fn expired_token() -> Problem {
     Problem::new(Code::Unauthorized, "the access token has expired: refresh the session")
 }

@@ -1,4 +1,4 @@
-//! Messages to channels over HTTP, for callers that have not joined.
+//! Broadcasts over HTTP, for callers that have not joined the channel.
 
 use aerodb_engine::json::has_more_items;
 use axum::Extension;
@@ -73,7 +73,7 @@ pub(super) async fn messages(
         );
         return Err(Problem::new(Code::BodyTooLarge, detail));
     }
-    // serde would also take the members of the request from an array.
+    // serde would also deserialize the struct from an array.
     if body.bytes.trim_ascii_start().starts_with(b"[") {
         return Err(Problem::new(
             Code::InvalidJson,
@@ -147,8 +147,8 @@ pub(super) async fn event(
     Ok(sent())
 }
 
-/// The caller that sends. Some clients bring the parameters of their WebSocket, with the key among
-/// them: it counts as it does there, where no header has one.
+/// Identifies the sender. Some clients reuse their WebSocket query parameters, so `apikey` is
+/// accepted from the URL if no header has a credential.
 async fn sender(state: &ApiState, caller: Caller, parts: &Parts) -> Result<Caller, Problem> {
     if !caller.is_anonymous() || secret(&parts.headers)?.is_some() {
         return Ok(caller);
@@ -161,7 +161,7 @@ async fn sender(state: &ApiState, caller: Caller, parts: &Parts) -> Result<Calle
     }
 }
 
-/// Refuses a caller that may not send such a message.
+/// Checks that the caller can send this message.
 async fn check(
     state: &ApiState,
     caller: &Caller,
@@ -175,7 +175,7 @@ async fn check(
     )
 }
 
-/// Refuses a message that is to be kept, and would not be.
+/// The error for a message that requests persistence on a non-persistent topic.
 pub(super) fn not_kept(topic: &str) -> Problem {
     Problem::new(Code::BadRequest, format!("topic {topic:?} is not persistent"))
         .advising("make the topic persistent: PUT /admin/realtime/topics/{topic}")

@@ -1,4 +1,4 @@
-//! Database changes as a channel sends them.
+//! Subscribes channels to database changes and serializes the events.
 
 use std::sync::Arc;
 
@@ -16,14 +16,14 @@ use aerodb_api_core::postgrest_query::TableSchema;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// The database changes that a channel follows.
+/// A channel's subscription to database changes.
 pub(super) struct ChangeSubscription {
     bindings: Vec<ChangeBinding>,
-    /// `None` while it cannot follow them: a collection was dropped, or the caller may not read it.
+    /// `None` while suspended because a collection was dropped or the caller cannot read it.
     follower: Option<GroupFollower>,
-    /// Everything up to this revision was sent.
+    /// All changes up to this revision have been sent.
     since: u64,
-    /// The caller's access may change with any document.
+    /// Whether any document change can affect the caller's access.
     may_change: bool,
     /// Collections whose changes before the subscription are not sent.
     settled: SettledCollections,
@@ -32,14 +32,14 @@ pub(super) struct ChangeSubscription {
 /// An event for some of a channel's bindings.
 pub(super) struct BindingChange {
     pub(super) revision: u64,
-    /// The bindings' ids, as a list of JSON.
+    /// The binding IDs, as a JSON array.
     pub(super) ids: String,
-    /// The member `data` of the message.
+    /// The `data` field of the message.
     pub(super) data: Bytes,
 }
 
 impl ChangeSubscription {
-    /// Follows `bindings` behind the revision `since`, or from now on.
+    /// Subscribes to `bindings`, starting after revision `since` or, without it, now.
     pub(super) async fn begin(
         state: &ApiState,
         caller: &Caller,
@@ -58,7 +58,7 @@ impl ChangeSubscription {
         Ok(changes)
     }
 
-    /// Follows the bindings again for a caller, or a catalog, that has changed.
+    /// Resubscribes after the caller or the catalog has changed.
     pub(super) async fn renew(
         &mut self,
         state: &ApiState,
@@ -69,7 +69,7 @@ impl ChangeSubscription {
         self.follow(state, caller, Some(self.since), woken).await
     }
 
-    /// Goes on with what happens from now on.
+    /// Skips pending changes and continues from the current revision.
     pub(super) async fn skip(
         &mut self,
         state: &ApiState,
@@ -88,12 +88,13 @@ impl ChangeSubscription {
     ) -> Result<(), Problem> {
         let interests: Vec<_> =
             self.bindings.iter().map(|binding| binding.interest.clone()).collect();
-        // The former one goes afterwards: groups that both have stay.
+        // Drop the old subscription last, so that groups common to both stay alive.
         let former = self.follower.take();
         let follower = follow(state, caller, &interests, since, woken).await;
         drop(former);
         let FollowedChanges { follower, may_change, settled } = follower?;
-        // One that goes on may have yet to get what came before it was renewed.
+        // A resumed subscription may still receive changes from before its renewal, so it keeps
+        // `settled`.
         if since.is_none() {
             self.settled = settled;
         }
@@ -102,29 +103,29 @@ impl ChangeSubscription {
         Ok(())
     }
 
-    /// Goes on to where nothing has happened that it would have to send.
+    /// Advances past revisions that have no events for this subscription.
     pub(super) fn pass(&mut self) {
         if let Some(follower) = &mut self.follower {
             self.since = follower.advance();
         }
     }
 
-    /// Everything up to this revision was sent.
+    /// All changes up to this revision have been sent.
     pub(super) fn since(&self) -> u64 {
         self.since
     }
 
-    /// Whether what the caller may see may change with any document.
+    /// Whether any document change can affect the caller's access.
     pub(super) fn may_change(&self) -> bool {
         self.may_change
     }
 
-    /// Whether collections or policies have changed since it began to follow.
+    /// Whether collections or policies have changed since the subscription started.
     pub(super) fn is_outdated(&self) -> bool {
         self.follower.as_ref().is_some_and(GroupFollower::is_outdated)
     }
 
-    /// Whether it waits for a collection, or for rights.
+    /// Whether the subscription is suspended until its collection exists or becomes readable.
     pub(super) fn is_waiting(&self) -> bool {
         self.follower.is_none()
     }
@@ -141,7 +142,7 @@ impl ChangeSubscription {
         shown.collect()
     }
 
-    /// The next changes, if there are any, and whether there are more behind them.
+    /// Takes the next changes, if any, and reports whether more are pending.
     pub(super) fn take(
         &mut self,
         now_ms: u64,
@@ -160,7 +161,8 @@ impl ChangeSubscription {
         }
     }
 
-    /// The events of `taken` that are wanted. One that several bindings show alike comes once.
+    /// Serializes the subscribed events in `taken`. An event that is identical for several bindings
+    /// is sent once.
     fn shown(&self, taken: &EventBatch, now_ms: u64) -> Vec<BindingChange> {
         let mut shown: Vec<BindingChange> = Vec::with_capacity(taken.events.len());
         let mut last = None;
@@ -195,8 +197,8 @@ impl ChangeSubscription {
     }
 }
 
-/// An event in the form that clients of PostgreSQL know. `revision` and `position` are its place in
-/// the order of all changes.
+/// Serializes an event in the `postgres_changes` format. `revision` and `position` locate it in the
+/// global order of changes.
 fn render(event: &GroupEvent, columns: Option<&[String]>, now_ms: u64) -> Bytes {
     let read =
         |body: &Option<Bytes>| body.as_ref().and_then(|body| json::parse(body, &json::STORED).ok());
@@ -221,7 +223,7 @@ fn render(event: &GroupEvent, columns: Option<&[String]>, now_ms: u64) -> Bytes 
     );
     let mut out = Vec::with_capacity(head.len() + 256);
     out.extend_from_slice(head.as_bytes());
-    // Of a document that has left the caller's sight only the id is told.
+    // If the caller can no longer see the document, reveal only its ID.
     let before =
         before.filter(|_| event.kind == event.change.kind || event.kind == ChangeKind::Update);
     let (record, old_record) = match event.kind {
@@ -242,8 +244,9 @@ fn render(event: &GroupEvent, columns: Option<&[String]>, now_ms: u64) -> Bytes 
     out.into()
 }
 
-/// The columns that are wanted of a document, null where it has none; of those of the system only
-/// what is named. The id is always there, and alone where there is no document.
+/// Projects a document to the selected columns, with null for missing ones. System fields are
+/// included only if selected. The ID is always included, and is the only column if there is no
+/// document.
 fn row(
     document: Option<Value>,
     id: &str,

@@ -9,42 +9,42 @@ use aerodb_api_http::error::Problem;
 /// Prefix of topics on the wire.
 pub(super) const PREFIX: &str = "realtime:";
 
-/// A channel that a connection has joined. It is left when this is dropped.
+/// A channel that a connection has joined. Dropping it leaves the channel.
 pub(super) struct JoinedChannel {
-    /// As the client names it.
+    /// The topic as the client sent it, including the prefix.
     pub(super) topic: String,
-    /// The reference of the join.
+    /// The reference of the join message.
     pub(super) join_ref: Option<String>,
     pub(super) id: ChannelId,
     pub(super) caller: Caller,
     pub(super) rights: ChannelRights,
     pub(super) member: ChannelMembership,
-    /// Messages are to be acknowledged.
+    /// Whether broadcasts are acknowledged.
     pub(super) acknowledges: bool,
-    /// The key under which the client is shown.
+    /// The client's presence key.
     pub(super) presence_key: String,
     pub(super) changes: Option<ChangeSubscription>,
-    /// Progress reports that the client asked for.
+    /// Set if the client requested progress reports.
     pub(super) progress: Option<ResumePoint>,
 }
 
-/// How far a client has come that may want to go on from there.
+/// The progress of a client that can resume after a disconnect.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ResumePoint {
-    /// It has all messages of a persistent topic up to this revision.
+    /// The client has all persistent messages up to this revision.
     pub(super) messages: Option<u64>,
-    /// The last revision that it was told.
+    /// The last revision reported to the client.
     pub(super) told: u64,
 }
 
 impl JoinedChannel {
-    /// The revision up to which the client has everything, if it is to be told.
+    /// Returns the revision up to which the client has everything, if it has not been reported yet.
     pub(super) fn unreported_revision(&mut self) -> Option<u64> {
         let progress = self.progress.as_mut()?;
         let changes = self.changes.as_ref().map(ChangeSubscription::since);
         let reached = match (changes, progress.messages) {
             (Some(changes), Some(messages)) => changes.min(messages),
-            // Its messages are kept, and it has yet to get them.
+            // The topic is persistent, and the client has not caught up on its messages.
             (Some(_), None) if self.member.is_persistent() => return None,
             (changes, messages) => changes.or(messages)?,
         };
@@ -55,7 +55,7 @@ impl JoinedChannel {
     }
 }
 
-/// Why a request of a client is refused, in the words that it reads.
+/// Formats an error as the `reason` that is sent to the client.
 pub(super) fn reason(problem: &Problem) -> String {
     match problem.code().status() {
         401 | 403 => format!("Unauthorized: {}", problem.detail()),

@@ -1,4 +1,4 @@
-//! Options of a join.
+//! The options in a join message.
 
 use aerodb_engine::view::ChangeKind;
 use serde::de::Error;
@@ -11,28 +11,28 @@ use aerodb_api_core::access::ChangeFilter;
 use aerodb_api_core::postgrest_query::RowCondition;
 use aerodb_api_http::error::{Code, Problem};
 
-/// The payload of a join. Clients leave members out, or send null.
+/// The payload of a join message. Clients may omit fields or send null.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct JoinPayload {
     #[serde(default, deserialize_with = "given")]
     config: JoinConfig,
     #[serde(default)]
     access_token: Option<String>,
-    /// The same, as earlier clients call it.
+    /// The name that older clients use for `access_token`.
     #[serde(default)]
     user_token: Option<String>,
-    /// The client wants to know how far it has come, and may go on from there.
+    /// Enables progress reports and, optionally, resumes from a revision.
     #[serde(default)]
     pub(super) resume: Option<ResumeRequest>,
-    /// Rows that leave a filter are to arrive as deleted.
+    /// Whether rows that stop matching a filter are reported as deleted.
     #[serde(default, deserialize_with = "given")]
     filter_exits: bool,
 }
 
-/// Where a client goes on.
+/// The point at which a client resumes.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 pub(super) struct ResumeRequest {
-    /// It has everything up to this revision. Without it the channel begins now.
+    /// The client has everything up to this revision. Without it, the channel starts now.
     #[serde(default)]
     pub(super) since: Option<u64>,
 }
@@ -76,18 +76,18 @@ struct ReplayConfig {
 struct PresenceConfig {
     #[serde(deserialize_with = "key")]
     key: String,
-    /// Early clients do not send it, and want presence.
+    /// Older clients omit this and expect presence.
     enabled: Option<bool>,
 }
 
-/// A value, or the default for null.
+/// Deserializes null as the default value.
 fn given<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// A key of presence. Apps whose ids are numbers give them as they are.
+/// Deserializes a presence key. Apps with numeric IDs send it as a number.
 fn key<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     match Value::deserialize(deserializer)? {
         Value::Null => Ok(String::new()),
@@ -105,7 +105,7 @@ impl JoinPayload {
             .map_err(|error| invalid(format!("invalid join payload: {error}")))
     }
 
-    /// The token of the channel's caller, if it is not that of the connection.
+    /// The channel's access token, which overrides the connection's credential.
     pub(super) fn token(&self) -> Option<&str> {
         let tokens = [&self.access_token, &self.user_token].into_iter().flatten();
         tokens.map(String::as_str).find(|token| !token.is_empty())
@@ -115,17 +115,17 @@ impl JoinPayload {
         self.config.private
     }
 
-    /// Messages are to be acknowledged.
+    /// Whether broadcasts are acknowledged.
     pub(super) fn acknowledges(&self) -> bool {
         self.config.broadcast.ack
     }
 
-    /// The client hears its own messages.
+    /// Whether the client receives its own messages.
     pub(super) fn hears_itself(&self) -> bool {
         self.config.broadcast.own
     }
 
-    /// The client waits for the message that changes of the database reach the channel.
+    /// Whether the client expects a message when the channel is ready for database changes.
     pub(super) fn awaits_replication(&self) -> bool {
         self.config.broadcast.replication_ready
     }
@@ -135,7 +135,7 @@ impl JoinPayload {
         self.config.presence.enabled.unwrap_or(true)
     }
 
-    /// The key under which the client is shown, if it has chosen one.
+    /// The presence key, if the client chose one.
     pub(super) fn presence_key(&self) -> Option<&str> {
         Some(self.config.presence.key.as_str()).filter(|key| !key.is_empty())
     }
@@ -145,13 +145,13 @@ impl JoinPayload {
         let since = self.resume.and_then(|resume| resume.since).map(ReplayRange::After);
         let latest = |latest: ReplayConfig| ReplayRange::Latest {
             since_ms: latest.since,
-            // The hub has a bound of its own.
+            // The hub applies its own limit.
             limit: latest.limit.unwrap_or(usize::MAX),
         };
         since.or_else(|| self.config.broadcast.replay.map(latest))
     }
 
-    /// The database changes that it wants.
+    /// Parses the requested database change filters.
     pub(super) fn bindings(&self) -> Result<Vec<ChangeBinding>, Problem> {
         let given = &self.config.postgres_changes;
         if given.len() > BINDINGS_MAX {
@@ -169,15 +169,15 @@ fn invalid(detail: impl Into<String>) -> Problem {
     Problem::new(Code::BadRequest, detail)
 }
 
-/// A filter of database changes.
+/// A database change filter.
 #[derive(Clone, Debug)]
 pub(super) struct ChangeBinding {
-    /// As the client wrote it: it compares the answer with that.
+    /// The filter as sent. The client compares the join reply with it.
     pub(super) given: Value,
-    /// `None`: all of them.
+    /// `None` means all event types.
     event: Option<ChangeKind>,
     pub(super) interest: ChangeFilter,
-    /// The columns that are wanted; `None`: all but those of the system.
+    /// The selected columns. `None` means all except system fields.
     pub(super) columns: Option<Vec<String>>,
 }
 
@@ -255,7 +255,7 @@ impl ChangeBinding {
         })
     }
 
-    /// Whether such events are wanted.
+    /// Whether this binding subscribes to events of this kind.
     pub(super) fn wants(&self, kind: ChangeKind) -> bool {
         self.event.is_none_or(|event| event == kind)
     }

@@ -1,4 +1,4 @@
-//! The WebSockets of this node: operators see them, and may end them.
+//! The registry of this node's WebSockets, through which admins list and close them.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -18,7 +18,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::metrics::GaugeGuard;
 
-/// The WebSockets of this node, and what they share. Cheap to clone.
+/// This node's WebSockets and their shared state. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct ConnectionRegistry(Arc<RegistryState>);
 
@@ -29,7 +29,7 @@ struct RegistryState {
     open: Mutex<HashMap<String, Arc<ConnectionEntry>>>,
 }
 
-/// A connection as others know it.
+/// The part of a connection that other tasks can access.
 pub(super) struct ConnectionEntry {
     id: String,
     pub(super) address: Option<IpAddr>,
@@ -38,23 +38,23 @@ pub(super) struct ConnectionEntry {
     /// Wakes the connection's task.
     pub(super) woken: Arc<Notify>,
     known: Mutex<WebSocketState>,
-    /// Orders for its task.
+    /// Pending commands for the connection's task.
     orders: Mutex<Vec<ConnectionCommand>>,
     pub(super) sent: AtomicU64,
     pub(super) received: AtomicU64,
-    /// It has joined a channel since its rights were last looked at.
+    /// Whether it has joined a channel since the last access check.
     pub(super) has_joined: AtomicBool,
 }
 
 struct WebSocketState {
-    /// The caller that opened it.
+    /// The caller that opened the connection.
     caller: Caller,
     channels: Vec<ChannelEntry>,
 }
 
 impl WebSocketState {
-    /// The caller that the list of connections shows. Apps open the socket with their own key; the
-    /// user comes with the first channel.
+    /// The caller to show in the connection list. Apps open the socket with a publishable key, so
+    /// the user is known only from a channel's token.
     fn shown_caller(&self) -> &Caller {
         let mut users = self.channels.iter().map(|channel| &channel.caller);
         let user = users.find(|caller| caller.user_id().is_some());
@@ -69,28 +69,28 @@ pub(super) struct ChannelEntry {
     pub(super) private: bool,
     pub(super) since_ms: u64,
     pub(super) caller: Caller,
-    /// The caller's access may change with any document.
+    /// Whether any document change can affect the caller's access.
     pub(super) may_change: bool,
-    /// The database changes that it follows, as the client wrote them.
+    /// The channel's database change filters, as the client sent them.
     pub(super) changes: Vec<Value>,
 }
 
-/// An order from another task to a connection.
+/// A command from another task to a connection.
 pub(super) enum ConnectionCommand {
-    /// It ends.
+    /// Close the connection.
     Disconnect,
-    /// It sends a message to its client: on this channel, or on all.
+    /// Send a message to the client, on one channel or on all.
     Send { topic: Option<String>, event: String, payload: Value },
-    /// The caller of a channel, or of the connection, has changed or is not let in any more.
+    /// The caller of a channel or of the connection has changed or is no longer authorized.
     Renew { topic: Option<String>, caller: Result<Caller, Problem> },
     /// Collections or policies have changed.
     Follow,
 }
 
 impl ConnectionRegistry {
-    /// Begins with none, and looks after the rights of those that come.
+    /// Creates an empty registry and starts the periodic access checks.
     pub(crate) fn start(state: ApiState, hub: ChannelHub) -> Self {
-        // A second API on the same registry, in tests, goes without.
+        // Tests can create a second API on the same registry. It runs without metrics.
         let metrics = Metrics::new(state.front().registry()).ok();
         let connections =
             Self(Arc::new(RegistryState { state, hub, metrics, open: Mutex::default() }));
@@ -107,14 +107,14 @@ impl ConnectionRegistry {
         &self.0.hub
     }
 
-    /// Counts in one of the metrics.
+    /// Updates a metric, if metrics are enabled.
     pub(super) fn count(&self, count: impl FnOnce(&Metrics)) {
         if let Some(metrics) = &self.0.metrics {
             count(metrics);
         }
     }
 
-    /// Lists a connection for as long as what this returns lives.
+    /// Registers a connection until the returned guard is dropped.
     pub(super) fn add(
         &self,
         caller: Caller,
@@ -144,14 +144,14 @@ impl ConnectionRegistry {
     }
 }
 
-/// The connections as the hub knows them, for operators at any node.
+/// Gives the hub access to this node's connections, for admin requests from any node.
 struct RegistryControl(Weak<RegistryState>);
 
 impl ConnectionControl for RegistryControl {
     fn list(&self) -> Vec<Value> {
         let Some(shared) = self.0.upgrade() else { return Vec::new() };
         let mut all = ConnectionRegistry(shared).all();
-        // Their ids begin with the time.
+        // IDs start with their creation time.
         all.sort_by(|a, b| a.id.cmp(&b.id));
         all.iter().map(|entry| entry.show()).collect()
     }
@@ -175,7 +175,8 @@ impl ConnectionControl for RegistryControl {
 }
 
 impl RegistryControl {
-    /// Has a connection do something. False: there is none with this id, or it cannot.
+    /// Sends a command to a connection. Returns false if it does not exist or the command does not
+    /// apply.
     fn order(
         &self,
         id: &str,
@@ -210,7 +211,7 @@ impl ConnectionEntry {
         std::mem::take(&mut *self.orders.lock())
     }
 
-    /// Callers that opened the connection and joined each of its channels.
+    /// Returns the caller of the connection and of each channel.
     pub(super) fn callers(&self) -> Vec<(Option<String>, Caller)> {
         let known = self.known.lock();
         let channels = known
@@ -220,7 +221,7 @@ impl ConnectionEntry {
         std::iter::once((None, known.caller.clone())).chain(channels).collect()
     }
 
-    /// Whether it follows database changes, or has joined a private channel: policies count there.
+    /// Whether it subscribes to database changes or has joined a private channel.
     pub(super) fn depends_on_policies(&self) -> bool {
         self.known
             .lock()
@@ -229,7 +230,7 @@ impl ConnectionEntry {
             .any(|channel| channel.private || !channel.changes.is_empty())
     }
 
-    /// Whether what it may see there may change with any document.
+    /// Whether any document change can affect its access.
     pub(super) fn may_change(&self) -> bool {
         self.known.lock().channels.iter().any(|channel| channel.may_change)
     }
@@ -238,7 +239,7 @@ impl ConnectionEntry {
         self.known.lock().caller = caller;
     }
 
-    /// Lists a channel in the place of the one with its topic.
+    /// Adds a channel, replacing any with the same topic.
     pub(super) fn join(&self, channel: ChannelEntry) {
         let mut known = self.known.lock();
         known.channels.retain(|other| other.topic != channel.topic);
@@ -279,7 +280,7 @@ impl ConnectionEntry {
     }
 }
 
-/// A connection that is listed until this is dropped.
+/// Keeps a connection registered until dropped.
 pub(super) struct ConnectionGuard {
     pub(super) connections: ConnectionRegistry,
     pub(super) entry: Arc<ConnectionEntry>,

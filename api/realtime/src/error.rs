@@ -1,4 +1,4 @@
-//! Errors in the form that clients of this service read: `{code, message}`.
+//! Formats errors as Realtime clients expect them: `{code, message}`.
 
 use axum::extract::Request;
 use axum::middleware::Next;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use aerodb_api_http::error::Problem;
 
-/// Gives errors this form.
+/// Middleware that applies this format.
 pub(super) async fn format_errors(request: Request, next: Next) -> Response {
     let mut answer = next.run(request).await;
     if let Some(problem) = answer.extensions_mut().remove::<Problem>() {

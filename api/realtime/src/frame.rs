@@ -1,5 +1,5 @@
-//! Messages of Phoenix channels: an array in version 2.0.0 of the protocol, an object in 1.0.0, and
-//! binary frames for messages of clients.
+//! Phoenix Channels messages: JSON arrays in protocol version 2.0.0, JSON objects in 1.0.0, and
+//! binary frames for broadcasts.
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -12,11 +12,11 @@ use super::hub::MessagePayload;
 const PUSH: u8 = 0;
 const BROADCAST_PUSH: u8 = 3;
 const BROADCAST: u8 = 4;
-/// The encoding of a payload within them.
+/// Payload encodings in binary frames.
 const BINARY: u8 = 0;
 const JSON: u8 = 1;
 
-/// The version that a client speaks.
+/// A client's protocol version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ProtocolVersion {
     /// 1.0.0: messages are objects.
@@ -25,12 +25,12 @@ pub(super) enum ProtocolVersion {
     Two,
 }
 
-/// A message of a client.
+/// A message from a client.
 #[derive(Debug, PartialEq)]
 pub(super) struct ClientMessage {
     /// The reference of the join that it belongs to.
     pub(super) join_ref: Option<String>,
-    /// Reference for the reply. Without it none is expected.
+    /// The reference for the reply. Without it, no reply is expected.
     pub(super) reference: Option<String>,
     pub(super) topic: String,
     pub(super) event: String,
@@ -45,14 +45,14 @@ pub(super) enum MessageBody {
     Broadcast {
         event: String,
         payload: MessagePayload,
-        /// The client wants it to be kept.
+        /// Whether the client requests persistence.
         persists: bool,
     },
-    /// It is not what it should be, for this reason.
+    /// An invalid payload, with the reason.
     Malformed(String),
 }
 
-/// A reference: text, and of some clients a number.
+/// A message reference: a string or, from some clients, a number.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum MessageReference {
@@ -88,7 +88,7 @@ type ArrayFrame<'a> =
 #[derive(Deserialize)]
 struct BroadcastPayload<'a> {
     event: String,
-    /// `true`, or for how long.
+    /// `true`, or a retention period.
     #[serde(default)]
     persist: Value,
     #[serde(borrow, default)]
@@ -96,7 +96,7 @@ struct BroadcastPayload<'a> {
 }
 
 impl ClientMessage {
-    /// Reads a text frame.
+    /// Parses a text frame.
     pub(super) fn from_text(version: ProtocolVersion, text: &str) -> Result<Self, String> {
         let object = match version {
             ProtocolVersion::One => serde_json::from_str::<ObjectFrame<'_>>(text),
@@ -149,7 +149,7 @@ impl ClientMessage {
         Ok(Self { join_ref: text(join_ref), reference: text(reference), topic, event, payload })
     }
 
-    /// Reads a binary frame: each of its names is preceded by its length, in one byte.
+    /// Parses a binary frame. Its header has a one-byte length for each name.
     pub(super) fn from_binary(frame: &Bytes) -> Result<Self, String> {
         let (&kind, _) = frame.split_first().ok_or("the binary message is empty")?;
         let lengths = match kind {
@@ -161,7 +161,7 @@ impl ClientMessage {
                 ));
             }
         };
-        // A byte for the encoding follows the lengths of a broadcast.
+        // In a broadcast, an encoding byte follows the lengths.
         let mut at = if kind == BROADCAST_PUSH { lengths.end + 1 } else { lengths.end };
         let encoding =
             if kind == BROADCAST_PUSH { frame.get(lengths.end).copied() } else { Some(BINARY) };
@@ -200,12 +200,12 @@ impl ClientMessage {
     }
 }
 
-/// Whether `persist` of a message asks for it to be kept.
+/// Whether a message's `persist` value requests persistence.
 pub(super) fn wants_to_persist(persist: &Value) -> bool {
     !matches!(persist, Value::Null | Value::Bool(false))
 }
 
-/// A name in a binary frame. Some clients write a byte for each character, which for `é` is
+/// Decodes a name in a binary frame. Some clients write one byte per character, so fall back to
 /// Latin-1.
 fn text(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
@@ -224,7 +224,7 @@ pub(super) struct ServerMessage<'a> {
 }
 
 impl ServerMessage<'_> {
-    /// The text frame.
+    /// Encodes the message as a text frame.
     pub(super) fn encode(&self, version: ProtocolVersion) -> String {
         let length =
             self.payload.iter().map(|part| part.len()).sum::<usize>() + self.topic.len() + 96;
@@ -256,15 +256,15 @@ impl ServerMessage<'_> {
     }
 }
 
-/// `text` as JSON has it.
+/// Encodes `text` as a JSON string.
 pub(super) fn quoted(text: &str) -> String {
-    // A string can always be written.
+    // Serializing a string cannot fail.
     serde_json::to_string(text).unwrap_or_default()
 }
 
-/// The binary frame that brings a message of a channel.
+/// Encodes a broadcast as a binary frame.
 pub(super) fn binary_broadcast(topic: &str, event: &str, meta: &str, payload: &[u8]) -> Bytes {
-    // Names that are too long for a byte do not get this far.
+    // Names longer than 255 bytes were rejected earlier.
     let length = |name: &str| u8::try_from(name.len()).unwrap_or(u8::MAX);
     let mut frame = vec![BROADCAST, length(topic), length(event), length(meta), BINARY];
     for part in [topic.as_bytes(), event.as_bytes(), meta.as_bytes(), payload] {
@@ -306,7 +306,7 @@ mod tests {
         ] {
             assert!(ClientMessage::from_text(version, bad).is_err(), "{bad}");
         }
-        // Numbers arrive as they were written.
+        // Numbers keep their original formatting.
         let text = r#"[null,null,"realtime:room","broadcast",{"type":"broadcast","event":"e","payload":{"n":1.50}}]"#;
         let payload = MessagePayload::Json(Bytes::from_static(br#"{"n":1.50}"#));
         let broadcast = MessageBody::Broadcast { event: "e".into(), payload, persists: false };
@@ -338,7 +338,7 @@ mod tests {
             (&*plain.topic, plain.payload),
             ("t", MessageBody::Broadcast { event: "ev".into(), payload, persists: false })
         );
-        // `é` of a client that writes characters as bytes.
+        // `é` from a client that writes one byte per character.
         let latin =
             ClientMessage::from_binary(&Bytes::from_static(b"\x03\x00\x00\x01\x01\x00\x00\xe9e"))
                 .unwrap();

@@ -1,4 +1,4 @@
-//! The entry point of the fuzz target into private parsers. Not part of the interface.
+//! Exposes private parsers to the fuzz target. Not part of the public API.
 
 use bytes::Bytes;
 
@@ -6,8 +6,8 @@ use super::config::JoinPayload;
 use super::frame::{ClientMessage, MessageBody, ProtocolVersion, ServerMessage};
 use super::hub::MessagePayload;
 
-/// Parses a frame as binary and as text of each protocol version. Returns the topic of each reading
-/// that succeeds, and the frame of version 2.0.0 that would relay the message.
+/// Parses a frame as binary and as text in each protocol version. For each successful parse,
+/// returns the topic and the version 2.0.0 frame that would relay the message.
 pub fn relay_frame(frame: &[u8]) -> Vec<(String, String)> {
     let texts = std::str::from_utf8(frame).into_iter().flat_map(|text| {
         [ProtocolVersion::One, ProtocolVersion::Two].map(|it| ClientMessage::from_text(it, text))

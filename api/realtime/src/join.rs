@@ -1,4 +1,4 @@
-//! How a client joins a channel.
+//! Handles channel joins.
 
 use std::sync::atomic::Ordering;
 
@@ -18,15 +18,15 @@ use aerodb_api_core::request::authenticate;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
-/// Sockets are open to every caller; channels and collections say which callers may take part.
+/// Any caller can open a socket. Access is checked per channel and collection.
 const ACCESS: RouteAccess = RouteAccess::OPEN;
 
-/// The caller of this key or access token.
+/// Authenticates an API key or access token.
 pub(super) async fn caller(state: &ApiState, secret: Option<&str>) -> Result<Caller, Problem> {
     authenticate::caller(state, secret, ACCESS).await
 }
 
-/// Joins the channel that `received` names, and answers.
+/// Joins the channel that `received` names, and replies.
 pub(super) async fn join(
     connection: &mut WebSocketConnection,
     received: ClientMessage,
@@ -37,7 +37,7 @@ pub(super) async fn join(
             let (topic, name) = (channel.topic.clone(), channel.id.topic.clone());
             answer(connection, &received, channel).await?;
             if awaits_replication {
-                // Nodes have no other connection to the database, which would come later.
+                // There is no separate replication connection, so the channel is ready immediately.
                 let message = Ok("Replication connection established");
                 connection.system(&topic, &name, "system", message, None).await?;
             }
@@ -53,7 +53,7 @@ pub(super) async fn join(
     }
 }
 
-/// The channel, and whether the client waits for a message that it is ready.
+/// Sets up the channel. Also returns whether the client expects a readiness message.
 async fn begin(
     connection: &mut WebSocketConnection,
     received: &ClientMessage,
@@ -63,7 +63,7 @@ async fn begin(
             format!("unmatched topic: expected `{PREFIX}<name>`, got {:?}", received.topic);
         return Err(Problem::new(Code::BadRequest, detail));
     };
-    // A client that joins again has lost the channel.
+    // A repeated join replaces the earlier membership.
     if let Some(at) = connection.channels.iter().position(|channel| channel.topic == received.topic)
     {
         connection.channels.swap_remove(at);
@@ -153,7 +153,7 @@ async fn answer(
     Ok(())
 }
 
-/// The channel as operators see it.
+/// Builds the channel's entry in the connection registry.
 pub(super) fn listed(channel: &JoinedChannel, now_ms: u64) -> ChannelEntry {
     ChannelEntry {
         topic: channel.topic.clone(),

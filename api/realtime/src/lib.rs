@@ -44,12 +44,13 @@ pub fn routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(broadcast::messages)).routes(routes!(broadcast::event))
 }
 
-/// The route of WebSockets. It authenticates callers itself: browsers send no headers with them.
+/// The WebSocket route. It authenticates callers itself, because browsers cannot set headers on
+/// WebSocket requests.
 pub fn open_routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(websocket::open))
 }
 
-/// The routes of operators.
+/// The admin routes.
 pub fn admin_routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(admin::connections::list))
@@ -64,17 +65,17 @@ pub fn admin_routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(admin::events))
 }
 
-/// Gives errors the form that clients of this service read.
+/// Formats errors as Realtime clients expect them.
 pub fn with_layers(routes: Router<ApiState>) -> Router<ApiState> {
     routes.route_layer(from_fn(error::format_errors))
 }
 
-/// `routes` of this service with what their handlers share.
+/// Adds the shared hub to `routes`.
 pub fn shared(routes: OpenApiRouter<ApiState>, hub: ChannelHub) -> Router<ApiState> {
     Router::from(routes).layer(Extension(hub))
 }
 
-/// The route of WebSockets with what its handler shares.
+/// Builds the WebSocket router and starts its connection registry.
 pub fn sockets(state: &ApiState, hub: ChannelHub) -> Router<ApiState> {
     Router::from(open_routes()).layer(Extension(ConnectionRegistry::start(state.clone(), hub)))
 }

@@ -1,36 +1,35 @@
-//! All limits of sockets. Those of channels are the hub's.
+//! WebSocket limits. Channel limits are in `hub`.
 
 use std::time::Duration;
 
-/// Channels of one connection.
+/// Maximum channels per connection.
 pub(super) const CHANNELS_MAX: usize = 256;
-/// Filters of database changes in one channel.
+/// Maximum database change filters per channel.
 pub(super) const BINDINGS_MAX: usize = 64;
-/// Bytes of a message from a client: the longest payload of a broadcast, and what stands around it.
+/// Maximum size of a client message: the largest broadcast payload plus its envelope.
 pub(super) const MESSAGE_BYTES_MAX: usize = super::hub::PAYLOAD_BYTES_MAX + (64 << 10);
-/// Bytes that are read from a socket at a time. Each socket holds as many, and the library clears
-/// them whenever it looks for a message.
+/// The read buffer size. It is small because every socket has one, and the library zeroes it on
+/// every poll.
 pub(super) const READ_BYTES: usize = 1 << 10;
-/// Bytes that are collected before they are written. A socket keeps the room that it once needed.
+/// The write buffer size. A socket never shrinks its buffer.
 pub(super) const WRITE_BYTES: usize = 8 << 10;
-/// Bytes of database changes after which a client that may resume is told how far it has come. They
-/// leave together with that, so that it does not get them again when the connection breaks.
+/// Bytes of database changes between progress reports to a client that can resume. The changes are
+/// flushed together with the report, so that they are not resent after a disconnect.
 pub(super) const PROGRESS_BYTES: usize = WRITE_BYTES / 2;
-/// Longer messages are sent in parts of so many bytes.
+/// Larger messages are fragmented into frames of this size.
 pub(super) const PART_BYTES_MAX: usize = 16 << 10;
-/// Messages of channels that are written together.
+/// Maximum channel messages per flush.
 pub(super) const MESSAGES_TOGETHER_MAX: usize = 64;
-/// After how much silence a client counts as gone. Clients send a heartbeat every 25 to 30 seconds.
+/// The heartbeat timeout. Clients send a heartbeat every 25 to 30 seconds.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(90);
-/// Bytes of messages that are read while the client takes none of what it is sent, so that its
-/// heartbeats count. One message more may exceed these.
+/// Bytes of incoming messages that are buffered while a write is blocked, so that heartbeats are
+/// still seen. The last message can exceed it.
 pub(super) const READ_AHEAD_BYTES: usize = 64 << 10;
-/// How often a connection looks, at least, whether its client is silent, and tells how far channels
-/// have come.
+/// The maximum interval between a connection's heartbeat checks and progress reports.
 pub(super) const TICK: Duration = Duration::from_secs(30);
-/// How long a client may take to close its side.
+/// How long to wait for the client's close frame.
 pub(super) const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
-/// How often the callers of open channels are looked at.
+/// The interval between access checks of open channels.
 pub(super) const GUARD_INTERVAL: Duration = Duration::from_millis(800);
-/// After which time a subscription that could not be renewed is tried again.
+/// The delay before a failed subscription renewal is retried.
 pub(super) const RETRY: Duration = Duration::from_secs(1);

@@ -1,8 +1,8 @@
-//! Metrics of sockets.
+//! WebSocket metrics.
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
-/// Figures of this node's sockets.
+/// The metrics of this node's WebSockets.
 pub(super) struct Metrics {
     pub(super) connections: IntGauge,
     pub(super) received: IntCounter,

@@ -1,4 +1,4 @@
-//! Persistent topics as files of a project.
+//! Persistent topics as project files.
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::{SystemWrite, check_id};
@@ -13,7 +13,7 @@ use aerodb_api_core::project::{
 };
 use aerodb_api_http::error::Problem;
 
-/// The files of this service.
+/// The realtime service's part of a project.
 pub struct TopicsProject;
 
 const KIND: &str = "topics";

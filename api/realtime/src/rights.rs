@@ -1,6 +1,6 @@
-//! Access to private channels, by policies of `_messages` on documents with `topic`, `event` and
-//! `extension` (`broadcast` or `presence`). To join takes `select`, to send or to be shown
-//! `insert`.
+//! Authorizes private channels with the policies on `_messages`, which can test `topic`, `event`
+//! and `extension` (`broadcast` or `presence`). Joining requires `select`. Sending and tracking
+//! presence require `insert`.
 
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::filter::{Filter, FilterCondition};
@@ -13,10 +13,10 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
-/// The collection whose policies count.
+/// The collection whose policies apply.
 const MESSAGES: &str = "_messages";
 
-/// The two sorts of messages, as policies name them.
+/// The values of `extension` in policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MessageKind {
     Broadcast,
@@ -32,17 +32,18 @@ impl MessageKind {
     }
 }
 
-/// A caller's rights in one channel.
+/// A caller's permissions in one channel.
 #[derive(Clone, Debug)]
 pub(super) struct ChannelRights {
     hears: DocumentAccess,
     sends: DocumentAccess,
-    /// They may change with any document, such as one that lists the members of a room.
+    /// Whether the permissions depend on other documents, such as a membership list, or on the
+    /// time.
     pub(super) may_change: bool,
 }
 
 impl ChannelRights {
-    /// Rights of `caller` in `channel`.
+    /// Evaluates the permissions of `caller` in `channel`.
     pub(super) async fn of(
         state: &ApiState,
         caller: &Caller,
@@ -61,7 +62,7 @@ impl ChannelRights {
         Ok(Self { hears, sends, may_change })
     }
 
-    /// Rights of `caller`, which joins `channel`. Refuses a caller that would receive nothing.
+    /// Evaluates the permissions for a join. Fails if the caller could not receive any messages.
     pub(super) async fn to_join(
         state: &ApiState,
         caller: &Caller,
@@ -81,7 +82,7 @@ impl ChannelRights {
         Err(Problem::new(Code::Forbidden, detail))
     }
 
-    /// Whether the caller hears this event.
+    /// Whether the caller can receive this event.
     pub(super) fn hears(
         &self,
         channel: &ChannelId,
@@ -91,7 +92,7 @@ impl ChannelRights {
         admits(&self.hears, channel, event, extension)
     }
 
-    /// Refuses a message that the caller may not send.
+    /// Checks that the caller can send this message.
     pub(super) fn check(
         &self,
         channel: &ChannelId,
@@ -110,8 +111,7 @@ impl ChannelRights {
     }
 }
 
-/// Whether `access` admits a message. One without an event stands for any: conditions on the event
-/// are left out.
+/// Whether `access` allows a message. Without an event, conditions on the event are ignored.
 fn admits(
     access: &DocumentAccess,
     channel: &ChannelId,

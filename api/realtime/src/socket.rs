@@ -1,5 +1,5 @@
-//! A WebSocket, with little memory while it is silent. It ends when its client has been silent for
-//! too long, also while it waits for the client to read.
+//! A WebSocket that uses little memory while idle. It closes on a heartbeat timeout, even while
+//! blocked on a write.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -23,23 +23,23 @@ use super::limits::{
 use aerodb_api_http::budget::{MessageReservation, MeteredSocket};
 use aerodb_api_http::upgrade::UpgradedConnection;
 
-/// A WebSocket of a client.
+/// A client's WebSocket.
 pub(super) struct RealtimeSocket<S = MeteredSocket<UpgradedConnection>> {
     stream: WebSocketStream<S>,
     /// When the client last sent something.
     last_received: Instant,
-    /// What the client sent while it did not read.
+    /// Messages received while a write was blocked.
     read_ahead: VecDeque<SocketMessage>,
-    /// The memory of the message that is arriving.
+    /// The memory reservation for a partially received message.
     incomplete: Option<MessageReservation>,
 }
 
-/// A message of a client.
+/// A message from a client.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum SocketMessage {
     Text(Bytes),
     Binary(Bytes),
-    /// A sign of life.
+    /// A control frame, which counts as activity.
     Ping,
 }
 
@@ -55,14 +55,14 @@ impl SocketMessage {
 /// How a connection ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SocketClose {
-    /// The client has left, or cannot be reached.
+    /// The client has disconnected or is unreachable.
     Gone,
-    /// The server ends it, with this code and reason.
+    /// The server closes the connection with this code and reason.
     Closed(u16, &'static str),
 }
 
 impl SocketClose {
-    /// The client has sent nothing for too long.
+    /// The heartbeat timed out.
     pub(super) const SILENT: Self = Self::Closed(1001, "heartbeat timed out");
 }
 
@@ -109,12 +109,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RealtimeSocket<S> {
         }
     }
 
-    /// When the client counts as gone, unless it sends something before.
+    /// The current heartbeat deadline.
     pub(super) fn silent_until(&self) -> Instant {
         self.last_received + SILENCE_MAX
     }
 
-    /// The next message. Cancelling the future loses nothing.
+    /// Returns the next message. Cancel-safe.
     pub(super) async fn next(&mut self) -> Result<SocketMessage, SocketClose> {
         match self.read_ahead.pop_front() {
             Some(message) => Ok(message),
@@ -144,17 +144,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RealtimeSocket<S> {
         })
     }
 
-    /// Sends a text, which is UTF-8, at the latest with the next [`Self::flush`].
+    /// Buffers a text message, which must be UTF-8. It is sent by the next [`Self::flush`] at the
+    /// latest.
     pub(super) async fn text(&mut self, text: Bytes) -> Result<(), SocketClose> {
         self.send(Data::Text, text).await
     }
 
-    /// Sends bytes, at the latest with the next [`Self::flush`].
+    /// Buffers a binary message. It is sent by the next [`Self::flush`] at the latest.
     pub(super) async fn binary(&mut self, bytes: Bytes) -> Result<(), SocketClose> {
         self.send(Data::Binary, bytes).await
     }
 
-    /// Long messages leave in parts: the library keeps the room that it needed for a frame.
+    /// Fragments large messages, because the library never shrinks its frame buffer.
     async fn send(&mut self, kind: Data, mut rest: Bytes) -> Result<(), SocketClose> {
         let mut kind = kind;
         loop {
@@ -173,13 +174,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RealtimeSocket<S> {
         self.written(|stream, context| stream.poll_flush_unpin(context)).await
     }
 
-    /// Waits until `write` is done. A client that takes nothing may be slow: what it sends is read
-    /// meanwhile, and one that sends nothing either is gone.
+    /// Polls `write` to completion. While it is blocked, incoming messages are still read, so that
+    /// a slow client stays connected and only an inactive one times out.
     async fn written(
         &mut self,
         mut write: impl FnMut(&mut WebSocketStream<S>, &mut Context<'_>) -> Poll<Result<(), Error>>,
     ) -> Result<(), SocketClose> {
-        // Most writes wait for nothing, and need no timer.
+        // Most writes complete immediately and need no timer.
         let mut silence: Option<Pin<Box<Sleep>>> = None;
         poll_fn(|context| {
             if let Poll::Ready(written) = write(&mut self.stream, context) {
@@ -204,7 +205,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RealtimeSocket<S> {
         .await
     }
 
-    /// Closes the connection with `code`, and waits a little for the client to do so as well.
+    /// Sends a close frame with `code` and waits briefly for the client's.
     pub(super) async fn close(mut self, code: u16, reason: &'static str) {
         let frame = CloseFrame { code: CloseCode::from(code), reason: reason.into() };
         let closing = async {
@@ -212,7 +213,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RealtimeSocket<S> {
             while let Some(Ok(_)) = self.stream.next().await {}
             Some(())
         };
-        // A client that reads nothing is cut off.
+        // If the client does not respond, drop the connection.
         let _ = timeout(CLOSE_TIME_MAX, closing).await;
     }
 }
@@ -225,7 +226,7 @@ mod tests {
 
     use super::*;
 
-    /// What a connection holds that the client does not read.
+    /// The capacity of the test connection's buffer.
     const PIPE_BYTES: usize = 4 << 10;
     const HEARTBEAT: Duration = Duration::from_secs(30);
 

@@ -1,4 +1,4 @@
-//! `GET /realtime/v1/websocket`: from a request to a WebSocket.
+//! `GET /realtime/v1/websocket`: the WebSocket upgrade.
 
 use axum::Extension;
 use axum::body::Body;
@@ -23,7 +23,7 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::upgrade::upgrade_response;
 
-/// Characters of a client's name that are kept.
+/// Maximum characters of the `User-Agent` header that are kept.
 const USER_AGENT_CHARS_MAX: usize = 200;
 
 /// Opens a WebSocket that uses the Phoenix Channels protocol.
@@ -51,12 +51,13 @@ pub(super) async fn open(
             "vsn" if value.starts_with("2.") => version = ProtocolVersion::Two,
             "vsn" if value.starts_with("1.") => {}
             "vsn" => return Err(Problem::parameter("vsn", "expected `1.0.0` or `2.0.0`")),
-            // Clients send settings of their own, such as `log_level`.
+            // Ignore other client settings, such as `log_level`.
             _ => {}
         }
     }
     let key = secret(request.headers())?.map(str::to_owned).or(key).filter(|key| !key.is_empty());
-    // Browsers do not show why an upgrade was refused: joins say that the key is not valid.
+    // Browsers hide the reason for a failed upgrade, so report an invalid key in join replies
+    // instead.
     let (caller, refusal) = match join::caller(&state, key.as_deref()).await {
         Ok(caller) => (caller, None),
         Err(problem) if problem.code() == Code::Unauthorized => {
@@ -89,7 +90,7 @@ pub(super) async fn open(
     Ok(upgrade_response(answer, upgrade, Box::new(serve)))
 }
 
-/// The answer to the client's challenge, if it wants a WebSocket.
+/// Computes `Sec-WebSocket-Accept`, or fails if this is not a valid upgrade request.
 fn accept_key(headers: &HeaderMap) -> Result<HeaderValue, Problem> {
     let has = |name, wanted: &str| {
         let values =

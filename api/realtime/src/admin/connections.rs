@@ -123,7 +123,8 @@ async fn reach(hub: &ChannelHub, reach: ConnectionAction) -> Result<Response, Pr
     }
 }
 
-/// The connections of all nodes that answer, the other nodes, and how many are wanted.
+/// Returns the connections of all responding nodes, the nodes that did not respond, and the
+/// requested limit.
 async fn all(
     hub: &ChannelHub,
     query: Option<&str>,
@@ -146,7 +147,8 @@ async fn all(
     Ok((connections, unanswered, limit))
 }
 
-/// Whether one of `users` has the connection or a channel of it, and it has joined `topic`.
+/// Whether the connection or one of its channels belongs to one of `users`, and it has joined
+/// `topic`.
 fn is_wanted(connection: &Value, users: Option<&[&str]>, topic: Option<&str>) -> bool {
     let channels = connection["channels"].as_array().map(Vec::as_slice).unwrap_or_default();
     let is_of = |users: &[&str]| {

@@ -1,4 +1,4 @@
-//! `/admin/realtime`: channels and connections of all nodes, for operators.
+//! `/admin/realtime`: the admin API for channels and connections across the cluster.
 
 pub(super) mod connections;
 pub(super) mod topics;
@@ -141,7 +141,7 @@ pub(super) async fn events(
     let limit = params.take_number("limit", 1, ITEMS_MAX)?.unwrap_or(ITEMS);
     let query = ListQuery {
         filter: Some(conditions),
-        // Ids begin with the time at which they were made.
+        // IDs start with their creation time.
         order: SortOrder::parse("id.desc").map_err(Problem::internal)?,
         cursor: params.take("cursor"),
         caller: caller.id().to_owned(),

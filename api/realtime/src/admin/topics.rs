@@ -1,4 +1,4 @@
-//! `/admin/realtime/topics`: the names of persistent topics.
+//! `/admin/realtime/topics`: configures persistent topics.
 
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::view::ListQuery;
@@ -35,7 +35,7 @@ pub(crate) struct TopicSettings {
 }
 
 impl TopicSettings {
-    /// Refuses a time that is out of range.
+    /// Rejects a retention period that is out of range.
     pub(crate) fn check(&self) -> Result<(), Problem> {
         if (1..=KEEP_SECONDS_MAX).contains(&self.keep_seconds) {
             return Ok(());

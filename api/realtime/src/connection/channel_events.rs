@@ -1,4 +1,4 @@
-//! Sends clients the messages and the presence of their channels.
+//! Sends broadcast and presence events to the client.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::rights::MessageKind;
 use crate::socket::SocketClose;
 
 impl WebSocketConnection {
-    /// Sends events of channels, and those that wait behind them.
+    /// Sends a channel event and a batch of those queued after it.
     pub(super) async fn hear(
         &mut self,
         heard: Option<Arc<ChannelEvent>>,
@@ -87,7 +87,8 @@ impl WebSocketConnection {
                 if channel.progress.is_some()
                     && matches!(&heard.event, ChannelEventKind::Broadcast(broadcast) if broadcast.log_position.is_some())
                 {
-                    // It says how far the client has come, once it has got all that is there.
+                    // Queue a marker, so that progress is reported once the client has received all
+                    // pending messages.
                     channel.member.mark();
                 }
                 Ok(())
@@ -96,7 +97,7 @@ impl WebSocketConnection {
     }
 }
 
-/// The frame of an event that all members of a channel get alike.
+/// Encodes the frame of an event, which is identical for all members of the channel.
 fn encode(heard: &ChannelEvent, topic: &str, version: ProtocolVersion) -> Bytes {
     let json = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     let (event, payload) = match &heard.event {
@@ -121,7 +122,7 @@ fn encode(heard: &ChannelEvent, topic: &str, version: ProtocolVersion) -> Bytes 
         .into()
 }
 
-/// The place of a message in a persistent topic.
+/// Serializes the position of a persistent message.
 fn meta(kept: &MessagePosition) -> String {
     format!(
         r#"{{"id":{},"revision":{},"replayed":{}}}"#,

@@ -1,4 +1,4 @@
-//! Commands of operators and of the checks of access.
+//! Handles commands from admins and from the periodic access checks.
 
 use super::WebSocketConnection;
 use crate::channel::{JoinedChannel, reason};
@@ -40,7 +40,7 @@ impl WebSocketConnection {
                 self.caller = caller;
                 Ok(())
             }
-            // A node that knows no leader may know one soon.
+            // The error is probably transient, such as a leader election.
             ConnectionCommand::Renew { topic: None, caller: Err(problem) }
                 if problem.code().status() >= 500 =>
             {
@@ -78,7 +78,7 @@ impl WebSocketConnection {
         }
     }
 
-    /// The caller of a channel has changed, or is not let in any more.
+    /// Re-authorizes a channel after its caller has changed, and closes it if that fails.
     pub(super) async fn renew(
         &mut self,
         at: usize,
@@ -107,7 +107,7 @@ impl WebSocketConnection {
         }
     }
 
-    /// Ends a channel. Its client joins again, unless it has to sign in first.
+    /// Closes a channel. The client rejoins unless it must sign in first.
     async fn end(&mut self, at: usize, problem: &Problem) -> Result<(), SocketClose> {
         let channel = self.channels.swap_remove(at);
         self.open.entry.leave(&channel.topic);

@@ -1,4 +1,4 @@
-//! Sends clients the database changes that their channels follow.
+//! Sends database changes to the client.
 
 use tokio::time::sleep;
 
@@ -11,9 +11,9 @@ use crate::socket::SocketClose;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics;
 
-/// Message to a client that can resume.
+/// The progress message for a client that can resume.
 const COMPLETE: &str = "all changes up to `revision` have been sent";
-/// Message to a client whose last revision is no longer kept.
+/// The message for a client whose resume revision has been compacted.
 pub(super) const COMPACTED: &str = "changes since the requested revision are no longer retained: \
      reload the documents; the channel resumes from `revision`";
 
@@ -28,7 +28,7 @@ impl WebSocketConnection {
         let was_waiting = changes.is_waiting();
         match Box::pin(changes.renew(state, caller, woken)).await {
             Ok(()) => Ok(()),
-            // It was told already.
+            // The client was already notified.
             Err(problem) if was_waiting && problem.code().status() < 500 => Ok(()),
             Err(problem) => self.interrupted(at, &problem).await,
         }
@@ -57,21 +57,21 @@ impl WebSocketConnection {
                 self.tell_part(at, last).await?;
             }
             (unsaid, last) = (unsaid + change.data.len(), change.revision);
-            // It is UTF-8: documents are JSON.
+            // Documents are JSON, so this is valid UTF-8.
             let data = std::str::from_utf8(&change.data).unwrap_or("null");
             let payload = [r#"{"ids":"#, &change.ids, r#","data":"#, data, "}"];
             self.send(None, None, &topic, "postgres_changes", &payload).await?;
         }
         self.open.connections.count(|metrics| metrics.changes.inc_by(count as u64));
         if more {
-            // Others have their turn in between.
+            // Yield to other work before sending more.
             self.open.entry.woken.notify_one();
         }
         if count > 0 { self.tell_progress(at).await } else { Ok(()) }
     }
 
-    /// Tells a client that may resume that it has all database changes up to `revision`, while
-    /// there are more.
+    /// Reports progress up to `revision` in the middle of a batch of changes, if the client can
+    /// resume.
     async fn tell_part(&mut self, at: usize, revision: u64) -> Result<(), SocketClose> {
         let channel = &mut self.channels[at];
         let Some(progress) = channel.progress.as_mut().filter(|_| !channel.member.is_persistent())
@@ -84,7 +84,7 @@ impl WebSocketConnection {
         self.socket.flush().await
     }
 
-    /// Database changes cannot go on as they did.
+    /// Handles an error in a database change subscription.
     async fn interrupted(&mut self, at: usize, problem: &Problem) -> Result<(), SocketClose> {
         let (state, woken) = (self.open.connections.state(), &self.open.entry.woken);
         let Some(JoinedChannel { changes: Some(changes), caller, topic, id, .. }) =
@@ -111,7 +111,7 @@ impl WebSocketConnection {
             );
         }
         if is_compacted || problem.code().status() >= 500 {
-            // It goes on where it was, as soon as that is possible.
+            // Retry later from the same revision.
             let (entry, order) = (self.open.entry.clone(), ConnectionCommand::Follow);
             panics::spawn(async move {
                 sleep(RETRY).await;
@@ -122,7 +122,7 @@ impl WebSocketConnection {
         self.system(&topic, &name, "postgres_changes", Err(&reason(problem)), None).await
     }
 
-    /// Tells how far the client has come, if it wants to know and does not.
+    /// Reports progress if the client requested it and it has advanced.
     pub(super) async fn tell_progress(&mut self, at: usize) -> Result<(), SocketClose> {
         let Some(channel) = self.channels.get_mut(at) else { return Ok(()) };
         let Some(revision) = channel.unreported_revision() else { return Ok(()) };

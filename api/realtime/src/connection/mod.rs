@@ -1,4 +1,4 @@
-//! One WebSocket: a task that reads what the client sends, and sends what its channels hear.
+//! The task for one WebSocket, which handles client messages and forwards channel events.
 
 mod channel_events;
 mod commands;
@@ -28,9 +28,9 @@ pub(super) struct WebSocketConnection {
     pub(super) open: ConnectionGuard,
     socket: RealtimeSocket,
     version: ProtocolVersion,
-    /// The caller that opened it.
+    /// The caller that opened the connection.
     pub(super) caller: Caller,
-    /// Why the key of this caller is not valid. A channel then needs a token of its own.
+    /// Set if the connection's key is invalid. Each channel then needs its own token.
     pub(super) refusal: Option<Problem>,
     pub(super) channels: Vec<JoinedChannel>,
     heard: EventQueue,
@@ -41,7 +41,7 @@ pub(super) struct WebSocketConnection {
 enum ConnectionEvent {
     Received(Result<SocketMessage, SocketClose>),
     ChannelEvent(Option<Arc<ChannelEvent>>),
-    /// There may be database changes, or orders.
+    /// Database changes or commands may be pending.
     Woken,
     Tick,
 }
@@ -57,13 +57,13 @@ impl WebSocketConnection {
         Self { open, socket, version, caller, refusal, channels: Vec::new(), heard, queue }
     }
 
-    /// Serves the client until it leaves, or the connection is to end.
+    /// Serves the client until the connection closes.
     pub(super) async fn serve(mut self, mut closing: CloseSignal) {
         let ended = tokio::select! {
             ended = self.run() => ended,
             () = closing.wait() => SocketClose::Closed(1012, "node is shutting down: reconnect"),
         };
-        // Others hear at once that it has left.
+        // Leave channels first, so that other members are notified immediately.
         self.channels.clear();
         if let SocketClose::Closed(code, reason) = ended {
             self.socket.close(code, reason).await;
@@ -71,7 +71,8 @@ impl WebSocketConnection {
     }
 
     async fn run(&mut self) -> SocketClose {
-        // One timer for all rounds: a new one each time costs more than a short message.
+        // Reuse one timer, because creating one per iteration costs more than handling a short
+        // message.
         let mut tick = pin!(sleep(TICK));
         loop {
             let next = tokio::select! {
@@ -80,7 +81,7 @@ impl WebSocketConnection {
                 () = self.open.entry.woken.notified() => ConnectionEvent::Woken,
                 () = tick.as_mut() => ConnectionEvent::Tick,
             };
-            // Boxed: a silent connection has no room for them.
+            // Boxed, so that idle connections do not hold memory for these futures.
             let done = match next {
                 ConnectionEvent::Received(Ok(message)) => Box::pin(self.receive(message)).await,
                 ConnectionEvent::Received(Err(ended)) => Err(ended),
@@ -88,7 +89,8 @@ impl WebSocketConnection {
                 ConnectionEvent::Woken => Box::pin(self.wake()).await,
                 ConnectionEvent::Tick => {
                     let ticked = Box::pin(self.tick()).await;
-                    // A silent client is gone on time, not at the next look.
+                    // Tick at the heartbeat deadline if it comes first, so that timeouts are
+                    // punctual.
                     tick.as_mut().reset(self.socket.silent_until().min(Instant::now() + TICK));
                     ticked
                 }
@@ -124,7 +126,7 @@ impl WebSocketConnection {
         }
     }
 
-    /// Looks for orders, and for database changes.
+    /// Processes pending commands and database changes.
     async fn wake(&mut self) -> Result<(), SocketClose> {
         for order in self.open.entry.orders() {
             self.obey(order).await?;

@@ -1,4 +1,4 @@
-//! Messages to the client, in the form that it speaks.
+//! Sends messages to the client in its protocol version.
 
 use std::sync::atomic::Ordering;
 
@@ -8,7 +8,7 @@ use crate::frame::{ClientMessage, ServerMessage, quoted};
 use crate::socket::SocketClose;
 
 impl WebSocketConnection {
-    /// A message about the channel itself.
+    /// Sends a `system` message about the channel.
     pub(crate) async fn system(
         &mut self,
         topic: &str,
@@ -36,7 +36,7 @@ impl WebSocketConnection {
         self.send(None, None, topic, "system", &[&payload]).await
     }
 
-    /// Answers a message that expects it.
+    /// Sends a successful reply, if the message expects one.
     pub(crate) async fn reply(
         &mut self,
         to: &ClientMessage,
@@ -45,7 +45,7 @@ impl WebSocketConnection {
         self.reply_with(to, &[r#"{"status":"ok","response":"#, response, "}"]).await
     }
 
-    /// Says why a message was refused. The socket stays open.
+    /// Sends an error reply. The socket stays open.
     pub(crate) async fn refuse(
         &mut self,
         to: &ClientMessage,

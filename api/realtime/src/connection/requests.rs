@@ -1,4 +1,4 @@
-//! What clients ask for: to leave a channel, to send to it, and to go on with another token.
+//! Handles client messages: leave, broadcast, presence and token refresh.
 
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ use crate::socket::SocketClose;
 use aerodb_api_http::error::{Code, Problem};
 
 impl WebSocketConnection {
-    /// Does what a message asks for.
+    /// Dispatches a client message.
     pub(super) async fn answer(&mut self, received: ClientMessage) -> Result<(), SocketClose> {
         if let MessageBody::Malformed(problem) = &received.payload {
             let problem = problem.clone();
@@ -28,19 +28,20 @@ impl WebSocketConnection {
             return Box::pin(join::join(self, received)).await;
         }
         let named = self.channels.iter().position(|channel| channel.topic == received.topic);
-        // Binary frames of some clients garble topics that are not ASCII.
+        // Some clients corrupt non-ASCII topics in binary frames, so also match on the join
+        // reference.
         let joined = |channel: &JoinedChannel| {
             received.join_ref.is_some() && channel.join_ref == received.join_ref
         };
         let Some(at) = named.or_else(|| self.channels.iter().position(joined)) else {
             return match received.event.as_str() {
-                // It was left already.
+                // The client has already left.
                 "phx_leave" => self.reply(&received, "{}").await,
                 _ => self.refuse(&received, "unmatched topic: join the channel first").await,
             };
         };
         match received.event.as_str() {
-            // It belongs to an earlier join.
+            // The message belongs to an earlier join.
             "phx_leave" if received.join_ref.is_some() && !joined(&self.channels[at]) => {
                 self.reply(&received, "{}").await
             }
@@ -80,7 +81,7 @@ impl WebSocketConnection {
         let sent = match channel.rights.check(&channel.id, Some(&event), MessageKind::Broadcast) {
             Ok(()) if persists && !channel.member.is_persistent() => {
                 let reason = quoted(&reason(&not_kept(&channel.id.topic)));
-                // Clients show `error` to the sender of such a message.
+                // Clients read the `error` field when a persistent send fails.
                 let parts = [
                     r#"{"status":"error","response":{"reason":"#,
                     &reason,
@@ -125,10 +126,10 @@ impl WebSocketConnection {
         }
     }
 
-    /// The client has refreshed its session.
+    /// Switches a channel to a refreshed access token.
     async fn renew_token(&mut self, at: usize, received: ClientMessage) -> Result<(), SocketClose> {
         let MessageBody::Json(payload) = &received.payload else { return Ok(()) };
-        // Without one the channel goes on as it is.
+        // Without a token, the channel is unchanged.
         let Some(token) = payload["access_token"].as_str() else { return Ok(()) };
         let caller = join::caller(self.open.connections.state(), Some(token)).await;
         match caller {
@@ -136,7 +137,7 @@ impl WebSocketConnection {
                 self.renew(at, Ok(caller)).await?;
                 self.reply(&received, "{}").await
             }
-            // The token cannot be checked without a leader: the channel stays as it is.
+            // The token cannot be verified without a leader, so leave the channel unchanged.
             Err(problem) if problem.code().status() == 503 => {
                 self.refuse(&received, &reason(&problem)).await
             }

@@ -1,4 +1,4 @@
-//! The members of a channel at this node, and how events reach them.
+//! Delivers events to a channel's members on this node.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,39 +10,39 @@ use parking_lot::Mutex;
 use super::event::{ChannelEvent, ChannelEventKind, ChannelId};
 use super::queue::QueueSender;
 
-/// A channel that has members at this node.
+/// A channel that has members on this node.
 #[derive(Debug)]
 pub(super) struct ChannelMembers {
     pub(super) id: ChannelId,
     members: Mutex<HashMap<u64, ChannelListener>>,
-    /// The last state of presence that a member was shown, and its frames.
+    /// The last presence state sent to a member, cached with its frames.
     shown: Mutex<Option<Arc<ChannelEvent>>>,
-    /// Some members have missed something and do not know of it.
+    /// Whether any member has missed events and has not been notified.
     lags: AtomicBool,
 }
 
-/// A member, as its channel knows it.
+/// A channel's state for one member.
 #[derive(Debug)]
 pub(super) struct ChannelListener {
     queue: QueueSender,
-    /// It hears its own messages.
+    /// Whether the member receives its own messages.
     own: bool,
-    /// It receives presence.
+    /// Whether the member receives presence events.
     presence: bool,
-    /// Its position in a persistent topic.
+    /// The member's position in a persistent topic.
     progress: TopicProgress,
-    /// Messages that it has missed and does not know of.
+    /// The number of dropped messages not yet reported to the member.
     missed: u64,
-    /// It has missed a change of presence.
+    /// Whether the member missed a presence diff and needs the full state.
     needs_state: bool,
 }
 
-/// How far a member of a persistent topic has come.
+/// A member's position in a persistent topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TopicProgress {
-    /// It has everything up to this revision, and gets what comes next at once.
+    /// The member has all messages up to this revision and receives new ones directly.
     Live(u64),
-    /// It reads from the log, up from this revision.
+    /// The member is catching up on stored messages after this revision.
     Behind(u64),
 }
 
@@ -56,7 +56,8 @@ impl ChannelListener {
         Self { queue, own, presence, progress, missed: 0, needs_state: false }
     }
 
-    /// Tells it of the messages that it has missed, if it reads again. False: it does not know yet.
+    /// Reports dropped messages to the member if its queue has space. Returns false if the report
+    /// is still pending.
     fn tell_missed(&mut self, channel: &ChannelId) -> bool {
         if self.missed > 0 && self.queue.has_room() {
             let event = ChannelEventKind::Missed(std::mem::take(&mut self.missed));
@@ -80,14 +81,14 @@ impl ChannelMembers {
         self.members.lock().insert(member, listener);
     }
 
-    /// Joins a member that receives presence, beginning with `state`.
+    /// Adds a member that receives presence, starting with `state`.
     pub(super) fn show_presence(&self, mut listener: ChannelListener, member: u64, state: Bytes) {
         listener.needs_state = !listener.queue.offer(&self.state(state));
         self.lags.fetch_or(listener.needs_state, Ordering::Relaxed);
         self.join(member, listener);
     }
 
-    /// The event that shows `state`: one event for all members that are shown an equal state.
+    /// Returns the event for `state`, shared by all members that receive the same state.
     fn state(&self, state: Bytes) -> Arc<ChannelEvent> {
         let mut shown = self.shown.lock();
         if let Some(heard) = &*shown
@@ -103,7 +104,7 @@ impl ChannelMembers {
             .clone()
     }
 
-    /// Removes a member, and says whether others are left.
+    /// Removes a member. Returns whether any members remain.
     pub(super) fn leave(&self, member: u64) -> bool {
         let mut members = self.members.lock();
         members.remove(&member);
@@ -114,13 +115,13 @@ impl ChannelMembers {
         self.members.lock().len()
     }
 
-    /// Hands a message to all members, except to `sender` if it does not hear itself. Returns how
-    /// many have missed it.
+    /// Queues a message for all members, except a `sender` that has not opted in to its own
+    /// messages. Returns the number of members that missed it.
     pub(super) fn broadcast(&self, heard: &Arc<ChannelEvent>, sender: Option<u64>) -> u64 {
         let mut missed = 0;
         for (id, listener) in &mut *self.members.lock() {
             let is_wanted = listener.own || sender != Some(*id);
-            // It learns of a gap before it hears what comes after it.
+            // Report a gap before delivering later messages.
             if is_wanted && !(listener.tell_missed(&self.id) && listener.queue.offer(heard)) {
                 listener.missed += 1;
                 missed += 1;
@@ -130,7 +131,7 @@ impl ChannelMembers {
         missed
     }
 
-    /// Sends a change of presence to the members that receive presence.
+    /// Sends a presence diff to the members that receive presence.
     pub(super) fn tell_presence(&self, diff: impl FnOnce() -> Bytes) {
         let mut members = self.members.lock();
         let mut wanted = members
@@ -148,12 +149,13 @@ impl ChannelMembers {
         }
     }
 
-    /// Whether some members have missed something and do not know of it.
+    /// Whether any member has missed events and has not been notified.
     pub(super) fn lags(&self) -> bool {
         self.lags.load(Ordering::Relaxed)
     }
 
-    /// Tells members what they have missed, once they read again. `state` is that of presence.
+    /// Reports dropped messages and resends the presence `state` to members whose queues have
+    /// drained.
     pub(super) fn catch_up(&self, state: Bytes) {
         let mut lags = false;
         let mut members = self.members.lock();
@@ -169,8 +171,8 @@ impl ChannelMembers {
         self.lags.store(lags, Ordering::Relaxed);
     }
 
-    /// Hands a message of the log to the members that have all before it. Returns those that have
-    /// no room for it: they go on by reading the log.
+    /// Queues a persistent message for the members that are up to date. Returns those whose queues
+    /// are full, which must catch up from storage.
     pub(super) fn deliver(
         &self,
         heard: &Arc<ChannelEvent>,
@@ -194,8 +196,8 @@ impl ChannelMembers {
         behind
     }
 
-    /// Messages after `reached` were not delivered: all members read them from the log. Returns the
-    /// ids of these members.
+    /// Switches all live members to catching up, because messages after `reached` were not
+    /// delivered. Returns their IDs.
     pub(super) fn fall_behind(&self, reached: u64) -> Vec<u64> {
         let mut behind = Vec::new();
         for (id, listener) in &mut *self.members.lock() {
@@ -207,7 +209,7 @@ impl ChannelMembers {
         behind
     }
 
-    /// Where a member reads the log; `None` if it does not, or has left.
+    /// Returns a member's catch-up position, or `None` if it is live or has left.
     pub(super) fn reader(&self, member: u64) -> Option<TopicReader> {
         let members = self.members.lock();
         let listener = members.get(&member)?;
@@ -219,19 +221,19 @@ impl ChannelMembers {
         }
     }
 
-    /// A member has read the log up to `revision`.
+    /// Records that a member has caught up to `revision`.
     pub(super) fn has_read(&self, member: u64, revision: u64) {
         if let Some(listener) = self.members.lock().get_mut(&member) {
             listener.progress = TopicProgress::Behind(revision);
         }
     }
 
-    /// A member has read everything up to `revision`, and gets what comes next at once; unless that
-    /// is being delivered already, up to the revision `begun`.
+    /// Switches a member that has caught up to `revision` to live delivery. Returns false if
+    /// delivery of later messages, up to `begun`, has already started.
     pub(super) fn go_live(&self, member: u64, revision: u64, begun: &AtomicU64) -> bool {
         let mut members = self.members.lock();
         let Some(listener) = members.get_mut(&member) else { return true };
-        // Within the lock: what begins later finds the member live.
+        // Check under the lock, so that any later delivery sees the member as live.
         let is_complete = revision >= begun.load(Ordering::SeqCst);
         listener.progress = if is_complete {
             TopicProgress::Live(revision)
@@ -241,8 +243,8 @@ impl ChannelMembers {
         is_complete
     }
 
-    /// Puts [`ChannelEventKind::CaughtUp`] behind everything that a member has been given; all was
-    /// delivered up to `revision`. False: it still reads the log, or has no room.
+    /// Queues a [`ChannelEventKind::CaughtUp`] marker for `revision`. Returns false if the member
+    /// is still catching up or its queue is full.
     pub(super) fn mark(&self, member: u64, revision: u64) -> bool {
         let members = self.members.lock();
         let Some(ChannelListener { progress: TopicProgress::Live(reached), queue, .. }) =
@@ -257,9 +259,9 @@ impl ChannelMembers {
     }
 }
 
-/// A member that reads the log.
+/// A member that is catching up on a persistent topic.
 pub(super) struct TopicReader {
-    /// It has everything up to this revision.
+    /// The member has all messages up to this revision.
     pub(super) after: u64,
     pub(super) own: bool,
     pub(super) queue: QueueSender,

@@ -1,5 +1,5 @@
-//! Events for the members of a channel. An event is made once and shared by all members of a node,
-//! with its encoded frames.
+//! Channel events. Each is created once and shared, with its encoded frames, by all members on a
+//! node.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,18 +7,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// Serializations of a frame that are kept: one for each version of the protocol, text and binary.
+/// Cached frames per event: text and binary for each protocol version.
 const FRAMES: usize = 4;
 
-/// Bytes of events that connections have yet to read.
+/// Bytes of events that are queued for connections.
 static UNREAD_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// A channel. A private and a public one of the same name are two channels.
+/// Identifies a channel. Private and public channels with the same name are distinct.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ChannelId {
     /// Its name, without `realtime:`.
     pub topic: String,
-    /// Whether policies say which callers may take part.
+    /// Whether policies control access to the channel.
     pub private: bool,
 }
 
@@ -27,7 +27,7 @@ pub struct ChannelId {
 pub enum MessagePayload {
     /// JSON text.
     Json(Bytes),
-    /// Anything.
+    /// Arbitrary bytes.
     Binary(Bytes),
 }
 
@@ -45,35 +45,35 @@ impl MessagePayload {
 pub struct ChannelMessage {
     /// The event's name, chosen by the sender.
     pub event: String,
-    /// The message itself.
+    /// The message payload.
     pub payload: MessagePayload,
     /// Its place in the log, if the topic is persistent.
     pub log_position: Option<MessagePosition>,
 }
 
-/// Where a message of a persistent topic stands.
+/// The position of a message in a persistent topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessagePosition {
     /// The id of the stored message.
     pub id: String,
     /// Messages of a topic have increasing revisions, the same on every node.
     pub revision: u64,
-    /// It was sent before the member joined.
+    /// Whether the message was sent before the member joined.
     pub replayed: bool,
 }
 
 /// An event in a channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChannelEventKind {
-    /// A message of a client or of the database.
+    /// A broadcast from a client or the database.
     Broadcast(ChannelMessage),
-    /// The payload of `presence_state`: the members that are there.
+    /// The payload of `presence_state`: all present members.
     PresenceState(Bytes),
-    /// The payload of `presence_diff`: the members that came and left.
+    /// The payload of `presence_diff`: the members that joined and left.
     PresenceDiff(Bytes),
-    /// So many messages were dropped because the member read too slowly.
+    /// The number of messages dropped because the member read too slowly.
     Missed(u64),
-    /// All messages of the persistent topic up to this revision have gone before.
+    /// All persistent messages up to this revision precede this event.
     CaughtUp(u64),
 }
 
@@ -94,8 +94,8 @@ impl ChannelEvent {
         heard
     }
 
-    /// The frame of this `form`, encoded when it is first asked for. Forms are the caller's own,
-    /// from 0 to 3.
+    /// Returns the frame in format `form`, encoding it on first use. The caller defines the
+    /// formats, from 0 to 3.
     pub fn frame(&self, form: usize, encode: impl FnOnce(&Self) -> Bytes) -> Bytes {
         match self.frames.get(form) {
             Some(frame) => frame.get_or_init(|| encode(self)).clone(),
@@ -103,7 +103,7 @@ impl ChannelEvent {
         }
     }
 
-    /// About how much memory it takes.
+    /// Approximate memory use.
     pub(super) fn bytes(&self) -> usize {
         let payload = match &self.event {
             ChannelEventKind::Broadcast(broadcast) => broadcast.payload.bytes().len(),
@@ -112,11 +112,11 @@ impl ChannelEvent {
             }
             ChannelEventKind::Missed(_) | ChannelEventKind::CaughtUp(_) => 0,
         };
-        // Most have one frame beside the payload.
+        // Most events hold one frame in addition to the payload.
         2 * payload + 256
     }
 
-    /// Bytes of all events of this process that connections have yet to read.
+    /// Bytes of all queued events in this process.
     pub(super) fn unread_bytes() -> usize {
         UNREAD_BYTES.load(Ordering::Relaxed)
     }

@@ -20,7 +20,7 @@ pub(super) fn start(hub: &ChannelHub) {
     });
 }
 
-/// Takes what other nodes say.
+/// Handles messages from other nodes.
 async fn hear(hub: ChannelHub, mut inbox: Inbox) {
     while let Some(message) = inbox.next().await {
         let from = message.from;
@@ -71,7 +71,7 @@ async fn hear(hub: ChannelHub, mut inbox: Inbox) {
     }
 }
 
-/// Asks `node` for the changes that are missing, unless that is being done.
+/// Requests missing presence changes from `node`, unless a repair is already running.
 fn repair_if(misses: bool, hub: &ChannelHub, node: u64) {
     if misses && hub.0.repairing.lock().insert(node) {
         let repairing = hub.clone();
@@ -85,7 +85,7 @@ fn repair_if(misses: bool, hub: &ChannelHub, node: u64) {
 async fn repair(hub: &ChannelHub, node: u64) {
     loop {
         let question = HubMessage::PresenceSince(hub.0.presence.lock().asks_from(node));
-        // The next beat asks again.
+        // The next heartbeat triggers a retry.
         let Ok(answer) =
             hub.0.messages.ask(node, wire::TOPIC, question.encode(), ANSWER_TIME_MAX).await
         else {
@@ -101,7 +101,7 @@ async fn repair(hub: &ChannelHub, node: u64) {
     }
 }
 
-/// Tells members and other nodes of changes of presence, those of a moment together.
+/// Sends batched presence changes to local members and other nodes.
 async fn tell(hub: ChannelHub) {
     loop {
         hub.0.presence_changed.notified().await;
@@ -119,7 +119,7 @@ async fn tell(hub: ChannelHub) {
     }
 }
 
-/// Says again and again that this node is there, and notices nodes that are not.
+/// Sends periodic heartbeats and detects unresponsive nodes.
 async fn beat(hub: ChannelHub) {
     let mut ticks = interval(BEAT);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -130,7 +130,7 @@ async fn beat(hub: ChannelHub) {
         last = Instant::now();
         let sent = hub.0.presence.lock().sent();
         let _ = hub.0.messages.send_to_others(wire::TOPIC, HubMessage::Beat(sent).encode());
-        // A node that was held up has yet to read what others said meanwhile.
+        // After a stall, this node has not yet processed the heartbeats that arrived meanwhile.
         if since_last < 2 * BEAT {
             forget_silent(&hub);
         }

@@ -1,51 +1,51 @@
-//! All limits of channels.
+//! Channel limits.
 
 use std::time::Duration;
 
-/// Bytes of a topic's name, and of an event's: binary frames have one byte for the length, and the
-/// name comes behind `realtime:`.
+/// Maximum length of a topic name. Binary frames have a one-byte length, which includes the
+/// `realtime:` prefix.
 pub const TOPIC_BYTES_MAX: usize = 240;
-/// Bytes of an event's name.
+/// Maximum length of an event name.
 pub const EVENT_BYTES_MAX: usize = 255;
-/// Bytes of a message's payload.
+/// Maximum size of a message payload.
 pub const PAYLOAD_BYTES_MAX: usize = 3 << 20;
-/// Bytes of a message's payload in a persistent topic: each message is a document.
+/// Maximum payload size on a persistent topic, where each message is a document.
 pub(crate) const KEPT_PAYLOAD_BYTES_MAX: usize = 512 << 10;
-/// Bytes of what one member tells of itself, and of the key that it stands under.
+/// Maximum sizes of a member's presence state and presence key.
 pub(crate) const PRESENCE_BYTES_MAX: usize = 64 << 10;
 pub(crate) const PRESENCE_KEY_BYTES_MAX: usize = 1 << 10;
-/// Messages of one request to `/realtime/v1/api/broadcast`, and bytes of its body.
+/// Maximum messages in one request to `/realtime/v1/api/broadcast`.
 pub const REQUEST_MESSAGES_MAX: usize = 1_000;
-/// Bytes of a request that sends messages.
+/// Maximum body size of a broadcast request.
 pub const REQUEST_BYTES_MAX: usize = 8 << 20;
 
-/// Events that wait for one connection.
+/// Maximum queued events per connection.
 pub(super) const QUEUE_EVENTS_MAX: usize = 1_024;
-/// Bytes of them. One event more may exceed these.
+/// Maximum queued bytes per connection. The last event can exceed it.
 pub(super) const QUEUE_BYTES_MAX: usize = 4 << 20;
-/// Bytes of events that wait for one connection while those of all connections of a node exceed
+/// The reduced per-connection limit that applies while the node's total exceeds
 /// [`UNREAD_BYTES_MAX`].
 pub(super) const QUEUE_BYTES_MIN: usize = 64 << 10;
 pub(super) const UNREAD_BYTES_MAX: usize = 256 << 20;
 
-/// How long changes of presence are gathered before they are sent.
+/// How long presence changes are batched before they are sent.
 pub(super) const GATHER: Duration = Duration::from_millis(50);
-/// How often a node says that it is there.
+/// The interval between heartbeats to other nodes.
 pub(super) const BEAT: Duration = Duration::from_millis(750);
-/// After how much silence the members of a node count as gone.
+/// A node's presence entries are removed after this long without a message from it.
 pub(super) const SILENCE_MS_MAX: u64 = 3_500;
-/// How long a node waits for another one's answer.
+/// The timeout for requests to other nodes.
 pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
-/// Bytes of changes of presence in one message, about.
+/// The approximate maximum size of a presence update.
 pub(super) const UPDATE_BYTES_MAX: usize = 2 << 20;
-/// Removed entries that a node remembers, for nodes that have missed the removal.
+/// Maximum tombstones kept for nodes that missed a removal.
 pub(super) const REMOVALS_MAX: usize = 65_536;
 
-/// Messages that are read at a time, for a member that catches up and for all.
+/// Page sizes for a member that is catching up, and for live delivery.
 pub(super) const REPLAY_PAGE_MESSAGES: usize = 100;
 pub(super) const TAIL_PAGE_MESSAGES: usize = 1_000;
 pub(super) const TAIL_PAGE_BYTES: usize = 4 << 20;
-/// Messages that `replay` brings back at most.
+/// Maximum messages that `replay` returns.
 pub(crate) const REPLAY_MESSAGES_MAX: usize = 1_000;
-/// Configured persistent topics.
+/// Maximum configured persistent topics.
 pub(crate) const TOPICS_MAX: usize = 1_000;

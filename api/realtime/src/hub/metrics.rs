@@ -2,20 +2,20 @@
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
-/// Figures of this node's hub.
+/// The metrics of this node's hub.
 pub(super) struct Metrics {
-    /// Members of channels at this node.
+    /// Channel members on this node.
     pub(super) members: IntGauge,
     /// Messages from clients of this node.
     pub(super) sent: IntCounter,
     /// Messages from other nodes.
     pub(super) received: IntCounter,
-    /// Messages that members have missed because they read too slowly.
+    /// Messages dropped because members read too slowly.
     pub(super) missed: IntCounter,
 }
 
 impl Metrics {
-    /// Creates the figures and registers them.
+    /// Creates and registers the metrics.
     pub(super) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let help = "Channel members connected to this node.";
         let members = IntGauge::new("aerodb_channel_members", help)?;
@@ -23,7 +23,7 @@ impl Metrics {
                     nodes, or missed by slow members.";
         let messages =
             IntCounterVec::new(Opts::new("aerodb_channel_messages_total", help), &["kind"])?;
-        // A second hub of a process, as tests have it, counts for itself.
+        // Tests can run a second hub in one process. Its metrics stay unregistered.
         let _ = registry.register(Box::new(members.clone()));
         let _ = registry.register(Box::new(messages.clone()));
         let of = |kind: &str| messages.with_label_values(&[kind]);

@@ -1,14 +1,14 @@
-//! Channels over all nodes: messages, presence and persistent topics.
+//! Cluster-wide channels: broadcast, presence and persistent topics.
 //!
-//! A connection has one [`EventQueue`], and a [`ChannelMembership`] for each channel that it has
-//! joined. Events reach it through the queue. The hubs of all nodes tell each other what happens
-//! (`wire`):
+//! A connection has one [`EventQueue`], through which it receives events, and a
+//! [`ChannelMembership`] for each joined channel. The hubs on different nodes exchange the messages
+//! in `wire`:
 //!
-//! - A message goes to the members at this node, and to every other node, once. It may be lost.
-//! - Presence is owned by the node of each member, and repaired when something was lost
-//!   (`presence`, `gossip`).
-//! - Messages of persistent topics go through the log instead, and every node delivers them from
-//!   there (`kept`).
+//! - A broadcast goes to local members and once to every other node. Delivery is best-effort.
+//! - Each node owns the presence of its members, and other nodes repair their copies after message
+//!   loss (`presence`, `gossip`).
+//! - Persistent messages go through the Raft log instead, and every node delivers them from its own
+//!   state (`persistent_topics`).
 
 mod channel;
 mod event;
@@ -53,12 +53,12 @@ pub use queue::{EventQueue, QueueSender, queue};
 use wire::HubMessage;
 pub(super) use wire::{ConnectionAction, DirectMessage, OperatorQuery};
 
-/// How a member takes part.
+/// A member's options.
 #[derive(Clone, Debug, Default)]
 pub struct JoinOptions {
-    /// It hears its own messages.
+    /// Whether the member receives its own messages.
     pub own: bool,
-    /// It receives presence.
+    /// Whether the member receives presence events.
     pub presence: bool,
     /// Messages to replay from a persistent topic.
     pub replay: Option<ReplayRange>,
@@ -67,13 +67,13 @@ pub struct JoinOptions {
 /// Earlier messages of a persistent topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplayRange {
-    /// All after this revision.
+    /// All messages after this revision.
     After(u64),
-    /// The last ones, since this time at the earliest.
+    /// The most recent messages, no older than a given time.
     Latest {
         /// The earliest time of a message, in milliseconds since the epoch.
         since_ms: u64,
-        /// The greatest number of messages.
+        /// The maximum number of messages.
         limit: usize,
     },
 }
@@ -85,16 +85,16 @@ pub struct ChannelHub(Arc<HubState>);
 struct HubState {
     state: ApiState,
     messages: Messages,
-    /// Channels with members at this node. Locked after `presence`, and before a channel's members.
+    /// Channels with members on this node. Lock order: `presence`, this, then a channel's members.
     channels: RwLock<HashMap<ChannelId, Arc<ChannelMembers>>>,
     presence: Mutex<PresenceTracker>,
-    /// Wakes the task that tells of changes of presence.
+    /// Wakes the task that publishes presence changes.
     presence_changed: Notify,
-    /// Nodes that are being asked for changes of presence that were missed.
+    /// Nodes from which missed presence changes are being fetched.
     repairing: Mutex<HashSet<u64>>,
-    /// Tells this run of the process from others.
+    /// Distinguishes this run of the process from earlier ones.
     incarnation: u64,
-    /// Where this node's clock for presence begins.
+    /// The origin of this node's presence clock.
     started: Instant,
     members: AtomicU64,
     persistent_topics: persistent_topics::PersistentTopics,
@@ -104,7 +104,7 @@ struct HubState {
 }
 
 impl ChannelHub {
-    /// Starts the hub of this node. It ends with the node.
+    /// Starts this node's hub, which runs until shutdown.
     pub fn start(state: ApiState) -> Self {
         // Names and labels are constants.
         let metrics =
@@ -129,15 +129,15 @@ impl ChannelHub {
         hub
     }
 
-    /// Starts a task that ends with the node.
+    /// Spawns a task that is cancelled on shutdown.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         tokio::spawn(self.0.state.shutdown().clone().run_until_cancelled_owned(work));
     }
 
-    /// Joins a channel; `queue` hears of it until the member is dropped.
+    /// Joins a channel. `queue` receives its events until the membership is dropped.
     ///
     /// # Errors
-    /// When there cannot be such a channel.
+    /// If the topic name is empty or too long.
     pub fn join(
         &self,
         id: ChannelId,
@@ -149,7 +149,7 @@ impl ChannelHub {
         let progress = options.replay.map_or(TopicProgress::Live(0), |_| TopicProgress::Behind(0));
         let listener = ChannelListener::new(queue.clone(), options.own, options.presence, progress);
         let channel = {
-            // The state and the changes after it come in their order.
+            // Hold the presence lock, so that the initial state precedes all later diffs.
             let mut presence = self.0.presence.lock();
             let mut channels = self.0.channels.write();
             let channel = channels
@@ -175,11 +175,11 @@ impl ChannelHub {
         Ok(ChannelMembership { hub: self.clone(), channel, number, entry: Mutex::default() })
     }
 
-    /// Sends a message to the members of a channel on all nodes. Once this returns it has been
-    /// handed over; a message of a persistent topic has been committed.
+    /// Sends a message to a channel's members on all nodes. Returns once the message has been
+    /// forwarded or, on a persistent topic, committed.
     ///
     /// # Errors
-    /// When the message is too long, or could not be committed.
+    /// If the message is too large or could not be committed.
     pub async fn broadcast(
         &self,
         id: &ChannelId,
@@ -211,7 +211,7 @@ impl ChannelHub {
         Ok(())
     }
 
-    /// Hands a message to the members at this node.
+    /// Queues a message for the members on this node.
     fn deliver(&self, id: &ChannelId, event: &str, payload: MessagePayload, sender: Option<u64>) {
         let Some(channel) = self.channel(id) else { return };
         let broadcast = ChannelMessage { event: event.to_owned(), payload, log_position: None };
@@ -222,12 +222,13 @@ impl ChannelHub {
         self.0.metrics.missed.inc_by(missed);
     }
 
-    /// Whether messages to the channel are kept.
+    /// Whether the channel's topic is persistent.
     pub fn is_persistent(&self, id: &ChannelId) -> bool {
         self.0.persistent_topics.topic_retention_seconds(&id.topic).is_some()
     }
 
-    /// Waits until all nodes that answer know the persistent topics of `revision`.
+    /// Waits until all responding nodes have loaded the persistent topic configuration at
+    /// `revision`.
     pub async fn know_topics(&self, revision: u64) {
         let question = HubMessage::KnowTopics(revision).encode();
         let others = self.0.messages.ask_others(wire::TOPIC, question, ANSWER_TIME_MAX);
@@ -243,12 +244,12 @@ impl ChannelHub {
         self.0.presence.lock().state(id)
     }
 
-    /// The channel, if it has members at this node.
+    /// Returns the channel if it has members on this node.
     fn channel(&self, id: &ChannelId) -> Option<Arc<ChannelMembers>> {
         self.0.channels.read().get(id).cloned()
     }
 
-    /// All channels with members at this node.
+    /// Returns all channels with members on this node.
     fn channels(&self) -> Vec<Arc<ChannelMembers>> {
         self.0.channels.read().values().cloned().collect()
     }
@@ -258,12 +259,12 @@ impl ChannelHub {
         u64::try_from(self.0.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// How messages of the log name a member of this node.
+    /// Formats a local member as the sender ID that is stored with persistent messages.
     fn name(&self, member: u64) -> String {
         format!("{:x}-{member}", self.0.incarnation)
     }
 
-    /// The member of this node that is called `name`.
+    /// Parses a sender ID, if it refers to a member on this node.
     fn named(&self, name: Option<&str>) -> Option<u64> {
         let (incarnation, member) = name?.split_once('-')?;
         let is_here = u64::from_str_radix(incarnation, 16) == Ok(self.0.incarnation);
@@ -271,18 +272,18 @@ impl ChannelHub {
     }
 }
 
-/// A connection's part in a channel. Dropping it leaves the channel.
+/// A connection's membership in a channel. Dropping it leaves the channel.
 pub struct ChannelMembership {
     hub: ChannelHub,
     channel: Arc<ChannelMembers>,
     number: u64,
-    /// The reference of what it tells of itself.
+    /// The reference of the member's presence entry.
     entry: Mutex<Option<String>>,
 }
 
 impl ChannelMembership {
-    /// Sends a message to the channel, as [`ChannelHub::broadcast`]. The member hears it only if it
-    /// joined with `own`.
+    /// Like [`ChannelHub::broadcast`]. The sender receives the message only if it joined with
+    /// `own`.
     ///
     /// # Errors
     /// As [`ChannelHub::broadcast`].
@@ -290,11 +291,10 @@ impl ChannelMembership {
         self.hub.send(&self.channel.id, event, payload, Some(self.number)).await
     }
 
-    /// Tells all members of the channel that this one is there, under `key`. `meta` takes the place
-    /// of what it told before.
+    /// Publishes this member's presence under `key`. `meta` replaces its previous state.
     ///
     /// # Errors
-    /// When it is too long.
+    /// If the key is empty, or the key or state is too large.
     pub fn track(&self, key: &str, meta: Map<String, Value>) -> Result<(), Problem> {
         check_name("the presence key", key, PRESENCE_KEY_BYTES_MAX)?;
         let reference = Uuid::now_v7().simple().to_string();
@@ -310,7 +310,7 @@ impl ChannelMembership {
         Ok(())
     }
 
-    /// The member is no longer shown.
+    /// Removes this member's presence.
     pub(crate) fn untrack(&self) {
         if let Some(reference) = self.entry.lock().take() {
             self.hub.0.presence.lock().untrack(&reference);
@@ -318,13 +318,13 @@ impl ChannelMembership {
         }
     }
 
-    /// Whether messages to this channel are kept.
+    /// Whether the channel's topic is persistent.
     pub(crate) fn is_persistent(&self) -> bool {
         self.hub.is_persistent(&self.channel.id)
     }
 
-    /// Puts [`ChannelEventKind::CaughtUp`] behind the messages that the queue has. False: the
-    /// member has yet to receive earlier ones; ask again later.
+    /// Queues a [`ChannelEventKind::CaughtUp`] marker. Returns false if the member has not received
+    /// all earlier messages yet; retry later.
     pub fn mark(&self) -> bool {
         self.channel.mark(self.number, self.hub.0.persistent_topics.delivered())
     }

@@ -1,4 +1,4 @@
-//! Views for operators, of this node and of all.
+//! Admin queries and actions, on this node and across the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,25 +9,25 @@ use super::ChannelHub;
 use super::limits::ANSWER_TIME_MAX;
 use super::wire::{self, ConnectionAction, HubMessage, OperatorQuery};
 
-/// The connections of this node, as the sockets know them.
+/// Access to this node's WebSocket connections.
 pub trait ConnectionControl: Send + Sync {
-    /// Each with its `id`, and its `channels` with their subscriptions.
+    /// Lists the connections, each with its `id` and its `channels` with their subscriptions.
     fn list(&self) -> Vec<Value>;
-    /// Closes a connection. False: there is none with this id.
+    /// Closes a connection. Returns false if it does not exist.
     fn disconnect(&self, id: &str) -> bool;
-    /// Sends a message to a connection, in the channel `topic` or in all that it has joined. False:
-    /// there is no such connection or channel.
+    /// Sends a message to a connection, on the channel `topic` or on all joined channels. Returns
+    /// false if the connection or channel does not exist.
     fn send(&self, id: &str, topic: Option<&str>, event: &str, payload: Value) -> bool;
 }
 
 impl ChannelHub {
-    /// From now on operators see and reach these connections.
+    /// Makes these connections available to admin requests.
     pub(crate) fn attach(&self, clients: Arc<dyn ConnectionControl>) {
-        // A second one would be of the same node.
+        // A second call would attach the same node's connections.
         let _ = self.0.clients.set(clients);
     }
 
-    /// Does something to a connection, at whatever node it is. False: no node that answers has it.
+    /// Performs an action on a connection on any node. Returns false if no responding node has it.
     pub(crate) async fn reach(&self, reach: ConnectionAction) -> bool {
         let question = HubMessage::Reach(reach.clone()).encode();
         if self.reach_here(reach) {
@@ -37,7 +37,7 @@ impl ChannelHub {
         answers.into_values().flatten().any(|answer| answer == "true")
     }
 
-    /// Does it to a connection of this node. False: this node does not have it.
+    /// Performs an action on a local connection. Returns false if this node does not have it.
     pub(super) fn reach_here(
         &self,
         ConnectionAction { connection, message }: ConnectionAction,
@@ -51,7 +51,7 @@ impl ChannelHub {
         }
     }
 
-    /// Answers of all nodes, and the nodes that did not answer.
+    /// Queries all nodes. Returns their responses and the nodes that did not respond.
     pub(crate) async fn show(&self, subject: OperatorQuery) -> (BTreeMap<u64, Value>, Vec<u64>) {
         let question = HubMessage::Show(subject).encode();
         let asked = self.0.messages.ask_others(wire::TOPIC, question, ANSWER_TIME_MAX).await;
@@ -66,7 +66,7 @@ impl ChannelHub {
         (answers, unanswered)
     }
 
-    /// This node's answer.
+    /// Runs the query on this node.
     pub(super) fn show_here(&self, subject: OperatorQuery) -> Value {
         match subject {
             OperatorQuery::Connections => {

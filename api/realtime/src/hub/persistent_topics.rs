@@ -1,8 +1,8 @@
-//! Persistent topics: their messages go through the log. So they have one order on every node, are
-//! kept for a configured time, and can be read again.
+//! Persistent topics. Their messages go through the Raft log, so they have the same order on every
+//! node, are retained for a configured time and can be replayed.
 //!
-//! Each node reads new messages once and hands them to its members in their order. A member that
-//! reads too slowly, or asks for earlier messages, reads the log by itself until it has all.
+//! Each node reads new messages once and delivers them to its members in order. A member that is
+//! too slow or requests a replay reads stored messages separately until it has caught up.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ use super::{ChannelHub, ReplayRange, check_length};
 use aerodb_api_core::access::SystemDocuments;
 use aerodb_api_http::error::{Code, Problem};
 
-/// Names of persistent topics. One that ends with `*` stands for all names that begin so.
+/// The persistent topics. A name that ends in `*` matches all topics with that prefix.
 pub(crate) const TOPICS: SystemCollection =
     SystemCollection { name: "_topics", indexes: &[], history_seconds: 0 };
 
@@ -47,27 +47,27 @@ pub(crate) const MESSAGES: SystemCollection = SystemCollection {
         r#"{"name":"place","fields":["topic","private","_revision"]}"#,
         r#"{"name":"expiry","fields":["expires_at"],"ttl_seconds":0}"#,
     ],
-    // A node that was away for longer has its members read the messages by themselves.
+    // If a node falls further behind than this, its members catch up individually.
     history_seconds: 600,
 };
 
-/// How long the task that follows the log waits for more before it looks.
+/// How long the delivery task waits to batch new messages.
 const GATHER: Duration = Duration::from_millis(2);
-/// How long that task waits for more while there are no persistent topics.
+/// The batching delay while there are no persistent topics.
 const GATHER_IDLE: Duration = Duration::from_millis(20);
 const RETRY: Duration = Duration::from_secs(1);
 
-/// How a persistent topic is configured.
+/// The configuration of a persistent topic.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct TopicConfig {
-    /// Its name, or the beginning of names and `*`.
+    /// The topic name, or a prefix followed by `*`.
     #[serde(skip_serializing)]
     pub(crate) id: String,
     /// How long messages are kept.
     pub(crate) keep_seconds: u64,
 }
 
-/// A message as it is stored.
+/// A stored message.
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredMessage {
     #[serde(default, skip_serializing)]
@@ -76,7 +76,7 @@ struct StoredMessage {
     revision: u64,
     topic: String,
     private: bool,
-    /// Always `broadcast`: policies can ask for it.
+    /// Always `broadcast`. Stored so that policies can test it.
     extension: String,
     event: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -84,7 +84,7 @@ struct StoredMessage {
     /// A payload that is not JSON, as base64.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     binary: Option<String>,
-    /// The member that has sent it, as its node knows it.
+    /// The sender ID, which only the sender's node can resolve.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     sender: Option<String>,
     expires_at: String,
@@ -94,33 +94,33 @@ struct StoredMessage {
 #[derive(Debug, Default)]
 pub(super) struct PersistentTopics {
     configured: RwLock<BTreeMap<String, u64>>,
-    /// The revision at which `configured` was right.
+    /// The revision at which `configured` was last current.
     known: watch::Sender<u64>,
-    /// Messages up to this revision are being delivered, or were.
+    /// Delivery has started for messages up to this revision.
     begun: AtomicU64,
-    /// Messages up to this revision were delivered.
+    /// Delivery has finished for messages up to this revision.
     delivered: AtomicU64,
 }
 
 impl PersistentTopics {
-    /// How long messages of a topic are kept; `None` if it is not persistent.
+    /// Returns a topic's retention period, or `None` if it is not persistent.
     pub(super) fn topic_retention_seconds(&self, topic: &str) -> Option<u64> {
         find(&self.configured.read(), topic)
     }
 
-    /// Waits until this node knows the topics as they were configured at `revision`.
+    /// Waits until this node has loaded the topic configuration at `revision`.
     pub(super) async fn wait_for_revision(&self, revision: u64) {
-        // The sender lives as long as this does.
+        // The sender lives as long as `self`, so this cannot fail.
         let _ = self.known.subscribe().wait_for(|known| *known >= revision).await;
     }
 
-    /// The revision up to which members have been given everything.
+    /// The revision up to which all messages have been delivered.
     pub(super) fn delivered(&self) -> u64 {
         self.delivered.load(Ordering::SeqCst)
     }
 }
 
-/// The topic's own entry, or that of the longest beginning.
+/// Looks up the retention period by exact name, and then by longest prefix.
 fn find(configured: &BTreeMap<String, u64>, topic: &str) -> Option<u64> {
     if let Some(seconds) = configured.get(topic) {
         return Some(*seconds);
@@ -181,7 +181,7 @@ impl StoredMessage {
         ChannelId { topic: self.topic.clone(), private: self.private }
     }
 
-    /// The event for members.
+    /// Converts the message into a channel event.
     fn heard(self, replayed: bool) -> Arc<ChannelEvent> {
         let channel = self.channel();
         let payload = match (self.payload, self.binary) {
@@ -205,7 +205,7 @@ impl StoredMessage {
     }
 }
 
-/// Has members of this node hear the messages of persistent topics.
+/// Delivers newly committed persistent messages to this node's members.
 pub(super) async fn follow(hub: ChannelHub) {
     let mut changed = hub.0.state.changed();
     let mut marks = TopicMarks::default();
@@ -232,7 +232,7 @@ pub(super) async fn follow(hub: ChannelHub) {
     }
 }
 
-/// Revisions of the two collections at the last read.
+/// The write counters of the two collections at the last poll.
 #[derive(Default)]
 struct TopicMarks {
     topics: u64,
@@ -255,7 +255,7 @@ async fn look(hub: &ChannelHub, marks: &mut TopicMarks) -> Result<(), Problem> {
     let messages = SystemDocuments::on_this_node(&hub.0.state, &MESSAGES)?;
     let (mark, revision) = (messages.write_counter()?, messages.revision());
     let delivered = hub.0.persistent_topics.delivered();
-    // The first look, and a cluster that was restored: members know no messages before that.
+    // On the first poll and after a cluster restore, start at the current revision.
     let begins = marks.messages.is_none() || revision < delivered;
     if !begins && marks.messages != Some(mark) {
         hub.0.persistent_topics.begun.store(revision, Ordering::SeqCst);
@@ -266,7 +266,7 @@ async fn look(hub: &ChannelHub, marks: &mut TopicMarks) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Hands the messages after `since` to the members of this node.
+/// Delivers the messages after `since` to this node's members.
 async fn deliver(
     hub: &ChannelHub,
     messages: &SystemDocuments<'_>,
@@ -288,7 +288,7 @@ async fn deliver(
         };
         for change in page.items {
             since = change.revision;
-            // Expired messages have no text.
+            // The deletion of an expired message has no document.
             let Some(text) = change.after else { continue };
             let stored: StoredMessage = serde_json::from_slice(&text).map_err(Problem::internal)?;
             let Some(channel) = hub.channel(&stored.channel()) else { continue };
@@ -303,7 +303,8 @@ async fn deliver(
     }
 }
 
-/// Has a member read the log until it has everything. `wanted`: it has just joined.
+/// Replays stored messages to a member until it has caught up. `wanted` is set if it has just
+/// joined.
 pub(super) async fn replay(
     hub: ChannelHub,
     channel: Arc<ChannelMembers>,
@@ -342,7 +343,7 @@ pub(super) async fn replay(
     }
 }
 
-/// Reads a page for a member. True: it has everything, or has left.
+/// Replays one page to a member. Returns true if it has caught up or left.
 async fn read(
     hub: &ChannelHub,
     channel: &Arc<ChannelMembers>,
@@ -367,7 +368,7 @@ async fn read(
         && channel.go_live(member, page.revision, &hub.0.persistent_topics.begun))
 }
 
-/// The revision before the last `limit` messages since a time.
+/// Returns the revision before the last `limit` messages since `since_ms`.
 async fn latest(
     hub: &ChannelHub,
     channel: &ChannelId,

@@ -1,5 +1,5 @@
-//! Events on their way to one connection. A queue is bounded: a client that reads too slowly misses
-//! events, and delays no other.
+//! The event queue of one connection. It is bounded, so a slow client misses events instead of
+//! delaying others.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,7 +19,7 @@ pub fn queue() -> (QueueSender, EventQueue) {
 #[derive(Debug, Default)]
 struct QueueBacklog {
     bytes: AtomicUsize,
-    /// Tells senders that wait for room that an event was taken.
+    /// Notifies blocked senders that an event was dequeued.
     taken: Notify,
 }
 
@@ -31,7 +31,7 @@ pub struct EventQueue {
 }
 
 impl EventQueue {
-    /// The next event; `None` once all senders are gone. Cancelling the future loses nothing.
+    /// Returns the next event, or `None` once all senders are dropped. Cancel-safe.
     pub async fn next(&mut self) -> Option<Arc<ChannelEvent>> {
         let heard = self.events.recv().await?;
         self.took(&heard);
@@ -59,9 +59,9 @@ pub struct QueueSender {
 }
 
 impl QueueSender {
-    /// Puts `heard` into the queue, if there is room.
+    /// Queues `heard` if there is space.
     pub(super) fn offer(&self, heard: &Arc<ChannelEvent>) -> bool {
-        // When connections together have much to read, those that are behind miss more.
+        // Under memory pressure, lower the limit so that slow connections drop more events.
         let bytes_max = match ChannelEvent::unread_bytes() > UNREAD_BYTES_MAX {
             true => QUEUE_BYTES_MIN,
             false => QUEUE_BYTES_MAX,
@@ -77,12 +77,12 @@ impl QueueSender {
         is_sent
     }
 
-    /// Puts `heard` into the queue once there is room. False: the queue is no longer read.
+    /// Waits for space and queues `heard`. Returns false if the receiver was dropped.
     pub(super) async fn deliver(&self, heard: &Arc<ChannelEvent>) -> bool {
         loop {
             let taken = self.waiting.taken.notified();
             tokio::pin!(taken);
-            // Before it looks for room: what is taken later wakes it.
+            // Register before checking for space, so that no wakeup is missed.
             taken.as_mut().enable();
             if self.offer(heard) {
                 return true;
@@ -94,7 +94,7 @@ impl QueueSender {
         }
     }
 
-    /// Whether half of the queue is free.
+    /// Whether the queue has drained: at most half full, and below the reduced byte limit.
     pub(super) fn has_room(&self) -> bool {
         self.events.capacity() >= QUEUE_EVENTS_MAX / 2
             && self.waiting.bytes.load(Ordering::Relaxed) < QUEUE_BYTES_MIN

@@ -1,5 +1,5 @@
-//! Messages between the hubs of a cluster: a header as JSON, and the payload unchanged. Nodes of
-//! another version may add fields and kinds; a node skips messages that it cannot read.
+//! Messages between the hubs of a cluster: a JSON header followed by the raw payload. Other
+//! versions may add fields and kinds, so a node skips messages that it cannot decode.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -11,29 +11,29 @@ use super::presence::{RosterPosition, RosterUpdate};
 /// The topic of these messages between nodes.
 pub(super) const TOPIC: &str = "realtime";
 
-/// A message or question of a node.
+/// A message or request from another node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum HubMessage {
-    /// A message to the members of a channel; its payload follows the head.
+    /// A broadcast to a channel. Its payload follows the header.
     Broadcast { channel: ChannelId, event: String, binary: bool },
-    /// Changes of the sender's own members.
+    /// Presence changes of the sender's members.
     Presence(RosterUpdate),
-    /// The sender is there, and has sent its changes up to here.
+    /// A heartbeat, with the position up to which the sender has sent presence changes.
     Beat(RosterPosition),
-    /// The sender stops.
+    /// The sender is shutting down.
     Leaving,
-    /// Asks for the changes after this place. The answer is an [`RosterUpdate`].
+    /// Requests the presence changes after this position. The response is a [`RosterUpdate`].
     PresenceSince(RosterPosition),
-    /// Asks for an answer once the node knows the persistent topics of this revision.
+    /// Requests a response once the node has loaded the persistent topics at this revision.
     KnowTopics(u64),
-    /// Asks for what an operator wants to know. The answer is JSON.
+    /// Runs an admin query. The response is JSON.
     Show(OperatorQuery),
-    /// Asks to do something to a client's connection. The answer is `true` if the node has it.
+    /// Performs an action on a connection. The response is `true` if the node has the connection.
     Reach(ConnectionAction),
 }
 
-/// Subject of an operator's question to each node.
+/// An admin query that is sent to every node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum OperatorQuery {
@@ -42,18 +42,18 @@ pub(crate) enum OperatorQuery {
     Stats,
 }
 
-/// An operator's action on a connection.
+/// An admin action on a connection.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ConnectionAction {
     pub(crate) connection: String,
-    /// A message for it; without one, it is closed.
+    /// The message to send. `None` closes the connection.
     pub(crate) message: Option<DirectMessage>,
 }
 
 /// A message to one connection.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct DirectMessage {
-    /// The channel in which it arrives; all that the client has joined without one.
+    /// The channel to send to. `None` means all joined channels.
     pub(crate) topic: Option<String>,
     pub(crate) event: String,
     pub(crate) payload: Value,
@@ -64,9 +64,9 @@ impl HubMessage {
         self.encode_with(&[])
     }
 
-    /// Encodes the message with a payload behind it.
+    /// Encodes the message followed by a payload.
     pub(super) fn encode_with(&self, payload: &[u8]) -> Bytes {
-        // All of these types can be JSON.
+        // Serializing these types cannot fail.
         let head = serde_json::to_vec(self).unwrap_or_default();
         let mut out = BytesMut::with_capacity(4 + head.len() + payload.len());
         out.put_u32_le(u32::try_from(head.len()).unwrap_or(u32::MAX));
@@ -75,7 +75,7 @@ impl HubMessage {
         out.freeze()
     }
 
-    /// Reads a message, and the payload that it carries.
+    /// Decodes a message and its payload.
     pub(super) fn decode(mut message: Bytes) -> Option<(Self, Bytes)> {
         let length = message.first_chunk::<4>().map(|length| u32::from_le_bytes(*length))?;
         let end =
@@ -85,7 +85,7 @@ impl HubMessage {
     }
 }
 
-/// `payload` as it was sent.
+/// Wraps `payload` as binary or JSON.
 pub(super) fn payload(binary: bool, payload: Bytes) -> MessagePayload {
     if binary { MessagePayload::Binary(payload) } else { MessagePayload::Json(payload) }
 }
@@ -106,7 +106,7 @@ mod tests {
         for length in 0..message.len() - 3 {
             assert_eq!(HubMessage::decode(message.slice(..length)), None);
         }
-        // A kind of a newer version.
+        // A message kind from a newer version.
         assert_eq!(HubMessage::decode(Bytes::from_static(b"\x09\0\0\0{\"new\":1}")), None);
     }
 }

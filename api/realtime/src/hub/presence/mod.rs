@@ -1,8 +1,8 @@
-//! Presence in channels, on all nodes. Everything here is pure: no clock, no network.
+//! Cluster-wide presence. This module is pure: it uses neither the clock nor the network.
 //!
-//! Each node owns the entries of its own members ([`Roster`]) and has copies of the others' ones.
-//! Nothing goes through the log: a node that stops or cannot be reached takes its entries with it,
-//! and they come back with it.
+//! Each node owns the entries of its members ([`Roster`]) and keeps replicas of the other nodes'
+//! entries. Nothing goes through the Raft log. The entries of a stopped or unreachable node
+//! disappear until it returns.
 
 mod roster;
 #[cfg(test)]
@@ -20,16 +20,15 @@ use super::limits::REMOVALS_MAX;
 use roster::{EntryChange, MissingChanges, Roster, RosterReplica};
 pub(super) use roster::{RosterPosition, RosterUpdate};
 
-/// One member of a channel, as it presents itself. An entry never changes: another one takes its
-/// place.
+/// One member's presence state. Entries are immutable; an update replaces the entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct PresenceEntry {
-    /// Its `phx_ref`. References of later entries are greater.
+    /// Its `phx_ref`. Later entries have greater references.
     pub(super) reference: String,
     pub(super) channel: ChannelId,
     /// Presence key. Members may share one.
     pub(super) key: String,
-    /// The members of its object as JSON, without the braces.
+    /// The fields of its JSON object, without the braces.
     fields: String,
 }
 
@@ -50,14 +49,14 @@ impl PresenceEntry {
         Self { reference, channel, key: key.to_owned(), fields }
     }
 
-    /// How long its object is, about.
+    /// The approximate size of its JSON object.
     pub(super) fn bytes(&self) -> usize {
         self.fields.len()
     }
 
-    /// Its object in a state or a diff.
+    /// Appends its JSON object to a state or diff.
     fn write(&self, out: &mut String) {
-        // A reference has letters and digits only.
+        // A reference is alphanumeric, so it needs no escaping.
         out.push_str(r#"{"phx_ref":""#);
         out.push_str(&self.reference);
         out.push('"');
@@ -73,7 +72,7 @@ impl PresenceEntry {
 #[derive(Debug, Default)]
 struct PresenceView {
     told: BTreeMap<String, Arc<PresenceEntry>>,
-    /// How it is now, where that may differ.
+    /// Pending changes that have not been sent yet.
     changed: HashMap<String, Option<Arc<PresenceEntry>>>,
     /// `told` as the payload of `presence_state`.
     state: Option<Bytes>,
@@ -98,7 +97,7 @@ impl PresenceChanges {
     }
 }
 
-/// `{"key":{"metas":[..]},..}`.
+/// Writes `{"key":{"metas":[..]},..}`.
 fn write<'a>(entries: impl Iterator<Item = &'a Arc<PresenceEntry>>, out: &mut String) {
     let mut keys: BTreeMap<&str, Vec<&PresenceEntry>> = BTreeMap::new();
     for entry in entries {
@@ -122,18 +121,18 @@ fn write<'a>(entries: impl Iterator<Item = &'a Arc<PresenceEntry>>, out: &mut St
     out.push('}');
 }
 
-/// Another node, as far as this one hears of it.
+/// This node's replica of a peer's entries, and when the peer was last heard from.
 #[derive(Debug)]
 struct PresencePeer {
     copy: RosterReplica,
     heard_ms: u64,
 }
 
-/// Presence as this node knows it.
+/// This node's view of presence.
 #[derive(Debug)]
 pub(super) struct PresenceTracker {
     own: Roster,
-    /// Others were sent the changes up to here.
+    /// The position up to which changes have been sent to other nodes.
     sent: RosterPosition,
     others: BTreeMap<u64, PresencePeer>,
     channels: HashMap<ChannelId, PresenceView>,
@@ -143,7 +142,8 @@ pub(super) struct PresenceTracker {
 }
 
 impl PresenceTracker {
-    /// A tracker without members. `incarnation` tells this run of the process from the ones before.
+    /// Creates an empty tracker. `incarnation` distinguishes this run of the process from earlier
+    /// ones.
     pub(super) fn new(incarnation: u64) -> Self {
         let own = Roster::new(incarnation, REMOVALS_MAX);
         Self {
@@ -156,21 +156,21 @@ impl PresenceTracker {
         }
     }
 
-    /// A member of this node is there.
+    /// Adds the entry of a local member.
     pub(super) fn track(&mut self, entry: PresenceEntry) {
         let entry = Arc::new(entry);
         self.differ((entry.reference.clone(), Some(entry.clone())));
         self.own.insert(entry);
     }
 
-    /// The entry `reference` of this node is gone.
+    /// Removes the local entry `reference`.
     pub(super) fn untrack(&mut self, reference: &str) {
         if self.own.remove(reference) {
             self.differ((reference.to_owned(), None));
         }
     }
 
-    /// Changes of this node that others have not been sent, about `bytes_max` of them.
+    /// Takes about `bytes_max` of the local changes that have not been sent to other nodes.
     pub(super) fn unsent(&mut self, bytes_max: usize) -> Option<RosterUpdate> {
         if self.sent == self.own.place() {
             return None;
@@ -180,17 +180,17 @@ impl PresenceTracker {
         Some(update)
     }
 
-    /// Position up to which other nodes have received entries.
+    /// The position up to which changes have been sent to other nodes.
     pub(super) fn sent(&self) -> RosterPosition {
         self.sent
     }
 
-    /// Entries that a copy at `place` lacks.
+    /// Returns the changes that a replica at `place` is missing.
     pub(super) fn since(&self, place: RosterPosition, bytes_max: usize) -> RosterUpdate {
         self.own.since(place, bytes_max)
     }
 
-    /// Takes in what `node` says of its entries. True: changes are missing before these.
+    /// Applies an update from `node`. Returns true if earlier changes are missing.
     pub(super) fn apply_update(&mut self, node: u64, update: RosterUpdate, now_ms: u64) -> bool {
         let other = self.other(node, now_ms);
         match other.copy.take(update) {
@@ -202,26 +202,27 @@ impl PresenceTracker {
         }
     }
 
-    /// `node` is there, and has sent its changes up to `sent`. True: some of them are missing here.
+    /// Records a heartbeat from `node`, which has sent changes up to `sent`. Returns true if some
+    /// are missing here.
     pub(super) fn note_beat(&mut self, node: u64, sent: RosterPosition, now_ms: u64) -> bool {
         let known = self.other(node, now_ms).copy.place();
-        // It may know more already: answers overtake beats.
+        // The replica can be ahead, because repair responses can overtake heartbeats.
         known.incarnation != sent.incarnation || known.version < sent.version
     }
 
-    /// Where to ask `node` on.
+    /// The position from which to request changes from `node`.
     pub(super) fn asks_from(&self, node: u64) -> RosterPosition {
         self.others.get(&node).map(|other| other.copy.asks_from()).unwrap_or_default()
     }
 
-    /// `node` is gone, and its members with it.
+    /// Removes `node` and its entries.
     pub(super) fn forget(&mut self, node: u64) {
         if let Some(other) = self.others.remove(&node) {
             other.copy.into_references().for_each(|reference| self.differ((reference, None)));
         }
     }
 
-    /// Forgets the nodes that have been silent since `since_ms`, and names them.
+    /// Removes and returns the nodes that have not been heard from since `since_ms`.
     pub(super) fn forget_silent(&mut self, since_ms: u64) -> Vec<u64> {
         let silent = self.others.iter().filter(|(_, other)| other.heard_ms < since_ms);
         let silent: Vec<u64> = silent.map(|(node, _)| *node).collect();
@@ -242,7 +243,7 @@ impl PresenceTracker {
                         shown.told.insert(reference, entry);
                     }
                     (None, true) => diff.leaves.extend(shown.told.remove(&reference)),
-                    // It came and left in between.
+                    // The entry was added and removed within one batch.
                     _ => {}
                 }
             }
@@ -260,7 +261,7 @@ impl PresenceTracker {
         diffs
     }
 
-    /// The payload of `presence_state`: what members of the channel have been told.
+    /// The payload of `presence_state`, consistent with the diffs sent so far.
     pub(super) fn state(&mut self, channel: &ChannelId) -> Bytes {
         let Some(shown) = self.channels.get_mut(channel) else { return Bytes::from_static(b"{}") };
         let PresenceView { told, state, .. } = shown;
@@ -272,12 +273,12 @@ impl PresenceTracker {
         state.get_or_insert_with(render).clone()
     }
 
-    /// How many are present in each channel.
+    /// The number of presence entries in each channel.
     pub(super) fn counts(&self) -> impl Iterator<Item = (&ChannelId, usize)> {
         self.channels.iter().map(|(channel, shown)| (channel, shown.told.len()))
     }
 
-    /// How many members of this node are present, and how many of others.
+    /// The numbers of local and remote presence entries.
     pub(super) fn totals(&self) -> (usize, usize) {
         (self.own.len(), self.others.values().map(|other| other.copy.len()).sum())
     }

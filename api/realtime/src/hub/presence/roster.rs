@@ -1,8 +1,8 @@
-//! The entries of one node, and the copies that others have of them.
+//! One node's presence entries, and their replicas on other nodes.
 //!
-//! Only a node itself changes its entries. It numbers the changes, and keeps the last one of each
-//! entry in their order. So a copy is complete up to a number, and a node that missed changes asks
-//! for all after its last one.
+//! Only the owning node changes its entries. It assigns each change a version and keeps the latest
+//! change of each entry in version order. A replica is therefore complete up to some version, and
+//! recovers from message loss by requesting all later changes.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use serde::{Deserialize, Serialize};
 
 use super::PresenceEntry;
 
-/// A change of one entry.
+/// A change to one entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::hub) enum RosterChange {
     Joined(#[serde(with = "shared")] Arc<PresenceEntry>),
-    /// The reference of an entry that is gone.
+    /// The reference of a removed entry.
     Left(String),
 }
 
 impl RosterChange {
-    /// About how long it is in a message.
+    /// The approximate serialized size.
     fn bytes(&self) -> usize {
         match self {
             Self::Joined(entry) => {
@@ -32,19 +32,19 @@ impl RosterChange {
     }
 }
 
-/// How far a copy has come.
+/// The position of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::hub) struct RosterPosition {
-    /// Which run of the node's process numbers the changes.
+    /// The run of the owner's process that assigned the versions.
     pub(in crate::hub) incarnation: u64,
-    /// Changes up to this number are in it.
+    /// The replica includes the changes up to this version.
     pub(in crate::hub) version: u64,
-    /// The copy is made in parts, and the first one was at this number: it lacks entries that have
-    /// changed since.
+    /// During a multipart full sync, the owner's version at the first part. The replica lacks
+    /// entries that have changed since.
     began: Option<u64>,
 }
 
-/// An entry in a message. Within a node, one copy is shared.
+/// Serializes an entry that is shared through an `Arc` within a node.
 mod shared {
     use std::sync::Arc;
 
@@ -66,23 +66,23 @@ mod shared {
     }
 }
 
-/// Changes from one number to another.
+/// The changes between two versions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::hub) struct RosterUpdate {
     incarnation: u64,
-    /// Those up to this number are left out.
+    /// Changes up to this version are omitted.
     after: u64,
-    /// As in [`RosterPosition`]. `None`: it continues a complete copy.
+    /// See [`RosterPosition`]. `None` for an incremental update of a complete replica.
     began: Option<u64>,
-    /// The copy then has all changes up to this number.
+    /// The replica's version after it applies this update.
     version: u64,
     changes: Vec<RosterChange>,
-    /// Whether there are more already.
+    /// Whether more changes are already available.
     pub(in crate::hub) more: bool,
 }
 
 impl RosterUpdate {
-    /// Where a copy is that has taken it in.
+    /// The replica's position after it applies this update.
     pub(super) fn place(&self) -> RosterPosition {
         let began = self.began.filter(|_| self.more);
         RosterPosition { incarnation: self.incarnation, version: self.version, began }
@@ -93,16 +93,16 @@ impl RosterUpdate {
 #[derive(Debug)]
 pub(super) struct Roster {
     incarnation: u64,
-    /// The number of the last change.
+    /// The version of the last change.
     version: u64,
-    /// The last change of each entry, by number.
+    /// The last change of each entry, by version.
     changes: BTreeMap<u64, RosterChange>,
-    /// The number of each entry that is there.
+    /// The version of each current entry.
     numbers: HashMap<String, u64>,
-    /// The numbers of removals that are remembered.
+    /// The versions of the retained tombstones.
     removals: VecDeque<u64>,
     removals_max: usize,
-    /// Removals up to this number are not.
+    /// Tombstones up to this version have been discarded.
     forgotten: u64,
 }
 
@@ -119,7 +119,7 @@ impl Roster {
         }
     }
 
-    /// The last change.
+    /// The position of the last change.
     pub(super) fn place(&self) -> RosterPosition {
         RosterPosition { incarnation: self.incarnation, version: self.version, began: None }
     }
@@ -134,7 +134,7 @@ impl Roster {
         self.changes.insert(self.version, RosterChange::Joined(entry));
     }
 
-    /// Removes an entry; false if there is none.
+    /// Removes an entry. Returns false if it does not exist.
     pub(super) fn remove(&mut self, reference: &str) -> bool {
         let Some(number) = self.numbers.remove(reference) else { return false };
         self.changes.remove(&number);
@@ -150,9 +150,9 @@ impl Roster {
         true
     }
 
-    /// The changes that a copy at `place` lacks, about `bytes_max` of them.
+    /// Returns about `bytes_max` of the changes that a replica at `place` is missing.
     pub(super) fn since(&self, place: RosterPosition, bytes_max: usize) -> RosterUpdate {
-        // A copy cannot go on if it may have entries whose removal is forgotten.
+        // A replica needs a full sync if it may contain entries whose tombstones were discarded.
         let knows_removals = place.began.unwrap_or(place.version) >= self.forgotten;
         let goes_on = place.incarnation == self.incarnation
             && place.version <= self.version
@@ -172,22 +172,22 @@ impl Roster {
     }
 }
 
-/// An entry that came (`Some`) or left.
+/// An entry that was added (`Some`) or removed.
 pub(super) type EntryChange = (String, Option<Arc<PresenceEntry>>);
 
-/// Changes are missing: ask for them.
+/// The update does not follow the replica's position, so the missing changes must be requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MissingChanges;
 
-/// This node's copy of another node's entries.
+/// This node's replica of another node's entries.
 #[derive(Debug, Default)]
 pub(super) struct RosterReplica {
     known: RosterCopy,
-    /// A copy that is being replaced in several parts: the former one counts until it is complete.
+    /// A multipart full sync in progress. `known` stays in use until it completes.
     next: Option<RosterCopy>,
 }
 
-/// The entries of a node at a place.
+/// A node's entries at one position.
 #[derive(Debug, Default)]
 struct RosterCopy {
     place: RosterPosition,
@@ -199,7 +199,7 @@ impl RosterReplica {
         self.known.place
     }
 
-    /// Where to ask on: behind the parts of a new copy, if one is being made.
+    /// The position from which to request changes: that of the full sync, if one is in progress.
     pub(super) fn asks_from(&self) -> RosterPosition {
         self.next.as_ref().unwrap_or(&self.known).place
     }
@@ -213,7 +213,7 @@ impl RosterReplica {
         self.known.entries.into_keys()
     }
 
-    /// Takes changes in, unless it has them already.
+    /// Applies an update, unless it was already applied.
     pub(super) fn take(
         &mut self,
         update: RosterUpdate,
@@ -222,13 +222,13 @@ impl RosterReplica {
         let is_known =
             update.incarnation == known.place.incarnation && update.version <= known.place.version;
         if is_known && !update.more {
-            // Others have overtaken it.
+            // Later updates have overtaken this one.
             return Ok(Vec::new());
         }
         if update.began.is_none() && known.is_continued_by(&update) {
             return Ok(if is_known { Vec::new() } else { known.take(update) });
         }
-        // All changes of a node in one part are a whole copy, too.
+        // A single update that contains all of a node's changes is also a full sync.
         if update.began.is_none() && (update.after != 0 || update.more) {
             return Err(MissingChanges);
         }

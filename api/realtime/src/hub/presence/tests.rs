@@ -1,4 +1,5 @@
-//! Random sequences over a network that loses messages, against the union of what each node owns.
+//! Runs random operations over a lossy network and compares the result with the union of the
+//! entries that each node owns.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use super::*;
 const NODES: usize = 3;
 /// Small enough that most updates take several parts.
 const BYTES_MAX: usize = 400;
-/// Few enough that copies must start over.
+/// Small enough to force full syncs.
 const REMEMBERED: usize = 4;
 
 fn id(topic: u32) -> ChannelId {
@@ -48,7 +49,7 @@ fn read(payload: &Bytes) -> Value {
 
 struct PresenceCluster {
     nodes: Vec<PresenceTracker>,
-    /// A client at each node that follows a channel from the beginning.
+    /// One client per node, subscribed to a channel from the start.
     clients: Vec<PhoenixClient>,
     /// References of each node's own entries.
     own: Vec<Vec<String>>,
@@ -85,7 +86,7 @@ impl PresenceCluster {
         }
     }
 
-    /// Sends what `from` has not sent yet; `arrives` says which of it gets through.
+    /// Sends the pending updates of `from`. `arrives` decides which are delivered.
     fn send(&mut self, from: usize, mut arrives: impl FnMut(&mut SmallRng) -> bool) {
         while let Some(update) = self.nodes[from].unsent(BYTES_MAX) {
             for to in (0..NODES).filter(|to| *to != from) {
@@ -96,7 +97,8 @@ impl PresenceCluster {
         }
     }
 
-    /// `to` hears that `from` is there and asks for what it lacks, in at most `parts`.
+    /// Delivers a heartbeat from `from` to `to`, which repairs its replica in at most `parts`
+    /// requests.
     fn beat(&mut self, from: usize, to: usize, parts: usize) {
         let place = self.nodes[from].sent();
         if !self.nodes[to].note_beat(from as u64, place, 0) {
@@ -141,7 +143,7 @@ impl PresenceCluster {
             85..95 => self.tell(at),
             95..98 => self.nodes[at].forget(other as u64),
             _ => {
-                // Killed: its members are gone, and a new process knows nothing.
+                // Simulate a crash: the members are lost, and the new process starts empty.
                 self.own[at].clear();
                 self.clients[at].clear();
                 self.count += 1;
@@ -200,7 +202,7 @@ fn presence_payloads_are_those_of_phoenix() {
     let ann = json!({ "ann \"1\"": { "metas": [{ "phx_ref": "a", "at": { "x": 1 } }, { "phx_ref": "b" }] } });
     assert_eq!(read(&diffs[0].1.render()), json!({ "joins": ann, "leaves": {} }));
     assert_eq!(read(&presence.state(&id(1))), ann);
-    // Another entry takes the place of one: both go in one diff.
+    // Replacing an entry produces one diff with both the leave and the join.
     presence.untrack("b");
     presence.track(entry("c", "bob", json!({ "n": 2 })));
     presence.track(entry("d", "eve", json!({})));

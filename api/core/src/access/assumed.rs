@@ -17,7 +17,7 @@ use aerodb_api_http::error::Problem;
 pub fn assumed_identity(view: &StateView, caller: &Value) -> Result<Principal, Problem> {
     let wrong = |message: String| Problem::parameter("/caller", message);
     match caller {
-        Value::String(name) if name != "anon" => named(view, name)?.ok_or_else(|| {
+        Value::String(name) if name != "anon" => find_user(view, name)?.ok_or_else(|| {
             wrong(format!(
                 "user {name:?} not found: expected a user ID, an email address, or \
                  `\"anon\"` for an anonymous caller"
@@ -28,7 +28,7 @@ pub fn assumed_identity(view: &StateView, caller: &Value) -> Result<Principal, P
 }
 
 /// Finds a user by ID or email address and gives them a synthetic session.
-fn named(view: &StateView, name: &str) -> Result<Option<Principal>, Problem> {
+fn find_user(view: &StateView, name: &str) -> Result<Option<Principal>, Problem> {
     let Some(users) = view.system_collection(USERS.name) else { return Ok(None) };
     let document = match view.get(&users, name)? {
         Some(found) => Some(found.body),

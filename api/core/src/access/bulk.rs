@@ -10,7 +10,7 @@ use proto::command::Op;
 use proto::outcome;
 
 use super::bulk_part::{BulkPart, BulkPartEnd};
-use super::write::unexpected;
+use super::write::unexpected_result_error;
 use super::{CallerWriter, DocumentReader};
 use crate::state::{Freshness, FreshnessMode, keep_priority};
 use aerodb_api_http::error::{Code, Problem};
@@ -63,18 +63,19 @@ impl CallerWriter<'_> {
             let (filter, text, end) = match &which.part {
                 None => (which.filter.clone(), which.text.clone(), None),
                 Some(part) => {
-                    let end = match self.end(part, &documents, &which.filter).await {
+                    let end = match self.find_part_end(part, &documents, &which.filter).await {
                         Err(problem) if problem.code() == Code::NotFound && look < LOOKS_MAX => {
                             continue;
                         }
                         end => end?,
                     };
-                    let filter = part.of(&which.filter, &end)?;
+                    let filter = part.restrict_filter(&which.filter, &end)?;
                     let text = filter.to_value().to_bytes().into();
                     (filter, text, Some(end))
                 }
             };
-            let op = documents.matching(filter, text, which.max_affected, action.clone()).await?;
+            let op =
+                documents.build_bulk_op(filter, text, which.max_affected, action.clone()).await?;
             let outcome = match self.submit(op).await {
                 Err(problem) if problem.code() == Code::PreparedTooEarly && look < LOOKS_MAX => {
                     continue;
@@ -82,7 +83,7 @@ impl CallerWriter<'_> {
                 other => other?,
             };
             let Some(outcome::Result::Affected(affected)) = outcome.result else {
-                return Err(unexpected(outcome.result.as_ref()));
+                return Err(unexpected_result_error(outcome.result.as_ref()));
             };
             return Ok(BulkOutcome {
                 matched: affected.matched,
@@ -94,22 +95,22 @@ impl CallerWriter<'_> {
         Err(Problem::internal("the retry loop of a bulk write exited unexpectedly"))
     }
 
-    async fn end(
+    async fn find_part_end(
         &self,
         part: &BulkPart,
         documents: &DocumentReader<'_>,
         filter: &Filter,
     ) -> Result<BulkPartEnd, Problem> {
-        part.end(documents, filter)
+        part.find_end(documents, filter)
             .await?
-            .remembered(self, &documents.reading.collection.name)
+            .pin_for_retries(self, &documents.reading.collection.name)
             .await
     }
 }
 
 impl DocumentReader<'_> {
     /// Builds the bulk write command for the documents that match in this snapshot.
-    async fn matching(
+    async fn build_bulk_op(
         &self,
         filter: Filter,
         text: Bytes,
@@ -121,7 +122,7 @@ impl DocumentReader<'_> {
         // Search only accessible documents. The leader evaluates the policies again when it
         // decides.
         let wanted = ListQuery { filter: Some(filter), ..ListQuery::of(1) };
-        let filter = self.within(&wanted).into_owned().filter.unwrap_or_default();
+        let filter = self.restrict_query(&wanted).into_owned().filter.unwrap_or_default();
         let found = self.state.blocking_of(self.caller.as_ref(), move |expired| {
             // Run at full priority: too many concurrent writes would invalidate the search.
             keep_priority();

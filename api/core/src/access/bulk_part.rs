@@ -47,24 +47,28 @@ impl BulkPart {
     }
 
     /// Restricts `filter` to this batch's ID range.
-    pub(super) fn of(&self, filter: &Filter, end: &BulkPartEnd) -> Result<Filter, Problem> {
+    pub(super) fn restrict_filter(
+        &self,
+        filter: &Filter,
+        end: &BulkPartEnd,
+    ) -> Result<Filter, Problem> {
         let from = self.after.iter().map(|id| FieldTest::Gt(Value::from(id.as_str())));
         let to = end.id.iter().map(|id| FieldTest::Lte(Value::from(id.as_str())));
-        within(filter, from.chain(to).collect())
+        add_id_tests(filter, from.chain(to).collect())
     }
 
     /// Finds the end of this batch: after `limit` documents, or at the size limit of one write.
-    pub(super) async fn end(
+    pub(super) async fn find_end(
         &self,
         documents: &DocumentReader<'_>,
         filter: &Filter,
     ) -> Result<BulkPartEnd, Problem> {
-        let behind = within(
+        let behind = add_id_tests(
             filter,
             self.after.iter().map(|id| FieldTest::Gt(Value::from(id.as_str()))).collect(),
         )?;
         let query = ListQuery { filter: Some(behind), ..ListQuery::of(self.limit) };
-        let query = documents.within(&query).into_owned();
+        let query = documents.restrict_query(&query).into_owned();
         let DocumentReader { state, caller, reading, .. } = documents;
         let (view, collection) = (reading.view.clone(), reading.collection.clone());
         let bytes_max = state.limits().transaction_bytes_max / BYTES_SHARE;
@@ -99,7 +103,7 @@ impl BulkPartEnd {
     ///
     /// # Errors
     /// [`Code::NotFound`] if the last document was deleted. The caller must find the end again.
-    pub(super) async fn remembered(
+    pub(super) async fn pin_for_retries(
         self,
         writer: &CallerWriter<'_>,
         collection: &str,
@@ -116,7 +120,7 @@ impl BulkPartEnd {
             patch: "{}".into(),
             preconditions: Vec::new(),
         });
-        let written = CallerWriter { key: Some(key), ..*writer }.documents(op).await?;
+        let written = CallerWriter { key: Some(key), ..*writer }.submit_for_documents(op).await?;
         let [proto::DocumentRef { id, .. }] = &written.documents.documents[..] else {
             return Err(Problem::internal(
                 "a single-document write returned an unexpected number of documents",
@@ -128,7 +132,7 @@ impl BulkPartEnd {
 }
 
 /// Adds the ID conditions `tests` to `filter`.
-fn within(filter: &Filter, tests: Vec<FieldTest>) -> Result<Filter, Problem> {
+fn add_id_tests(filter: &Filter, tests: Vec<FieldTest>) -> Result<Filter, Problem> {
     let mut filter = filter.clone();
     if tests.is_empty() {
         return Ok(filter);
@@ -166,7 +170,8 @@ mod tests {
         let part = BulkPart { after: Some("a".into()), limit: 2 };
         let end = BulkPartEnd { id: Some("c".into()), is_followed: true };
         let check = |filter: &str, expected: &str| {
-            let filter = part.of(&Filter::parse(&parse(filter)).unwrap(), &end).unwrap();
+            let filter =
+                part.restrict_filter(&Filter::parse(&parse(filter)).unwrap(), &end).unwrap();
             assert_eq!(filter.to_value().to_string(), expected);
             assert_eq!(Filter::parse(&filter.to_value()).unwrap(), filter);
         };

@@ -52,14 +52,14 @@ pub async fn follow(
     let (view, _) = state.read(caller, freshness).await?;
     let (mut seen, mut may_change) = (Vec::with_capacity(interests.len()), false);
     for interest in interests {
-        let sights = sights(state, &view, caller, interest).await?;
+        let sights = resolve_interest(state, &view, caller, interest).await?;
         for sight in &sights {
             if let Some(audited) = AuditedReader::of(caller, &sight.collection) {
                 audited.note_following(state);
             }
         }
         may_change |= caller.is_bound_by_policies()
-            && sights.iter().any(|sight| depends(&view, &sight.collection));
+            && sights.iter().any(|sight| has_dynamic_policies(&view, &sight.collection));
         seen.push((sights, interest.form.clone()));
     }
     let (since, settled) = match since {
@@ -112,7 +112,7 @@ pub struct FollowedChanges {
 }
 
 /// Resolves `interest` to the collections and documents that `caller` can read.
-async fn sights(
+async fn resolve_interest(
     state: &ApiState,
     view: &Arc<StateView>,
     caller: &Caller,
@@ -122,12 +122,12 @@ async fn sights(
         Some(name) => {
             caller.check(&caller.who(view)?, AccessOperation::Select, name)?;
             let collection = view.collection(name).ok_or_else(|| caller.no_collection(name))?;
-            let visible = visible(state, view, caller, &collection).await?;
+            let visible = read_policy_filter(state, view, caller, &collection).await?;
             let types = Arc::new(TableSchema::of(&collection));
             let wanted = interest
                 .condition
                 .as_ref()
-                .map(|condition| wanted(condition, &types))
+                .map(|condition| compile_condition(condition, &types))
                 .transpose()?
                 .in_collection(&collection);
             let tells_exits = interest.tells_exits && wanted.is_some();
@@ -136,7 +136,7 @@ async fn sights(
         None => {
             let mut sights = Vec::new();
             for collection in view.collections() {
-                match visible(state, view, caller, &collection).await {
+                match read_policy_filter(state, view, caller, &collection).await {
                     Ok(visible) => {
                         let types = Arc::new(TableSchema::of(&collection));
                         sights.push(CollectionAccess {
@@ -157,7 +157,7 @@ async fn sights(
 }
 
 /// Returns the filter for the documents that the caller can read, or `None` if all are readable.
-async fn visible(
+async fn read_policy_filter(
     state: &ApiState,
     view: &Arc<StateView>,
     caller: &Caller,
@@ -173,7 +173,7 @@ async fn visible(
 }
 
 /// Whether a collection's policies depend on other documents or on the time.
-fn depends(view: &StateView, collection: &Collection) -> bool {
+fn has_dynamic_policies(view: &StateView, collection: &Collection) -> bool {
     let names_time = |text: &[u8]| text.windows(TIME.len()).any(|part| part == TIME);
     view.policies_look_elsewhere(collection)
         || collection.policies.iter().any(|policy| names_time(&policy.using))
@@ -215,11 +215,11 @@ pub fn system_access_may_change(
     name: &str,
 ) -> Result<bool, Problem> {
     let view = state.local()?;
-    let may_change = |collection: Arc<Collection>| depends(&view, &collection);
+    let may_change = |collection: Arc<Collection>| has_dynamic_policies(&view, &collection);
     Ok(caller.is_bound_by_policies() && view.system_collection(name).is_some_and(may_change))
 }
 
-fn wanted(condition: &RowCondition, types: &TableSchema) -> Result<Filter, Problem> {
+fn compile_condition(condition: &RowCondition, types: &TableSchema) -> Result<Filter, Problem> {
     let malformed = |QuerySyntaxError { at, message, .. }| {
         Problem::new(Code::InvalidFilter, format!("{at:?}: {message}"))
     };

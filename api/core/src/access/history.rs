@@ -16,17 +16,17 @@ pub async fn history(
     mode: FreshnessMode,
     query: VersionsQuery,
 ) -> Result<(ReadRevision, VersionsPage), Problem> {
-    let page = read(state, caller, collection, mode, &query).await;
+    let page = read_versions(state, caller, collection, mode, &query).await;
     match page {
         // A cursor from another node can refer to a revision that this node has not applied yet.
         Err(problem) if problem.code() == Code::RevisionAhead && query.cursor.is_some() => {
-            read(state, caller, collection, FreshnessMode::Linearizable, &query).await
+            read_versions(state, caller, collection, FreshnessMode::Linearizable, &query).await
         }
         page => page,
     }
 }
 
-async fn read(
+async fn read_versions(
     state: &ApiState,
     caller: &Caller,
     collection: &str,

@@ -52,10 +52,12 @@ impl JsonPatch {
         let operations = match value {
             Value::Array(operations) => operations,
             single @ Value::Object(_) => vec![single],
-            _ => return Err(invalid("", "a JSON Patch must be an array of operations")),
+            _ => {
+                return Err(invalid_patch_error("", "a JSON Patch must be an array of operations"));
+            }
         };
         if operations.len() > OPERATIONS_MAX {
-            return Err(invalid(
+            return Err(invalid_patch_error(
                 "",
                 &format!("a JSON Patch can have at most {OPERATIONS_MAX} operations"),
             ));
@@ -97,13 +99,14 @@ impl PatchFailure {
     }
 }
 
-fn invalid(at: &str, message: &str) -> Problem {
+fn invalid_patch_error(at: &str, message: &str) -> Problem {
     Problem::new(Code::InvalidPatch, message).with_mistake(at, message)
 }
 
 impl JsonPatchOperation {
     fn parse(index: usize, value: Value) -> Result<Self, Problem> {
-        let refused = |name: &str, message: &str| invalid(&format!("/{index}{name}"), message);
+        let refused =
+            |name: &str, message: &str| invalid_patch_error(&format!("/{index}{name}"), message);
         let Value::Object(mut members) = value else {
             return Err(refused("", "a JSON Patch operation must be an object"));
         };
@@ -183,7 +186,7 @@ impl JsonPatchOperation {
             }
             PatchAction::Copy(from) => {
                 let value = from.find(document)?;
-                *copied += values(value);
+                *copied += count_values(value);
                 if *copied > COPIED_VALUES_MAX {
                     return Err(PatchFailure::TooLarge);
                 }
@@ -199,11 +202,14 @@ impl JsonPatchOperation {
 }
 
 /// Counts a value and all nested values. A long string counts as several.
-fn values(value: &Value) -> usize {
+fn count_values(value: &Value) -> usize {
     match value {
-        Value::Array(items) => 1 + items.iter().map(values).sum::<usize>(),
+        Value::Array(items) => 1 + items.iter().map(count_values).sum::<usize>(),
         Value::Object(entries) => {
-            1 + entries.iter().map(|(name, value)| name.len() / 64 + values(value)).sum::<usize>()
+            1 + entries
+                .iter()
+                .map(|(name, value)| name.len() / 64 + count_values(value))
+                .sum::<usize>()
         }
         Value::String(text) => 1 + text.len() / 64,
         _ => 1,
@@ -234,21 +240,21 @@ impl JsonPointer {
         self.0.first().is_some_and(|name| name.starts_with('_'))
     }
 
-    fn missing(&self) -> PatchFailure {
+    fn missing_path_error(&self) -> PatchFailure {
         PatchFailure::Missing(self.to_string())
     }
 
     fn find<'v>(&self, document: &'v Value) -> Result<&'v Value, PatchFailure> {
         let found = self.0.iter().try_fold(document, |value, name| match value {
             Value::Object(_) => value.get(name),
-            Value::Array(items) => items.get(position(name)?),
+            Value::Array(items) => items.get(parse_index(name)?),
             _ => None,
         });
-        found.ok_or_else(|| self.missing())
+        found.ok_or_else(|| self.missing_path_error())
     }
 
     fn find_mut<'v>(&self, document: &'v mut Value) -> Result<&'v mut Value, PatchFailure> {
-        find_mut(&self.0, document).ok_or_else(|| self.missing())
+        find_mut(&self.0, document).ok_or_else(|| self.missing_path_error())
     }
 
     fn add(&self, document: &mut Value, value: Value) -> Result<(), PatchFailure> {
@@ -265,12 +271,13 @@ impl JsonPointer {
                 Ok(())
             }
             Some(Value::Array(items)) => {
-                let at = if last == "-" { Some(items.len()) } else { position(last) };
-                let at = at.filter(|at| *at <= items.len()).ok_or_else(|| self.missing())?;
+                let at = if last == "-" { Some(items.len()) } else { parse_index(last) };
+                let at =
+                    at.filter(|at| *at <= items.len()).ok_or_else(|| self.missing_path_error())?;
                 items.insert(at, value);
                 Ok(())
             }
-            _ => Err(self.missing()),
+            _ => Err(self.missing_path_error()),
         }
     }
 
@@ -283,11 +290,11 @@ impl JsonPointer {
                 entries.iter().position(|(name, _)| name == last).map(|at| entries.remove(at).1)
             }
             Some(Value::Array(items)) => {
-                position(last).filter(|at| *at < items.len()).map(|at| items.remove(at))
+                parse_index(last).filter(|at| *at < items.len()).map(|at| items.remove(at))
             }
             _ => None,
         };
-        removed.ok_or_else(|| self.missing())
+        removed.ok_or_else(|| self.missing_path_error())
     }
 }
 
@@ -296,13 +303,13 @@ fn find_mut<'v>(names: &[String], document: &'v mut Value) -> Option<&'v mut Val
         Value::Object(entries) => {
             entries.iter_mut().find(|(found, _)| found == name).map(|(_, value)| value)
         }
-        Value::Array(items) => items.get_mut(position(name)?),
+        Value::Array(items) => items.get_mut(parse_index(name)?),
         _ => None,
     })
 }
 
 /// Parses an array index: digits without leading zeros.
-fn position(name: &str) -> Option<usize> {
+fn parse_index(name: &str) -> Option<usize> {
     let is_canonical =
         name == "0" || (!name.starts_with('0') && name.bytes().all(|byte| byte.is_ascii_digit()));
     if is_canonical { name.parse().ok() } else { None }

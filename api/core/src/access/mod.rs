@@ -207,7 +207,7 @@ impl<'a> DocumentReader<'a> {
     /// Restricts `query` to the documents that the caller can read. Callers that are subject to
     /// policies get exact counts, because an estimate would leak information about hidden
     /// documents.
-    fn within<'q>(&self, query: &'q ListQuery) -> Cow<'q, ListQuery> {
+    fn restrict_query<'q>(&self, query: &'q ListQuery) -> Cow<'q, ListQuery> {
         if !self.reading.is_bound {
             return Cow::Borrowed(query);
         }
@@ -228,14 +228,14 @@ impl<'a> DocumentReader<'a> {
 
     /// Returns the document `id`, if it exists.
     pub async fn get(&self, id: &str) -> Result<Option<StoredDocument>, Problem> {
-        let found = self.visible(id).await?;
+        let found = self.find_visible(id).await?;
         if let Some(audited) = &self.audited {
             audited.note(self.state, found.iter().map(|document| &document.body));
         }
         Ok(found)
     }
 
-    async fn visible(&self, id: &str) -> Result<Option<StoredDocument>, Problem> {
+    async fn find_visible(&self, id: &str) -> Result<Option<StoredDocument>, Problem> {
         let found = self.find(id).await?;
         match (&self.reading.access, &found) {
             (DocumentAccess::Open, _) | (_, None) => Ok(found),
@@ -317,7 +317,12 @@ impl<'a> DocumentReader<'a> {
     pub async fn page(&self, query: &ListQuery, time: Duration) -> Result<DocumentPage, Problem> {
         let page = match self.only_id(query) {
             Some(id) => DocumentPage {
-                items: self.visible(id).await?.into_iter().map(|document| document.body).collect(),
+                items: self
+                    .find_visible(id)
+                    .await?
+                    .into_iter()
+                    .map(|document| document.body)
+                    .collect(),
                 next_cursor: None,
                 count: None,
                 revision: self.reading.at.revision,
@@ -356,7 +361,7 @@ impl<'a> DocumentReader<'a> {
         time: Duration,
     ) -> Result<DocumentPage, Problem> {
         let CollectionView { view, collection, .. } = &self.reading;
-        let (query, began) = (self.within(query), Instant::now());
+        let (query, began) = (self.restrict_query(query), Instant::now());
         let slow_queries = self.state.slow_queries();
         if let Some(page) = view.list_from_memory(collection, &query)? {
             if slow_queries.count((view, collection, &query), began.elapsed(), None) {

@@ -109,7 +109,7 @@ impl PageWalker {
         drop(self);
         let (again, _) = Self::begin(&state, &caller, &collection.name, request).await?;
         if again.collection.id != collection.id {
-            return Err(dropped(&collection));
+            return Err(dropped_error(&collection));
         }
         Ok(again)
     }
@@ -125,7 +125,7 @@ impl PageWalker {
         }
         loop {
             self.query.limit = self.size.items();
-            match self.read().await {
+            match self.read_page().await {
                 Ok(page) => {
                     self.size.was_read();
                     self.query.cursor = page.next_cursor.clone();
@@ -138,7 +138,7 @@ impl PageWalker {
     }
 
     /// Waits for a query permit and reads a page.
-    async fn read(&self) -> Result<DocumentPage, Problem> {
+    async fn read_page(&self) -> Result<DocumentPage, Problem> {
         let turn = self.state.query_permit(Some(&self.caller)).await?;
         // Open the view only now, because an open view blocks garbage collection.
         let view = self.state.local()?;
@@ -150,7 +150,7 @@ impl PageWalker {
                 .is_some_and(|now| now.id == self.collection.id),
         };
         if !is_there {
-            return Err(dropped(&self.collection));
+            return Err(dropped_error(&self.collection));
         }
         let (collection, mut query) = (self.collection.clone(), self.query.clone());
         if self.caller.is_bound_by_policies() {
@@ -181,7 +181,7 @@ impl PageWalker {
 }
 
 /// The error for a dropped collection. It also applies if a new collection has the same name.
-fn dropped(collection: &proto::Collection) -> Problem {
+fn dropped_error(collection: &proto::Collection) -> Problem {
     Problem::new(
         Code::CollectionNotFound,
         format!("collection {:?} was dropped while it was being read", collection.name),
@@ -206,7 +206,7 @@ async fn items_behind(
         let next = ListQuery {
             cursor: None,
             as_of: Some(first.revision),
-            ..documents.within(query).into_owned()
+            ..documents.restrict_query(query).into_owned()
         };
         let told = state.fetching(move || {
             let explained = view.explain(&collection, &next, false, &|| false)?;

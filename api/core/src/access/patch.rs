@@ -44,12 +44,14 @@ impl CallerWriter<'_> {
         let patch = Arc::new(JsonPatch::parse(patch)?);
         for _ in 0..ATTEMPTS_MAX {
             let (patched, unchanged) =
-                match self.patched(collection, id, &patch, &conditions, upsert).await {
+                match self.apply_to_current(collection, id, &patch, &conditions, upsert).await {
                     Ok(patched) => patched,
-                    Err(problem) => return self.answered(collection, id, problem).await,
+                    Err(problem) => return self.replay_or_fail(collection, id, problem).await,
                 };
             let written = match patched {
-                PatchResult::Same => self.documents(nothing(collection, id, unchanged)).await,
+                PatchResult::Same => {
+                    self.submit_for_documents(build_noop_patch(collection, id, unchanged)).await
+                }
                 PatchResult::Changed(document) => {
                     self.put(collection.to_owned(), document, vec![unchanged]).await
                 }
@@ -69,7 +71,7 @@ impl CallerWriter<'_> {
 
     /// Applies the patch to the current document. Also returns the precondition that the document
     /// is unchanged.
-    async fn patched(
+    async fn apply_to_current(
         &self,
         collection: &str,
         id: &str,
@@ -85,7 +87,7 @@ impl CallerWriter<'_> {
             return Err(Problem::document_not_found(collection, id).at(documents.at()));
         }
         let revision = found.as_ref().map(|stored| stored.revision);
-        check(conditions, revision).map_err(|problem| problem.at(documents.at()))?;
+        check_preconditions(conditions, revision).map_err(|problem| problem.at(documents.at()))?;
         let (patch, limits, id) = (patch.clone(), self.state.limits().clone(), id.to_owned());
         // This can take several milliseconds for the largest documents.
         let applying = panics::spawn_blocking(move || {
@@ -93,7 +95,7 @@ impl CallerWriter<'_> {
                 .as_ref()
                 .map(|stored| prepare::put(&id, &stored.body, &limits))
                 .transpose()?;
-            let after = patch.apply(value(found.as_ref())?)?;
+            let after = patch.apply(parse_document(found.as_ref())?)?;
             let after = prepare::put(&id, &after.to_bytes(), &limits)?;
             let is_same = before.is_some_and(|before| before.fields == after.fields);
             Ok::<_, Problem>(if is_same { PatchResult::Same } else { PatchResult::Changed(after) })
@@ -105,7 +107,7 @@ impl CallerWriter<'_> {
 
     /// Returns the stored response if this idempotency key was already used, and `problem`
     /// otherwise. A patch that succeeded once may no longer apply when it is retried.
-    async fn answered(
+    async fn replay_or_fail(
         &self,
         collection: &str,
         id: &str,
@@ -116,7 +118,7 @@ impl CallerWriter<'_> {
         }
         // This precondition always fails, so the write succeeds only as an idempotent replay.
         let never = Precondition { kind: Some(Kind::IfRevision(NO_REVISION)) };
-        match self.documents(nothing(collection, id, never)).await {
+        match self.submit_for_documents(build_noop_patch(collection, id, never)).await {
             Err(refused)
                 if [Code::PreconditionFailed, Code::NotFound].contains(&refused.code()) =>
             {
@@ -127,7 +129,7 @@ impl CallerWriter<'_> {
     }
 }
 
-fn value(found: Option<&StoredDocument>) -> Result<Value, Problem> {
+fn parse_document(found: Option<&StoredDocument>) -> Result<Value, Problem> {
     match found {
         Some(stored) => json::parse(&stored.body, &json::STORED).map_err(Problem::internal),
         None => Ok(Value::Object(Vec::new())),
@@ -135,14 +137,14 @@ fn value(found: Option<&StoredDocument>) -> Result<Value, Problem> {
 }
 
 /// A no-op write that returns the document.
-fn nothing(collection: &str, id: &str, precondition: Precondition) -> Op {
+fn build_noop_patch(collection: &str, id: &str, precondition: Precondition) -> Op {
     let (collection, id, preconditions) =
         (collection.to_owned(), id.to_owned(), vec![precondition]);
     Op::Patch(proto::PatchDocument { collection, id, patch: NOTHING.into(), preconditions })
 }
 
 /// Checks `conditions` against a document at `revision`, or against a missing document.
-fn check(conditions: &[Precondition], revision: Option<u64>) -> Result<(), Problem> {
+fn check_preconditions(conditions: &[Precondition], revision: Option<u64>) -> Result<(), Problem> {
     let holds = |condition: &Precondition| match &condition.kind {
         Some(Kind::IfRevision(wanted)) => revision == Some(*wanted),
         Some(Kind::IfAnyRevision(wanted)) => {

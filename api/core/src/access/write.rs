@@ -54,7 +54,8 @@ impl CallerWriter<'_> {
         // This node validates the documents against the collection's schema.
         let (schema_version, unfit) = self.state.catalog().checked(&collection, &documents);
         let insert = proto::InsertDocuments { collection, documents, many, schema_version, unfit };
-        self.documents(if upsert { Op::Upsert(insert) } else { Op::Insert(insert) }).await
+        self.submit_for_documents(if upsert { Op::Upsert(insert) } else { Op::Insert(insert) })
+            .await
     }
 
     /// Replaces or creates a document.
@@ -68,7 +69,7 @@ impl CallerWriter<'_> {
             self.state.catalog().checked(&collection, std::slice::from_ref(&document));
         let schema_version = if unfit.is_empty() { version } else { 0 };
         let document = Some(document);
-        self.documents(Op::Put(proto::PutDocument {
+        self.submit_for_documents(Op::Put(proto::PutDocument {
             collection,
             document,
             preconditions,
@@ -94,9 +95,9 @@ impl CallerWriter<'_> {
             preconditions,
         };
         if upsert {
-            return self.documents(Op::PatchOrCreate(patch)).await;
+            return self.submit_for_documents(Op::PatchOrCreate(patch)).await;
         }
-        match self.documents(Op::Patch(patch)).await {
+        match self.submit_for_documents(Op::Patch(patch)).await {
             Err(problem) => Err(self.or_missing(collection, id, problem).await),
             written => written,
         }
@@ -120,7 +121,7 @@ impl CallerWriter<'_> {
         };
         match outcome.result {
             Some(outcome::Result::Deleted(_)) => Ok(outcome.revision),
-            other => Err(unexpected(other.as_ref())),
+            other => Err(unexpected_result_error(other.as_ref())),
         }
     }
 
@@ -134,18 +135,18 @@ impl CallerWriter<'_> {
             Some(outcome::Result::Transacted(transacted)) => {
                 Ok((outcome.revision, transacted.operations))
             }
-            other => Err(unexpected(other.as_ref())),
+            other => Err(unexpected_result_error(other.as_ref())),
         }
     }
 
     /// Submits an operation that returns documents.
-    pub(super) async fn documents(&self, op: Op) -> Result<WriteResult, Problem> {
+    pub(super) async fn submit_for_documents(&self, op: Op) -> Result<WriteResult, Problem> {
         let outcome = self.submit(op).await?;
         match outcome.result {
             Some(outcome::Result::Documents(documents)) => {
                 Ok(WriteResult { revision: outcome.revision, changed: outcome.changed, documents })
             }
-            other => Err(unexpected(other.as_ref())),
+            other => Err(unexpected_result_error(other.as_ref())),
         }
     }
 
@@ -156,19 +157,19 @@ impl CallerWriter<'_> {
         let mut outcome = self.state.submit(self.caller, command).await?;
         if self.caller.is_bound_by_policies() && outcome.documents_mut().next().is_some() {
             // Boxed to keep the future small for service keys, which send most requests.
-            Box::pin(self.hide(&mut outcome)).await;
+            Box::pin(self.hide_unreadable(&mut outcome)).await;
         }
         Ok(outcome)
     }
 
     /// Removes the bodies of documents that the caller can write but not read. The write has
     /// already committed, so if access cannot be determined, all bodies are removed.
-    async fn hide(&self, outcome: &mut proto::Outcome) {
+    async fn hide_unreadable(&self, outcome: &mut proto::Outcome) {
         // A new write returns only what the caller wrote or could read at the time, so a stale view
         // is sufficient. The response to an idempotent retry may be older.
         if self.key.is_none()
             && let Ok(view) = self.state.local()
-            && self.hidden(&view, outcome).await.is_empty()
+            && self.find_unreadable(&view, outcome).await.is_empty()
         {
             return;
         }
@@ -177,7 +178,7 @@ impl CallerWriter<'_> {
             None => ReadConsistency::Session { min_revision: outcome.revision },
         };
         let hidden = match self.state.read(self.caller, consistency).await {
-            Ok((view, _)) => self.hidden(&view, outcome).await,
+            Ok((view, _)) => self.find_unreadable(&view, outcome).await,
             Err(_) => (0..outcome.documents_mut().count()).collect(),
         };
         for (at, (_, document)) in outcome.documents_mut().enumerate() {
@@ -188,11 +189,15 @@ impl CallerWriter<'_> {
     }
 
     /// Returns the indexes of the documents that the caller cannot read.
-    async fn hidden(&self, view: &Arc<StateView>, outcome: &mut proto::Outcome) -> BTreeSet<usize> {
+    async fn find_unreadable(
+        &self,
+        view: &Arc<StateView>,
+        outcome: &mut proto::Outcome,
+    ) -> BTreeSet<usize> {
         let collections: BTreeSet<u32> = outcome.documents_mut().map(|(id, _)| id).collect();
         let mut known = BTreeMap::new();
         for id in collections {
-            known.extend(self.readable(view, id).await.map(|access| (id, access)));
+            known.extend(self.resolve_read_access(view, id).await.map(|access| (id, access)));
         }
         let mut hidden = BTreeSet::new();
         let mut visible = Vec::new();
@@ -215,7 +220,7 @@ impl CallerWriter<'_> {
         hidden
     }
 
-    async fn readable(
+    async fn resolve_read_access(
         &self,
         view: &Arc<StateView>,
         collection: u32,
@@ -252,6 +257,6 @@ pub fn new_id() -> String {
     Uuid::now_v7().to_string()
 }
 
-pub(super) fn unexpected(result: Option<&outcome::Result>) -> Problem {
+pub(super) fn unexpected_result_error(result: Option<&outcome::Result>) -> Problem {
     Problem::internal(format!("unexpected result for a write: {result:?}"))
 }

@@ -113,7 +113,7 @@ impl AuditedReader {
                     // Flush early on shutdown.
                     state.shutdown().run_until_cancelled(sleep(SUMMED_FOR)).await;
                 }
-                if let Err(problem) = write(&state).await {
+                if let Err(problem) = flush_reads(&state).await {
                     let code = problem.code().name();
                     tracing::warn!(
                         event = "audit_entry_lost",
@@ -126,7 +126,7 @@ impl AuditedReader {
     }
 }
 
-async fn write(state: &ApiState) -> Result<(), Problem> {
+async fn flush_reads(state: &ApiState) -> Result<(), Problem> {
     let waiting = std::mem::take(&mut *state.document_reads().0.lock());
     if waiting.is_empty() {
         return Ok(());

@@ -45,7 +45,7 @@ impl RouteAccess {
         };
         match (admitted, who) {
             (true, _) => Ok(()),
-            (false, Principal::Anonymous) => Err(unidentified()),
+            (false, Principal::Anonymous) => Err(missing_credential_error()),
             (false, Principal::User(user)) if user.role == ADMIN => Err(unfit_operator(user)),
             (false, _) => {
                 Err(Problem::new(Code::Forbidden, "you do not have permission to use this route"))
@@ -106,7 +106,7 @@ impl RouteAccess {
 }
 
 /// The error for an anonymous caller on a route that requires a credential.
-fn unidentified() -> Problem {
+fn missing_credential_error() -> Problem {
     let detail = "this route requires an access token or a service key in `Authorization: Bearer \
                   <key>`; a publishable key is not sufficient";
     Problem::new(Code::Unauthorized, detail)

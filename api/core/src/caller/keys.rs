@@ -232,7 +232,7 @@ impl KeySet {
     pub(crate) fn rotate(&self, now_ms: u64) -> Result<Option<SystemWrite>, Problem> {
         let mut stored = self.stored.clone();
         match stored.rotate_signing(now_ms)? {
-            true => stored.replacing().map(Some),
+            true => stored.build_replace_write().map(Some),
             false => Ok(None),
         }
     }
@@ -242,7 +242,7 @@ impl KeySet {
     pub(crate) fn rotate_secret(&self, is_revoked: bool) -> Result<SystemWrite, Problem> {
         let mut stored = self.stored.clone();
         stored.rotate_secret(is_revoked);
-        stored.replacing()
+        stored.build_replace_write()
     }
 
     /// Rotates the keys after a restore, so that tokens issued here are not valid in the source
@@ -251,7 +251,7 @@ impl KeySet {
         let mut stored = KeySetDocument { epoch, ..self.stored.clone() };
         stored.rotate_signing(now_ms)?;
         stored.rotate_secret(false);
-        stored.replacing()
+        stored.build_replace_write()
     }
 
     /// Whether the keys were created in this state epoch.
@@ -273,7 +273,7 @@ impl KeySet {
     /// Encodes a refresh token. It is derived instead of stored, so it can be issued again if the
     /// response was lost.
     pub fn refresh_token(&self, token: RefreshToken) -> String {
-        let mut bytes = token.named().to_vec();
+        let mut bytes = token.to_bytes().to_vec();
         let mac = refresh_mac(&self.secrets[0], token);
         bytes.extend_from_slice(&mac.finalize().into_bytes()[..16]);
         URL_SAFE_NO_PAD.encode(bytes)
@@ -337,7 +337,7 @@ impl KeySetDocument {
     }
 
     /// Builds a write that replaces the stored key set, provided that it has not changed.
-    fn replacing(&self) -> Result<SystemWrite, Problem> {
+    fn build_replace_write(&self) -> Result<SystemWrite, Problem> {
         let unchanged = Condition::IfRevision(self.revision);
         Ok(SystemWrite::new().put(&AUTH_KEYS, ID, self)?.when(unchanged))
     }
@@ -351,7 +351,7 @@ fn hmac(secret: &[u8]) -> HmacSha256 {
 fn refresh_mac(secret: &[u8], token: RefreshToken) -> HmacSha256 {
     let mut mac = hmac(secret);
     mac.update(b"refresh token v1");
-    mac.update(&token.named());
+    mac.update(&token.to_bytes());
     mac
 }
 
@@ -364,7 +364,7 @@ fn digest(secret: &[u8], purpose: &str, text: &str) -> String {
 }
 
 impl RefreshToken {
-    fn named(self) -> [u8; 24] {
+    fn to_bytes(self) -> [u8; 24] {
         let mut bytes = [0; 24];
         bytes[..16].copy_from_slice(self.session.as_bytes());
         bytes[16..].copy_from_slice(&self.counter.to_be_bytes());

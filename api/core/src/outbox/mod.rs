@@ -177,13 +177,13 @@ impl OutboxWorker {
         loop {
             // Mark before reading, so that no later write is missed.
             changed.mark_unchanged();
-            let mark = self.mark();
+            let mark = self.read_write_counter();
             let wait = self.take_due().await.unwrap_or(Duration::from_secs(1));
             let woken = async {
                 while changed.changed().await.is_ok() {
                     sleep(GATHER).await;
                     changed.mark_unchanged();
-                    if self.mark() != mark {
+                    if self.read_write_counter() != mark {
                         return;
                     }
                 }
@@ -194,7 +194,7 @@ impl OutboxWorker {
     }
 
     /// A counter that changes with every write to the outbox.
-    fn mark(&self) -> Option<u64> {
+    fn read_write_counter(&self) -> Option<u64> {
         let view = self.state.local().ok()?;
         view.events_mark(&*view.system_collection(OUTBOX.name)?).ok()
     }
@@ -208,7 +208,7 @@ impl OutboxWorker {
         let view = self.state.local()?;
         let now_ms = self.state.now_ms();
         let patience = if self.state.handle().is_leader() { 0 } else { LEFT_TO_LEADER_MS };
-        for job in due(&view, now_ms.saturating_sub(patience))? {
+        for job in list_due_jobs(&view, now_ms.saturating_sub(patience))? {
             let Ok(turn) = self.running.clone().acquire_owned().await else { break };
             let Some(work) = self.work.get(job.kind.as_str()).copied() else { continue };
             let (lease, attempts) = (self.state.now_ms() + LEASE_MS, job.attempts + 1);
@@ -221,7 +221,7 @@ impl OutboxWorker {
             let state = self.state.clone();
             tokio::spawn(async move {
                 let _turn = turn;
-                attempt(&state, work, taken).await;
+                run_attempt(&state, work, taken).await;
             });
         }
         let next = next_due_ms(&*self.state.local()?)?;
@@ -231,7 +231,7 @@ impl OutboxWorker {
     }
 }
 
-async fn attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
+async fn run_attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
     let working = AbortOnDropHandle::new(panics::spawn(work(state.clone(), job.clone())));
     let result = match timeout(ATTEMPT_TIME_MAX, working).await {
         Ok(Ok(result)) => result,
@@ -240,7 +240,7 @@ async fn attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
     };
     let (now_ms, id) = (state.now_ms(), job.id.clone());
     let unchanged = Condition::IfRevision(job.revision);
-    let write = match settled(job, result, now_ms) {
+    let write = match apply_outcome(job, result, now_ms) {
         None => SystemWrite::new().delete(&OUTBOX, &id),
         Some(job) => {
             let is_over = job.due_ms.is_none();
@@ -270,7 +270,7 @@ async fn attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
 }
 
 /// Returns the job's state after an attempt, or `None` if it succeeded.
-fn settled(job: OutboxJob, result: JobOutcome, now_ms: u64) -> Option<OutboxJob> {
+fn apply_outcome(job: OutboxJob, result: JobOutcome, now_ms: u64) -> Option<OutboxJob> {
     let (error, is_over) = match result {
         JobOutcome::Done => return None,
         JobOutcome::Failed(error) => {
@@ -288,15 +288,15 @@ fn settled(job: OutboxJob, result: JobOutcome, now_ms: u64) -> Option<OutboxJob>
 }
 
 /// Returns the jobs that are due at `now_ms`, earliest first.
-fn due(view: &StateView, now_ms: u64) -> Result<Vec<OutboxJob>, Problem> {
-    jobs(view, "$lte", now_ms, RUNNING_MAX)
+fn list_due_jobs(view: &StateView, now_ms: u64) -> Result<Vec<OutboxJob>, Problem> {
+    list_jobs(view, "$lte", now_ms, RUNNING_MAX)
 }
 
 fn next_due_ms(view: &StateView) -> Result<Option<u64>, Problem> {
-    Ok(jobs(view, "$gte", 0, 1)?.first().and_then(|job| job.due_ms))
+    Ok(list_jobs(view, "$gte", 0, 1)?.first().and_then(|job| job.due_ms))
 }
 
-fn jobs(
+fn list_jobs(
     view: &StateView,
     operator: &str,
     due_ms: u64,
@@ -340,13 +340,13 @@ mod tests {
             (40, failed(), GIVEN_UP_AFTER_MS, None),
             (1, JobOutcome::Hopeless("no such address".into()), 1_000, None),
         ] {
-            let left = settled(job(attempts), result.clone(), now_ms).unwrap();
+            let left = apply_outcome(job(attempts), result.clone(), now_ms).unwrap();
             assert_eq!(
                 (left.due_ms, left.expires_at.is_some()),
                 (due_ms, due_ms.is_none()),
                 "{attempts} {result:?}"
             );
         }
-        assert!(settled(job(1), JobOutcome::Done, 0).is_none());
+        assert!(apply_outcome(job(1), JobOutcome::Done, 0).is_none());
     }
 }

@@ -25,7 +25,7 @@ enum TextPart<'t> {
 
 /// The names of the parameters in `text`.
 pub fn parameters(text: &str) -> Vec<&str> {
-    let names = parts(text).into_iter().filter_map(|part| match part {
+    let names = split_parameters(text).into_iter().filter_map(|part| match part {
         TextPart::Parameter(name) => Some(name),
         TextPart::Plain(_) => None,
     });
@@ -38,10 +38,10 @@ pub fn bind_text(
     arguments: &QueryArguments,
 ) -> Result<Option<String>, MissingArgument> {
     let mut bound = String::with_capacity(text.len());
-    for part in parts(text) {
+    for part in split_parameters(text) {
         match part {
             TextPart::Plain(plain) => bound.push_str(plain),
-            TextPart::Parameter(name) => match text_of(argument(name, arguments)?) {
+            TextPart::Parameter(name) => match text_of(find_argument(name, arguments)?) {
                 Some(value) => bound.push_str(&value),
                 None => return Ok(None),
             },
@@ -122,15 +122,18 @@ impl RowCondition {
 
 /// Whether one of the parameters in `operand` is null.
 fn is_one_null(operand: &str, arguments: &QueryArguments) -> Result<bool, MissingArgument> {
-    let given = parameters(operand).into_iter().map(|name| argument(name, arguments));
+    let given = parameters(operand).into_iter().map(|name| find_argument(name, arguments));
     Ok(given.collect::<Result<Vec<_>, _>>()?.into_iter().any(Value::is_null))
 }
 
-fn argument<'a>(name: &str, arguments: &'a QueryArguments) -> Result<&'a Value, MissingArgument> {
+fn find_argument<'a>(
+    name: &str,
+    arguments: &'a QueryArguments,
+) -> Result<&'a Value, MissingArgument> {
     arguments.get(name).ok_or_else(|| MissingArgument(name.to_owned()))
 }
 
-fn parts(text: &str) -> Vec<TextPart<'_>> {
+fn split_parameters(text: &str) -> Vec<TextPart<'_>> {
     let (mut parts, mut begin, mut from) = (Vec::new(), 0, 0);
     while let Some(at) = text[from..].find('$').map(|at| from + at) {
         let name = name_of(&text[at + 1..]);
@@ -178,8 +181,8 @@ fn bind_list(
     let inner = operand.strip_prefix(open).and_then(|text| text.strip_suffix(close));
     let mut elements: Vec<Option<String>> = Vec::new();
     for element in scan::elements(inner.unwrap_or(operand)) {
-        let given = match &parts(element.trim())[..] {
-            [TextPart::Parameter(name)] => argument(name, arguments)?,
+        let given = match &split_parameters(element.trim())[..] {
+            [TextPart::Parameter(name)] => find_argument(name, arguments)?,
             _ => {
                 elements.push(bind_text(&scan::unquoted(element), arguments)?);
                 continue;
@@ -197,18 +200,18 @@ fn bind_list(
         }
     }
     let has_null = elements.contains(&None);
-    let quoted = elements.iter().flatten().map(|element| quoted(element));
+    let quoted = elements.iter().flatten().map(|element| quote_element(element));
     Ok((format!("{open}{}{close}", quoted.collect::<Vec<_>>().join(",")), has_null))
 }
 
-fn quoted(element: &str) -> String {
+fn quote_element(element: &str) -> String {
     format!("\"{}\"", element.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
 /// Binds `operand` if it is JSON or a parameter whose argument is an object.
 fn bind_json(operand: &str, arguments: &QueryArguments) -> Result<Option<String>, MissingArgument> {
-    if let [TextPart::Parameter(name)] = &parts(operand)[..] {
-        let value = argument(name, arguments)?;
+    if let [TextPart::Parameter(name)] = &split_parameters(operand)[..] {
+        let value = find_argument(name, arguments)?;
         return Ok(value.is_object().then(|| value.to_string()));
     }
     match serde_json::from_str(operand) {
@@ -221,8 +224,8 @@ fn bind_json(operand: &str, arguments: &QueryArguments) -> Result<Option<String>
 
 fn within_json(json: Value, arguments: &QueryArguments) -> Result<Value, MissingArgument> {
     Ok(match json {
-        Value::String(text) => match &parts(&text)[..] {
-            [TextPart::Parameter(name)] => argument(name, arguments)?.clone(),
+        Value::String(text) => match &split_parameters(&text)[..] {
+            [TextPart::Parameter(name)] => find_argument(name, arguments)?.clone(),
             _ => bind_text(&text, arguments)?.map_or(Value::Null, Value::String),
         },
         Value::Array(items) => {

@@ -103,7 +103,7 @@ impl TableSchema {
     pub fn document_to_row(&self, document: Value) -> Value {
         let row = self.convert(document, &number_of);
         match &self.id_name {
-            Some(name) => renamed(row, "id", name),
+            Some(name) => rename_member(row, "id", name),
             None => row,
         }
     }
@@ -129,7 +129,8 @@ impl TableSchema {
             else {
                 continue;
             };
-            shown = Cow::Owned(at(value, rest.trim_start_matches('.'), &number_of).to_bytes());
+            shown =
+                Cow::Owned(map_at_path(value, rest.trim_start_matches('.'), &number_of).to_bytes());
         }
         shown
     }
@@ -137,7 +138,7 @@ impl TableSchema {
     /// Converts the value at `path` to its row form, with integer IDs as numbers.
     pub fn value_to_row(&self, path: &str, value: Value) -> Value {
         match self.has_integer_id(path) {
-            true => at(value, "", &number_of),
+            true => map_at_path(value, "", &number_of),
             false => value,
         }
     }
@@ -150,7 +151,7 @@ impl TableSchema {
     /// Converts a row to a document, with integer IDs as strings.
     pub fn row_to_document(&self, row: Value) -> Value {
         let row = match &self.id_name {
-            Some(name) => renamed(row, name, "id"),
+            Some(name) => rename_member(row, name, "id"),
             None => row,
         };
         self.convert(row, &stored_id)
@@ -161,14 +162,14 @@ impl TableSchema {
     pub fn value_to_document(&self, path: &str, value: Value) -> Value {
         self.integer_ids.iter().fold(value, |value, integer| match integer.strip_prefix(path) {
             Some(rest) if rest.is_empty() || rest.starts_with('.') => {
-                at(value, rest.trim_start_matches('.'), &stored_id)
+                map_at_path(value, rest.trim_start_matches('.'), &stored_id)
             }
             _ => value,
         })
     }
 
     fn convert(&self, document: Value, change: &dyn Fn(Value) -> Value) -> Value {
-        self.integer_ids.iter().fold(document, |document, path| at(document, path, change))
+        self.integer_ids.iter().fold(document, |document, path| map_at_path(document, path, change))
     }
 
     /// Returns the type of the column at `path`, if the schema declares exactly one non-null type.
@@ -276,7 +277,7 @@ impl TableSchema {
     /// type, and otherwise the string and any number or boolean that it parses as. As in
     /// PostgreSQL, whitespace around numbers and booleans is ignored.
     pub(super) fn values(&self, path: &str, text: &str) -> Result<Vec<Value>, QuerySyntaxError> {
-        let (number, boolean) = (number(text.trim()), boolean(text.trim()));
+        let (number, boolean) = (parse_number(text.trim()), parse_boolean(text.trim()));
         let wrong = |what: &str| {
             QuerySyntaxError::value(
                 path,
@@ -329,16 +330,16 @@ fn id_text(number: &str) -> Option<String> {
 }
 
 /// Applies `change` to the value at `path`, or to each element of an array.
-fn at(value: Value, path: &str, change: &dyn Fn(Value) -> Value) -> Value {
+fn map_at_path(value: Value, path: &str, change: &dyn Fn(Value) -> Value) -> Value {
     match value {
         Value::Array(items) => {
-            Value::Array(items.into_iter().map(|item| at(item, path, change)).collect())
+            Value::Array(items.into_iter().map(|item| map_at_path(item, path, change)).collect())
         }
         value if path.is_empty() => change(value),
         Value::Object(mut members) => {
             let (name, rest) = path.split_once('.').unwrap_or((path, ""));
             if let Some((_, member)) = members.iter_mut().find(|(known, _)| known == name) {
-                *member = at(std::mem::replace(member, Value::Null), rest, change);
+                *member = map_at_path(std::mem::replace(member, Value::Null), rest, change);
             }
             Value::Object(members)
         }
@@ -347,7 +348,7 @@ fn at(value: Value, path: &str, change: &dyn Fn(Value) -> Value) -> Value {
 }
 
 /// Renames the member `from` to `to`, replacing any existing member with that name.
-fn renamed(object: Value, from: &str, to: &str) -> Value {
+fn rename_member(object: Value, from: &str, to: &str) -> Value {
     match object {
         Value::Object(mut members) if members.iter().any(|(name, _)| name == from) => {
             members.retain(|(name, _)| name != to);
@@ -361,7 +362,7 @@ fn renamed(object: Value, from: &str, to: &str) -> Value {
 }
 
 /// Parses a JSON number.
-fn number(text: &str) -> Option<Value> {
+fn parse_number(text: &str) -> Option<Value> {
     let is_number = text.starts_with(|first: char| first == '-' || first.is_ascii_digit());
     let parsed: serde_json::Number =
         is_number.then(|| serde_json::from_str(text).ok()).flatten()?;
@@ -371,7 +372,7 @@ fn number(text: &str) -> Option<Value> {
     parsed.as_u64().map(Value::UInt).or_else(|| parsed.as_f64().map(Value::Float))
 }
 
-fn boolean(text: &str) -> Option<Value> {
+fn parse_boolean(text: &str) -> Option<Value> {
     match text {
         "true" | "t" => Some(Value::Bool(true)),
         "false" | "f" => Some(Value::Bool(false)),

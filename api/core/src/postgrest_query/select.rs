@@ -81,7 +81,7 @@ pub enum AggregateCast {
 }
 
 impl AggregateFunction {
-    fn named(name: &str) -> Option<Self> {
+    fn from_name(name: &str) -> Option<Self> {
         Some(match name {
             COUNT => Self::Count,
             "sum" => Self::Sum,
@@ -94,7 +94,7 @@ impl AggregateFunction {
 }
 
 impl AggregateCast {
-    fn named(name: &str) -> Option<Self> {
+    fn from_name(name: &str) -> Option<Self> {
         Some(match name {
             "text" | "varchar" => Self::Text,
             "int" | "int2" | "int4" | "int8" | "integer" | "smallint" | "bigint" => Self::Integer,
@@ -149,7 +149,7 @@ impl EmbeddedResource {
 
 /// Parses a selection. An empty selection means `*`.
 pub fn items(text: &str) -> Result<Vec<SelectItem>, QuerySyntaxError> {
-    level(text, 0)
+    parse_level(text, 0)
 }
 
 /// Whether a selection has aggregates and therefore returns groups. Aggregates in a spread apply to
@@ -182,10 +182,10 @@ impl SelectedAggregate {
     }
 }
 
-fn level(text: &str, depth: usize) -> Result<Vec<SelectItem>, QuerySyntaxError> {
+fn parse_level(text: &str, depth: usize) -> Result<Vec<SelectItem>, QuerySyntaxError> {
     let mut items: Vec<SelectItem> = scan::names(text)?
         .into_iter()
-        .map(|item| read(item.trim(), depth))
+        .map(|item| parse_item(item.trim(), depth))
         .collect::<Result<_, _>>()?;
     check_embedded_names(&items)?;
     if let [SelectItem::Column(column)] = &items[..]
@@ -227,16 +227,16 @@ fn check_embedded_names(items: &[SelectItem]) -> Result<(), QuerySyntaxError> {
     Ok(())
 }
 
-fn read(item: &str, depth: usize) -> Result<SelectItem, QuerySyntaxError> {
+fn parse_item(item: &str, depth: usize) -> Result<SelectItem, QuerySyntaxError> {
     if item == "*" {
         return Ok(SelectItem::Everything);
     }
-    if let Some(aggregate) = aggregate(item)? {
+    if let Some(aggregate) = parse_aggregate(item)? {
         return Ok(SelectItem::Aggregate(aggregate));
     }
     let (spread, item) = item.strip_prefix("...").map_or((false, item), |item| (true, item));
     match item.strip_suffix(')').and_then(|item| item.split_once('(')) {
-        Some((head, inner)) => embedded(item, head, inner, depth, spread),
+        Some((head, inner)) => parse_embedded(item, head, inner, depth, spread),
         None if spread => {
             Err(QuerySyntaxError::new(item, "a collection after `...`, such as `...users(name)`"))
         }
@@ -253,7 +253,7 @@ fn split_alias(text: &str) -> (Option<&str>, &str) {
 }
 
 /// Parses `total:amount.sum()::int` or `count()`. Returns `None` if the item is not an aggregate.
-fn aggregate(item: &str) -> Result<Option<SelectedAggregate>, QuerySyntaxError> {
+fn parse_aggregate(item: &str) -> Result<Option<SelectedAggregate>, QuerySyntaxError> {
     let (call, cast) = match item.rsplit_once("::") {
         Some((call, cast)) if call.ends_with("()") => (call, Some(cast)),
         _ => (item, None),
@@ -262,7 +262,7 @@ fn aggregate(item: &str) -> Result<Option<SelectedAggregate>, QuerySyntaxError> 
     let (alias, call) = split_alias(call);
     let (column, name) =
         call.rsplit_once('.').map_or((None, call), |(column, name)| (Some(column), name));
-    let function = match (AggregateFunction::named(name), column) {
+    let function = match (AggregateFunction::from_name(name), column) {
         (Some(function), Some(_)) | (Some(function @ AggregateFunction::Count), None) => function,
         // A collection without columns.
         (_, None) => return Ok(None),
@@ -275,11 +275,11 @@ fn aggregate(item: &str) -> Result<Option<SelectedAggregate>, QuerySyntaxError> 
     };
     let column = match column.and_then(|column| column.split_once("::")) {
         // A cast on the input has no effect: numbers are aggregated as numbers.
-        Some((column, cast)) if AggregateCast::named(cast).is_some() => Some(column),
+        Some((column, cast)) if AggregateCast::from_name(cast).is_some() => Some(column),
         Some(_) => return Err(QuerySyntaxError::new(item, "a cast to text or to a number")),
         None => column,
     };
-    let cast = match cast.map(AggregateCast::named) {
+    let cast = match cast.map(AggregateCast::from_name) {
         Some(None) => {
             return Err(QuerySyntaxError::new(item, "a cast to text or to a number"));
         }
@@ -322,7 +322,7 @@ fn column(item: &str) -> Result<SelectItem, QuerySyntaxError> {
     }))
 }
 
-fn embedded(
+fn parse_embedded(
     item: &str,
     head: &str,
     inner: &str,
@@ -359,7 +359,7 @@ fn embedded(
         hint,
         required: inner_join.then_some(true),
         spread,
-        items: level(inner, depth + 1)?,
+        items: parse_level(inner, depth + 1)?,
     }))
 }
 

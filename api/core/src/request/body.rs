@@ -35,7 +35,7 @@ pub async fn read_body(
     bytes_max: usize,
 ) -> Result<BufferedBody, Problem> {
     let bytes_max = bytes_max.min(state.live_limits().body_bytes_max());
-    let announced = announced(headers, &body);
+    let announced = declared_length(headers, &body);
     if announced.is_some_and(|bytes| bytes > bytes_max) {
         return Err(too_large(bytes_max));
     }
@@ -53,7 +53,7 @@ pub async fn read_body(
 }
 
 /// Returns the declared length of the body, if known.
-fn announced(headers: &HeaderMap, body: &Body) -> Option<usize> {
+fn declared_length(headers: &HeaderMap, body: &Body) -> Option<usize> {
     let said = || headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok();
     let known = body.size_hint().exact().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     known.or_else(said)

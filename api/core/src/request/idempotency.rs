@@ -36,19 +36,19 @@ pub fn scoped(
     path: &str,
     body: &[u8],
 ) -> Result<Option<proto::IdempotencyKey>, Problem> {
-    bound(headers, method, path, &[body])
+    build_key(headers, method, path, &[body])
 }
 
 /// Like [`scoped`], but also binds the key to the query string.
 pub fn with_query(parts: &Parts, body: &[u8]) -> Result<Option<proto::IdempotencyKey>, Problem> {
     let (headers, method, path) = (&parts.headers, &parts.method, parts.uri.path());
     match parts.uri.query() {
-        Some(query) => bound(headers, method, path, &[body, &[0], query.as_bytes()]),
-        None => bound(headers, method, path, &[body]),
+        Some(query) => build_key(headers, method, path, &[body, &[0], query.as_bytes()]),
+        None => build_key(headers, method, path, &[body]),
     }
 }
 
-fn bound(
+fn build_key(
     headers: &HeaderMap,
     method: &Method,
     path: &str,

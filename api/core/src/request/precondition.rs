@@ -28,7 +28,7 @@ struct EntityTag {
 /// Parses the preconditions of a write, all of which must be met.
 pub fn for_write(headers: &HeaderMap) -> Result<Vec<Precondition>, Problem> {
     let mut conditions = Vec::new();
-    match tags(headers, header::IF_MATCH)? {
+    match parse_tags(headers, header::IF_MATCH)? {
         None => {}
         Some(EntityTags::Any) => conditions.push(Kind::IfExists(true)),
         // Writes use strong comparison, so weak tags never match. An empty list matches no
@@ -42,7 +42,7 @@ pub fn for_write(headers: &HeaderMap) -> Result<Vec<Precondition>, Problem> {
             });
         }
     }
-    match tags(headers, header::IF_NONE_MATCH)? {
+    match parse_tags(headers, header::IF_NONE_MATCH)? {
         None => {}
         Some(EntityTags::Any) => conditions.push(Kind::IfAbsent(true)),
         Some(EntityTags::List(_)) => {
@@ -76,8 +76,8 @@ pub enum PreconditionResult {
 impl ReadConditions {
     /// Parses `If-Match` and `If-None-Match`.
     pub fn parse(headers: &HeaderMap) -> Result<Self, Problem> {
-        let if_match = tags(headers, header::IF_MATCH)?;
-        Ok(Self { if_match, if_none_match: tags(headers, header::IF_NONE_MATCH)? })
+        let if_match = parse_tags(headers, header::IF_MATCH)?;
+        Ok(Self { if_match, if_none_match: parse_tags(headers, header::IF_NONE_MATCH)? })
     }
 
     /// Evaluates the conditions for an existing document at `revision`.
@@ -98,7 +98,7 @@ impl ReadConditions {
     }
 }
 
-fn tags(headers: &HeaderMap, name: HeaderName) -> Result<Option<EntityTags>, Problem> {
+fn parse_tags(headers: &HeaderMap, name: HeaderName) -> Result<Option<EntityTags>, Problem> {
     let mut values = headers.get_all(&name).iter().peekable();
     if values.peek().is_none() {
         return Ok(None);
@@ -146,7 +146,7 @@ fn parse_list(mut rest: &[u8], list: &mut Vec<EntityTag>) -> Option<()> {
         {
             return None;
         }
-        list.push(EntityTag { weak, revision: canonical(opaque) });
+        list.push(EntityTag { weak, revision: parse_revision(opaque) });
         rest = next[1..].trim_ascii_start();
         if !(rest.is_empty() || rest.starts_with(b",")) {
             return None;
@@ -155,7 +155,7 @@ fn parse_list(mut rest: &[u8], list: &mut Vec<EntityTag>) -> Option<()> {
 }
 
 /// Parses a revision in canonical form. `07` and `7` are different tags.
-fn canonical(opaque: &[u8]) -> Option<u64> {
+fn parse_revision(opaque: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(opaque).ok()?;
     text.parse().ok().filter(|revision: &u64| revision.to_string() == text)
 }

@@ -269,7 +269,7 @@ impl ApiState {
 
     /// Acquires a request permit from the caller's quota.
     pub(crate) fn acquire_for(&self, caller: &Caller) -> Result<Option<CallerQuota>, Problem> {
-        share(
+        acquire_share(
             &self.0.requests_held,
             caller,
             self.options().requests_in_flight_max,
@@ -300,8 +300,12 @@ impl ApiState {
     pub fn acquire_stream_of(&self, caller: &Caller) -> Result<StreamPermit, Problem> {
         // Reject the stream early if the caller has no memory budget left for its first page.
         self.front().budgets().responses.check_share(&caller.budget_caller())?;
-        let of_caller =
-            share(&self.0.streams_held, caller, self.options().streams_open_max, "open streams")?;
+        let of_caller = acquire_share(
+            &self.0.streams_held,
+            caller,
+            self.options().streams_open_max,
+            "open streams",
+        )?;
         Ok(StreamPermit { _of_caller: of_caller, _among_all: self.acquire_stream()? })
     }
 
@@ -536,7 +540,7 @@ impl ApiState {
     ) -> Result<proto::Outcome, Problem> {
         caller.meter().count_command(command.op.as_ref())?;
         let caller = Some(caller.identity());
-        self.decided(proto::Command { caller, snapshot_first: true, ..command }).await
+        self.submit_command(proto::Command { caller, snapshot_first: true, ..command }).await
     }
 
     /// Submits a service's write to system collections. If `caller` is given, it must still be
@@ -547,10 +551,10 @@ impl ApiState {
         caller: Option<&Caller>,
     ) -> Result<proto::Outcome, Problem> {
         let command = write.command(caller.map(Caller::identity));
-        self.decided(proto::Command { snapshot_first: caller.is_some(), ..command }).await
+        self.submit_command(proto::Command { snapshot_first: caller.is_some(), ..command }).await
     }
 
-    async fn decided(&self, command: proto::Command) -> Result<proto::Outcome, Problem> {
+    async fn submit_command(&self, command: proto::Command) -> Result<proto::Outcome, Problem> {
         let request_id = panics::request_id().unwrap_or_default();
         let stage = begin_stage(RequestStage::Write);
         let command = proto::Command { request_id, traceparent: stage.traceparent(), ..command };
@@ -581,7 +585,7 @@ pub struct StreamPermit {
 }
 
 /// Acquires a permit from `caller`'s share of `all`.
-fn share(
+fn acquire_share(
     held: &CallerQuotas,
     caller: &Caller,
     all: usize,

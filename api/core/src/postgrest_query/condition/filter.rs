@@ -17,13 +17,13 @@ impl RowCondition {
         match self {
             Self::Not(condition) => condition.filter(types, !negated),
             Self::All(items) if items.is_empty() => {
-                Ok(if negated { nothing() } else { object([]) })
+                Ok(if negated { match_nothing() } else { object([]) })
             }
             Self::Any(items) if items.is_empty() => {
-                Ok(if negated { object([]) } else { nothing() })
+                Ok(if negated { object([]) } else { match_nothing() })
             }
-            Self::All(items) => Ok(if negated { any(all(items)?) } else { every(all(items)?) }),
-            Self::Any(items) => Ok(if negated { every(all(items)?) } else { any(all(items)?) }),
+            Self::All(items) => Ok(if negated { any(all(items)?) } else { match_all(all(items)?) }),
+            Self::Any(items) => Ok(if negated { match_all(all(items)?) } else { any(all(items)?) }),
             Self::Compare { path, operator, operand } => {
                 compare(types, path, *operator, operand, negated)
             }
@@ -31,7 +31,7 @@ impl RowCondition {
                 Ok(object([("$nor", Value::Array(vec![filter.clone()]))]))
             }
             Self::Selected(filter) => Ok(filter.clone()),
-            Self::Unknown => Ok(nothing()),
+            Self::Unknown => Ok(match_nothing()),
         }
     }
 }
@@ -53,7 +53,7 @@ fn compare(
     let list = |values: Vec<Value>| Value::Array(values);
     let found = match operator {
         // These operators treat null as an ordinary value, so their result is never unknown.
-        ColumnOperator::Is => return is(types, path, operand, negated),
+        ColumnOperator::Is => return translate_is(types, path, operand, negated),
         ColumnOperator::Distinct => {
             let operator = if negated { "$in" } else { "$nin" };
             return Ok(test(operator, list(types.values(path, operand)?)));
@@ -87,7 +87,9 @@ fn compare(
                 .map(|value| test(operator, value))
                 .collect())
         }
-        ColumnOperator::Like { any_case } => test("$regex", Value::String(like(operand, any_case))),
+        ColumnOperator::Like { any_case } => {
+            test("$regex", Value::String(translate_like(operand, any_case)))
+        }
         ColumnOperator::Match { any_case } => {
             // As in PostgreSQL, a dot also matches line breaks.
             let flags = if any_case { "(?is)" } else { "(?s)" };
@@ -97,8 +99,8 @@ fn compare(
             Ok(wanted @ (serde_json::Value::Object(_) | serde_json::Value::Array(_))) => {
                 contains(path, &wanted)
             }
-            _ => every(
-                elements(types, path, operand)?
+            _ => match_all(
+                parse_elements(types, path, operand)?
                     .into_iter()
                     .map(|values| test("$in", list(values)))
                     .collect(),
@@ -127,12 +129,13 @@ fn compare(
             test("$text", Value::Object(search))
         }
         ColumnOperator::Overlaps => {
-            test("$in", list(elements(types, path, operand)?.into_iter().flatten().collect()))
+            test("$in", list(parse_elements(types, path, operand)?.into_iter().flatten().collect()))
         }
         ColumnOperator::ContainedBy => {
-            let allowed = list(elements(types, path, operand)?.into_iter().flatten().collect());
+            let allowed =
+                list(parse_elements(types, path, operand)?.into_iter().flatten().collect());
             let outside = object([("$elemMatch", object([("$nin", allowed)]))]);
-            every(vec![test("$type", Value::String("array".into())), test("$not", outside)])
+            match_all(vec![test("$type", Value::String("array".into())), test("$not", outside)])
         }
     };
     match negated {
@@ -141,12 +144,12 @@ fn compare(
         true if is_index => Ok(object([("$nor", list(vec![found]))])),
         true => {
             let is_there = not_null(path, types.is_scalar(path));
-            Ok(every(vec![is_there, object([("$nor", list(vec![found]))])]))
+            Ok(match_all(vec![is_there, object([("$nor", list(vec![found]))])]))
         }
     }
 }
 
-fn is(
+fn translate_is(
     types: &TableSchema,
     path: &str,
     operand: &str,
@@ -188,7 +191,7 @@ fn array_type() -> Value {
 }
 
 /// Parses `{a,"b,c"}` into the possible typed values of each element.
-fn elements(
+fn parse_elements(
     types: &TableSchema,
     path: &str,
     operand: &str,
@@ -200,14 +203,14 @@ fn elements(
 /// least these elements.
 fn contains(path: &str, wanted: &serde_json::Value) -> Value {
     match wanted {
-        serde_json::Value::Object(members) if !members.is_empty() => every(
+        serde_json::Value::Object(members) if !members.is_empty() => match_all(
             members
                 .iter()
                 .map(|(name, value)| contains(&format!("{path}.{name}"), value))
                 .collect(),
         ),
         serde_json::Value::Array(items) if !items.is_empty() => {
-            every(items.iter().map(|item| contains(path, item)).collect())
+            match_all(items.iter().map(|item| contains(path, item)).collect())
         }
         serde_json::Value::Object(_) | serde_json::Value::Array(_) => not_null(path, false),
         scalar => object([(path, object([("$eq", value(scalar))]))]),
@@ -232,7 +235,7 @@ fn value(scalar: &serde_json::Value) -> Value {
 
 /// Converts a `like` pattern to a regular expression. `*` is an alias for `%`, which must be
 /// escaped in URLs.
-fn like(pattern: &str, any_case: bool) -> String {
+fn translate_like(pattern: &str, any_case: bool) -> String {
     let mut regex = String::from(if any_case { "(?is)^" } else { "(?s)^" });
     let mut characters = pattern.chars();
     while let Some(character) = characters.next() {
@@ -260,13 +263,13 @@ pub(super) fn object<const N: usize>(members: [(&str, Value); N]) -> Value {
     Value::Object(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
 }
 
-fn every(filters: Vec<Value>) -> Value {
+fn match_all(filters: Vec<Value>) -> Value {
     combined("$and", filters)
 }
 
 fn any(mut filters: Vec<Value>) -> Value {
     // Drop branches that match nothing, because they would prevent index use for the others.
-    let nothing = nothing();
+    let nothing = match_nothing();
     if filters.iter().any(|filter| *filter != nothing) {
         filters.retain(|filter| *filter != nothing);
     }
@@ -281,7 +284,7 @@ fn combined(operator: &str, mut filters: Vec<Value>) -> Value {
 }
 
 /// A filter that selects no document.
-fn nothing() -> Value {
+fn match_nothing() -> Value {
     object([("id", object([("$in", Value::Array(Vec::new()))]))])
 }
 

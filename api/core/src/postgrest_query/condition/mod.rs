@@ -62,7 +62,7 @@ pub enum ColumnOperator {
 }
 
 impl ColumnOperator {
-    fn named(name: &str) -> Option<Self> {
+    fn from_name(name: &str) -> Option<Self> {
         let text = |syntax| Self::Text { syntax, language: None, is_forgiving: false };
         Some(match name {
             "fts" => text(SearchSyntax::Expression),

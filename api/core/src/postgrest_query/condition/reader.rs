@@ -16,9 +16,9 @@ impl RowCondition {
     pub fn parameter(name: &str, value: &str) -> Result<Self, QuerySyntaxError> {
         match name {
             "and" | "or" | "not.and" | "not.or" => {
-                ConditionReader::read(value, |reader| reader.tree(name, 0))
+                ConditionReader::read(value, |reader| reader.parse_tree(name, 0))
             }
-            _ => Self::comparison(&path(name)?, value, false),
+            _ => Self::parse_comparison(&path(name)?, value, false),
         }
     }
 
@@ -31,7 +31,7 @@ impl RowCondition {
         // Full-text search may name its language.
         let name = name.split_once('(').map_or(name, |(name, _)| name);
         let others = ["neq", "sl", "sr", "nxl", "nxr", "adj"];
-        ColumnOperator::named(name).is_some() || others.contains(&name)
+        ColumnOperator::from_name(name).is_some() || others.contains(&name)
     }
 
     /// Parses a conjunction such as `id=gt.5,status=eq.open`. Quoted values can contain commas.
@@ -40,12 +40,12 @@ impl RowCondition {
     }
 
     /// Parses `gte.21` or `not.eq.5`. In a list, quoted values can contain commas and parentheses.
-    fn comparison(path: &str, text: &str, in_list: bool) -> Result<Self, QuerySyntaxError> {
+    fn parse_comparison(path: &str, text: &str, in_list: bool) -> Result<Self, QuerySyntaxError> {
         // Cancel pairs of negations here, because recursing on each could overflow the stack.
         let positive = text.trim_start_matches("not.");
         let negations = (text.len() - positive.len()) / "not.".len();
         if negations % 2 == 1 {
-            return Ok(Self::Not(Box::new(Self::comparison(path, positive, in_list)?)));
+            return Ok(Self::Not(Box::new(Self::parse_comparison(path, positive, in_list)?)));
         }
         let text = positive;
         let (operator, operand) = text.split_once('.').ok_or_else(|| {
@@ -56,7 +56,7 @@ impl RowCondition {
             )
         })?;
         if operator == "neq" {
-            return Ok(Self::Not(Box::new(Self::comparison(
+            return Ok(Self::Not(Box::new(Self::parse_comparison(
                 path,
                 &format!("eq.{operand}"),
                 in_list,
@@ -69,7 +69,7 @@ impl RowCondition {
         };
         let operator = match name.split_once('(') {
             Some((name, rules)) => search_by(name, rules.trim_end_matches(')'))?,
-            None => ColumnOperator::named(name),
+            None => ColumnOperator::from_name(name),
         };
         let Some(operator) = operator else {
             let known = "eq neq gt gte lt lte like ilike match imatch in is isdistinct cs cd ov fts plfts phfts wfts";
@@ -94,7 +94,7 @@ impl RowCondition {
 /// Parses the option of a full-text operator: a language, as in `fts(english)`, or fuzzy matching,
 /// as in `wfts(forgiving)`.
 fn search_by(name: &str, rules: &str) -> Result<Option<ColumnOperator>, QuerySyntaxError> {
-    let Some(ColumnOperator::Text { syntax, .. }) = ColumnOperator::named(name) else {
+    let Some(ColumnOperator::Text { syntax, .. }) = ColumnOperator::from_name(name) else {
         return Ok(None);
     };
     if rules == "forgiving" {
@@ -141,7 +141,7 @@ impl<'t> ConditionReader<'t> {
     }
 
     /// Consumes `wanted` if it is the next character.
-    fn takes(&mut self, wanted: char) -> bool {
+    fn consume(&mut self, wanted: char) -> bool {
         let rest = self.rest.trim_start().strip_prefix(wanted);
         rest.map(|rest| self.rest = rest).is_some()
     }
@@ -155,10 +155,10 @@ impl<'t> ConditionReader<'t> {
                 .ok_or_else(|| QuerySyntaxError::new(text, LIST_FORM))?;
             self.rest = value.trim_start();
             items.push(match name.trim_end() {
-                name @ ("and" | "or" | "not.and" | "not.or") => self.tree(name, 0)?,
-                column => self.comparison(column, &[','])?,
+                name @ ("and" | "or" | "not.and" | "not.or") => self.parse_tree(name, 0)?,
+                column => self.parse_comparison(column, &[','])?,
             });
-            if !self.takes(',') {
+            if !self.consume(',') {
                 break;
             }
         }
@@ -166,21 +166,25 @@ impl<'t> ConditionReader<'t> {
     }
 
     /// Parses `(a.eq.1,or(..))` after `and`, `or`, `not.and` or `not.or`.
-    fn tree(&mut self, operator: &str, depth: usize) -> Result<RowCondition, QuerySyntaxError> {
+    fn parse_tree(
+        &mut self,
+        operator: &str,
+        depth: usize,
+    ) -> Result<RowCondition, QuerySyntaxError> {
         let list = self.rest;
         if depth == DEPTH_MAX {
             return Err(QuerySyntaxError::new(list, format!("at most {DEPTH_MAX} nested lists")));
         }
-        if !self.takes('(') {
+        if !self.consume('(') {
             return Err(QuerySyntaxError::new(list, "a list, such as `(a.eq.1,b.eq.2)`"));
         }
         let mut items = Vec::new();
-        while !(items.is_empty() && self.takes(')')) {
-            items.push(self.item(depth)?);
-            if self.takes(')') {
+        while !(items.is_empty() && self.consume(')')) {
+            items.push(self.parse_item(depth)?);
+            if self.consume(')') {
                 break;
             }
-            if !self.takes(',') {
+            if !self.consume(',') {
                 return Err(QuerySyntaxError::new(list, "a closing parenthesis"));
             }
         }
@@ -191,22 +195,22 @@ impl<'t> ConditionReader<'t> {
         Ok(if negated { RowCondition::Not(Box::new(tree)) } else { tree })
     }
 
-    fn item(&mut self, depth: usize) -> Result<RowCondition, QuerySyntaxError> {
+    fn parse_item(&mut self, depth: usize) -> Result<RowCondition, QuerySyntaxError> {
         let text = self.rest.trim_start();
         for operator in ["and", "or", "not.and", "not.or"] {
             if let Some(list) = text.strip_prefix(operator).filter(|list| list.starts_with('(')) {
                 self.rest = list;
-                return self.tree(operator, depth + 1);
+                return self.parse_tree(operator, depth + 1);
             }
         }
         let (column, comparison) = scan::split_name(text, '.', &[',', ')'])
             .ok_or_else(|| QuerySyntaxError::new(text, FORM))?;
         self.rest = comparison;
-        self.comparison(column, &[',', ')'])
+        self.parse_comparison(column, &[',', ')'])
     }
 
     /// Parses a comparison such as `not.eq.5`. Its value extends to one of `ends`.
-    fn comparison(
+    fn parse_comparison(
         &mut self,
         column: &str,
         ends: &[char],
@@ -221,7 +225,7 @@ impl<'t> ConditionReader<'t> {
         let (comparison, rest) =
             text.split_at(value + scan::value_len(&text[value..], ends, self.nested));
         self.rest = rest;
-        RowCondition::comparison(&path(column)?, comparison.trim_end(), true)
+        RowCondition::parse_comparison(&path(column)?, comparison.trim_end(), true)
     }
 }
 

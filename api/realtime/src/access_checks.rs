@@ -41,8 +41,11 @@ async fn run(connections: ConnectionRegistry) {
                 (entry.has_joined.swap(false, Ordering::Relaxed) || has_moved) && entry.may_change()
             }
         };
-        entries.iter().filter(is_old).for_each(|entry| entry.order(ConnectionCommand::Follow));
-        let callers = callers(&entries);
+        entries
+            .iter()
+            .filter(is_old)
+            .for_each(|entry| entry.send_command(ConnectionCommand::Follow));
+        let callers = collect_callers(&entries);
         // A partitioned node cannot know which sessions were revoked.
         let user = callers.iter().map(|(_, caller)| caller).find(|caller| !caller.is_service());
         if let Some(user) = user
@@ -50,20 +53,20 @@ async fn run(connections: ConnectionRegistry) {
         {
             callers.into_iter().filter(|(_, caller)| !caller.is_service()).for_each(
                 |(whose, _)| {
-                    tell(whose, Err(problem.clone()));
+                    send_renewal(whose, Err(problem.clone()));
                 },
             );
             continue;
         }
         let (over, callers): (Vec<_>, Vec<_>) =
             callers.into_iter().partition(|(_, caller)| caller.has_expired());
-        over.into_iter().for_each(|(whose, _)| tell(whose, Err(expired_token())));
+        over.into_iter().for_each(|(whose, _)| send_renewal(whose, Err(expired_token())));
         let Ok(mark) = callers_version(state) else { continue };
         if callers_at != Some(mark)
             && let Ok(changed) = refresh_callers(state, callers).await
         {
             callers_at = Some(mark);
-            changed.into_iter().for_each(|(whose, caller)| tell(whose, caller));
+            changed.into_iter().for_each(|(whose, caller)| send_renewal(whose, caller));
         }
     }
 }
@@ -73,7 +76,7 @@ pub(super) fn expired_token() -> Problem {
     Problem::new(Code::Unauthorized, "the access token has expired: refresh the session")
 }
 
-fn callers(entries: &[Arc<ConnectionEntry>]) -> Vec<(CallerSlot, Caller)> {
+fn collect_callers(entries: &[Arc<ConnectionEntry>]) -> Vec<(CallerSlot, Caller)> {
     let of = |entry: &Arc<ConnectionEntry>| {
         let entry = entry.clone();
         entry
@@ -85,6 +88,6 @@ fn callers(entries: &[Arc<ConnectionEntry>]) -> Vec<(CallerSlot, Caller)> {
     entries.iter().flat_map(of).collect()
 }
 
-fn tell((entry, topic): CallerSlot, caller: Result<Caller, Problem>) {
-    entry.order(ConnectionCommand::Renew { topic, caller });
+fn send_renewal((entry, topic): CallerSlot, caller: Result<Caller, Problem>) {
+    entry.send_command(ConnectionCommand::Renew { topic, caller });
 }

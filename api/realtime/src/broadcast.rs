@@ -64,7 +64,7 @@ pub(super) async fn messages(
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    let caller = sender(&state, caller, &parts).await?;
+    let caller = identify_sender(&state, caller, &parts).await?;
     let body = body::read_body(&state, &parts.headers, body, REQUEST_BYTES_MAX).await?;
     if has_more_items(&body.bytes, Some("messages"), REQUEST_MESSAGES_MAX) {
         let detail = format!(
@@ -85,7 +85,7 @@ pub(super) async fn messages(
     let mut allowed = Vec::with_capacity(messages.len());
     for BroadcastMessage { topic, event, payload, private, persist } in messages {
         let channel = ChannelId { topic, private };
-        check(&state, &caller, &channel, &event).await?;
+        check_can_send(&state, &caller, &channel, &event).await?;
         if wants_to_persist(&persist) && !hub.is_persistent(&channel) {
             return Err(not_kept(&channel.topic));
         }
@@ -94,7 +94,7 @@ pub(super) async fn messages(
     for (channel, event, payload) in allowed {
         hub.broadcast(&channel, &event, MessagePayload::Json(payload)).await?;
     }
-    Ok(sent())
+    Ok(accepted_response())
 }
 
 /// Broadcasts a message to a channel. The request body is the payload, as JSON or
@@ -123,8 +123,8 @@ pub(super) async fn event(
     let persists =
         params.take_bool("persist")?.unwrap_or(false) || params.take("persist[ttl]").is_some();
     let channel = ChannelId { topic, private };
-    let caller = sender(&state, caller, &parts).await?;
-    check(&state, &caller, &channel, &event).await?;
+    let caller = identify_sender(&state, caller, &parts).await?;
+    check_can_send(&state, &caller, &channel, &event).await?;
     if persists && !hub.is_persistent(&channel) {
         return Err(not_kept(&channel.topic));
     }
@@ -144,12 +144,16 @@ pub(super) async fn event(
         }
     };
     hub.broadcast(&channel, &event, payload).await?;
-    Ok(sent())
+    Ok(accepted_response())
 }
 
 /// Identifies the sender. Some clients reuse their WebSocket query parameters, so `apikey` is
 /// accepted from the URL if no header has a credential.
-async fn sender(state: &ApiState, caller: Caller, parts: &Parts) -> Result<Caller, Problem> {
+async fn identify_sender(
+    state: &ApiState,
+    caller: Caller,
+    parts: &Parts,
+) -> Result<Caller, Problem> {
     if !caller.is_anonymous() || secret(&parts.headers)?.is_some() {
         return Ok(caller);
     }
@@ -162,7 +166,7 @@ async fn sender(state: &ApiState, caller: Caller, parts: &Parts) -> Result<Calle
 }
 
 /// Checks that the caller can send this message.
-async fn check(
+async fn check_can_send(
     state: &ApiState,
     caller: &Caller,
     channel: &ChannelId,
@@ -185,7 +189,7 @@ fn text(payload: Box<RawValue>) -> Bytes {
     String::from(Box::<str>::from(payload)).into()
 }
 
-fn sent() -> Response {
+fn accepted_response() -> Response {
     let mut answer = Response::default();
     *answer.status_mut() = StatusCode::ACCEPTED;
     answer

@@ -65,7 +65,7 @@ impl ChangeSubscription {
         caller: &Caller,
         woken: &Arc<Notify>,
     ) -> Result<(), Problem> {
-        self.pass();
+        self.advance();
         self.follow(state, caller, Some(self.since), woken).await
     }
 
@@ -104,7 +104,7 @@ impl ChangeSubscription {
     }
 
     /// Advances past revisions that have no events for this subscription.
-    pub(super) fn pass(&mut self) {
+    pub(super) fn advance(&mut self) {
         if let Some(follower) = &mut self.follower {
             self.since = follower.advance();
         }
@@ -152,7 +152,7 @@ impl ChangeSubscription {
             Ok(None) => Ok(None),
             Ok(Some(taken)) => {
                 self.since = taken.revision;
-                Ok(Some((self.shown(&taken, now_ms), taken.more)))
+                Ok(Some((self.render_events(&taken, now_ms), taken.more)))
             }
             Err(problem) => {
                 self.follower = None;
@@ -163,7 +163,7 @@ impl ChangeSubscription {
 
     /// Serializes the subscribed events in `taken`. An event that is identical for several bindings
     /// is sent once.
-    fn shown(&self, taken: &EventBatch, now_ms: u64) -> Vec<BindingChange> {
+    fn render_events(&self, taken: &EventBatch, now_ms: u64) -> Vec<BindingChange> {
         let mut shown: Vec<BindingChange> = Vec::with_capacity(taken.events.len());
         let mut last = None;
         for (place, event) in &taken.events {
@@ -234,7 +234,7 @@ fn render(event: &GroupEvent, columns: Option<&[String]>, now_ms: u64) -> Bytes 
     for (name, document) in [(r#","record":"#, record), (r#","old_record":"#, old_record)] {
         if let Some(document) = document {
             out.extend_from_slice(name.as_bytes());
-            row(document, &event.change.id, &event.types, columns).write(&mut out);
+            project_row(document, &event.change.id, &event.types, columns).write(&mut out);
         }
     }
     let (revision, position) = event.place();
@@ -247,7 +247,7 @@ fn render(event: &GroupEvent, columns: Option<&[String]>, now_ms: u64) -> Bytes 
 /// Projects a document to the selected columns, with null for missing ones. System fields are
 /// included only if selected. The ID is always included, and is the only column if there is no
 /// document.
-fn row(
+fn project_row(
     document: Option<Value>,
     id: &str,
     types: &TableSchema,
@@ -284,7 +284,8 @@ mod tests {
         let shown = |document: Option<&Value>, columns: Option<&[&str]>| {
             let columns = columns
                 .map(|columns| columns.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
-            let row = row(document.cloned(), "a", &TableSchema::default(), columns.as_deref());
+            let row =
+                project_row(document.cloned(), "a", &TableSchema::default(), columns.as_deref());
             String::from_utf8(row.to_bytes()).unwrap()
         };
         assert_eq!(shown(Some(&document), None), r#"{"id":"a","n":1.5,"t":"x"}"#);

@@ -121,7 +121,7 @@ impl JoinPayload {
     }
 
     /// Whether the client receives its own messages.
-    pub(super) fn hears_itself(&self) -> bool {
+    pub(super) fn receives_own_messages(&self) -> bool {
         self.config.broadcast.own
     }
 
@@ -287,7 +287,7 @@ mod tests {
         assert_eq!(join.token(), Some("t"));
         assert!(
             join.acknowledges()
-                && !join.hears_itself()
+                && !join.receives_own_messages()
                 && !join.shows_presence()
                 && !join.is_private()
         );

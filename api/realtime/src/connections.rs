@@ -153,15 +153,15 @@ impl ConnectionControl for RegistryControl {
         let mut all = ConnectionRegistry(shared).all();
         // IDs start with their creation time.
         all.sort_by(|a, b| a.id.cmp(&b.id));
-        all.iter().map(|entry| entry.show()).collect()
+        all.iter().map(|entry| entry.to_json()).collect()
     }
 
     fn disconnect(&self, id: &str) -> bool {
-        self.order(id, |_| Some(ConnectionCommand::Disconnect))
+        self.send_command(id, |_| Some(ConnectionCommand::Disconnect))
     }
 
     fn send(&self, id: &str, topic: Option<&str>, event: &str, payload: Value) -> bool {
-        self.order(id, |entry| {
+        self.send_command(id, |entry| {
             let has_joined = topic.is_none_or(|topic| {
                 entry.known.lock().channels.iter().any(|one| one.name() == topic)
             });
@@ -177,7 +177,7 @@ impl ConnectionControl for RegistryControl {
 impl RegistryControl {
     /// Sends a command to a connection. Returns false if it does not exist or the command does not
     /// apply.
-    fn order(
+    fn send_command(
         &self,
         id: &str,
         order: impl FnOnce(&ConnectionEntry) -> Option<ConnectionCommand>,
@@ -186,7 +186,7 @@ impl RegistryControl {
         let order = entry.as_ref().and_then(|entry| order(entry));
         match (entry, order) {
             (Some(entry), Some(order)) => {
-                entry.order(order);
+                entry.send_command(order);
                 true
             }
             _ => false,
@@ -202,12 +202,12 @@ impl ChannelEntry {
 }
 
 impl ConnectionEntry {
-    pub(super) fn order(&self, order: ConnectionCommand) {
+    pub(super) fn send_command(&self, order: ConnectionCommand) {
         self.orders.lock().push(order);
         self.woken.notify_one();
     }
 
-    pub(super) fn orders(&self) -> Vec<ConnectionCommand> {
+    pub(super) fn take_commands(&self) -> Vec<ConnectionCommand> {
         std::mem::take(&mut *self.orders.lock())
     }
 
@@ -250,7 +250,7 @@ impl ConnectionEntry {
         self.known.lock().channels.retain(|channel| channel.topic != topic);
     }
 
-    fn show(&self) -> Value {
+    fn to_json(&self) -> Value {
         let known = self.known.lock();
         let caller = known.shown_caller();
         let time = |ms: u64| {

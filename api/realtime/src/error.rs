@@ -11,11 +11,11 @@ use aerodb_api_http::error::Problem;
 pub(super) async fn format_errors(request: Request, next: Next) -> Response {
     let mut answer = next.run(request).await;
     if let Some(problem) = answer.extensions_mut().remove::<Problem>() {
-        answer.extensions_mut().insert(problem.in_form(shown));
+        answer.extensions_mut().insert(problem.in_form(render_error));
     }
     answer
 }
 
-fn shown(problem: &Problem) -> Value {
+fn render_error(problem: &Problem) -> Value {
     json!({ "code": problem.code().name(), "message": problem.detail() })
 }

@@ -31,15 +31,15 @@ pub(super) async fn join(
     connection: &mut WebSocketConnection,
     received: ClientMessage,
 ) -> Result<(), SocketClose> {
-    match begin(connection, &received).await {
+    match open_channel(connection, &received).await {
         Ok((channel, awaits_replication)) => {
             connection.open.connections.count(|metrics| metrics.joined.inc());
             let (topic, name) = (channel.topic.clone(), channel.id.topic.clone());
-            answer(connection, &received, channel).await?;
+            confirm_join(connection, &received, channel).await?;
             if awaits_replication {
                 // There is no separate replication connection, so the channel is ready immediately.
                 let message = Ok("Replication connection established");
-                connection.system(&topic, &name, "system", message, None).await?;
+                connection.send_system_message(&topic, &name, "system", message, None).await?;
             }
             Ok(())
         }
@@ -48,13 +48,13 @@ pub(super) async fn join(
             if let Some(cause) = problem.cause() {
                 tracing::warn!(code = problem.code().name(), cause, "failed to join a channel");
             }
-            connection.refuse(&received, &reason(&problem)).await
+            connection.reply_with_error(&received, &reason(&problem)).await
         }
     }
 }
 
 /// Sets up the channel. Also returns whether the client expects a readiness message.
-async fn begin(
+async fn open_channel(
     connection: &mut WebSocketConnection,
     received: &ClientMessage,
 ) -> Result<(JoinedChannel, bool), Problem> {
@@ -111,7 +111,7 @@ async fn begin(
         }
     };
     let options = JoinOptions {
-        own: join.hears_itself(),
+        own: join.receives_own_messages(),
         presence: join.shows_presence(),
         replay: join.replay(),
     };
@@ -132,7 +132,7 @@ async fn begin(
     Ok((channel, join.awaits_replication()))
 }
 
-async fn answer(
+async fn confirm_join(
     connection: &mut WebSocketConnection,
     received: &ClientMessage,
     mut channel: JoinedChannel,
@@ -142,19 +142,24 @@ async fn answer(
     let (topic, name, follows) =
         (channel.topic.clone(), channel.id.topic.clone(), channel.changes.is_some());
     let revision = channel.unreported_revision();
-    connection.open.entry.join(listed(&channel, connection.open.connections.state().now_ms()));
+    connection
+        .open
+        .entry
+        .join(build_channel_entry(&channel, connection.open.connections.state().now_ms()));
     connection.open.entry.has_joined.store(true, Ordering::Relaxed);
     connection.channels.push(channel);
     connection.reply(received, &response).await?;
     if follows {
         let message = Ok("Subscribed to PostgreSQL");
-        return connection.system(&topic, &name, "postgres_changes", message, revision).await;
+        return connection
+            .send_system_message(&topic, &name, "postgres_changes", message, revision)
+            .await;
     }
     Ok(())
 }
 
 /// Builds the channel's entry in the connection registry.
-pub(super) fn listed(channel: &JoinedChannel, now_ms: u64) -> ChannelEntry {
+pub(super) fn build_channel_entry(channel: &JoinedChannel, now_ms: u64) -> ChannelEntry {
     ChannelEntry {
         topic: channel.topic.clone(),
         private: channel.id.private,

@@ -71,7 +71,7 @@ impl ChannelRights {
         let rights = Self::of(state, caller, channel).await?;
         if [MessageKind::Broadcast, MessageKind::Presence]
             .into_iter()
-            .any(|extension| rights.hears(channel, None, extension))
+            .any(|extension| rights.can_receive(channel, None, extension))
         {
             return Ok(rights);
         }
@@ -83,7 +83,7 @@ impl ChannelRights {
     }
 
     /// Whether the caller can receive this event.
-    pub(super) fn hears(
+    pub(super) fn can_receive(
         &self,
         channel: &ChannelId,
         event: Option<&str>,

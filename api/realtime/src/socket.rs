@@ -161,7 +161,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RealtimeSocket<S> {
         loop {
             let part = rest.split_to(rest.len().min(PART_BYTES_MAX));
             let frame = Frame::message(part, OpCode::Data(kind), rest.is_empty());
-            self.written(|stream, context| stream.poll_ready_unpin(context)).await?;
+            self.complete_write(|stream, context| stream.poll_ready_unpin(context)).await?;
             self.stream.start_send_unpin(Message::Frame(frame))?;
             if rest.is_empty() {
                 return Ok(());
@@ -171,12 +171,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RealtimeSocket<S> {
     }
 
     pub(super) async fn flush(&mut self) -> Result<(), SocketClose> {
-        self.written(|stream, context| stream.poll_flush_unpin(context)).await
+        self.complete_write(|stream, context| stream.poll_flush_unpin(context)).await
     }
 
     /// Polls `write` to completion. While it is blocked, incoming messages are still read, so that
     /// a slow client stays connected and only an inactive one times out.
-    async fn written(
+    async fn complete_write(
         &mut self,
         mut write: impl FnMut(&mut WebSocketStream<S>, &mut Context<'_>) -> Poll<Result<(), Error>>,
     ) -> Result<(), SocketClose> {

@@ -30,8 +30,8 @@ pub(crate) async fn list(
     Extension(hub): Extension<ChannelHub>,
     uri: Uri,
 ) -> Result<Response, Problem> {
-    let (connections, unanswered, limit) = all(&hub, uri.query()).await?;
-    shown(connections, &unanswered, limit)
+    let (connections, unanswered, limit) = list_connections(&hub, uri.query()).await?;
+    build_list_response(connections, &unanswered, limit)
 }
 
 /// Lists subscriptions to database changes, with one item per connection and channel.
@@ -48,7 +48,7 @@ pub(crate) async fn subscriptions(
     Extension(hub): Extension<ChannelHub>,
     uri: Uri,
 ) -> Result<Response, Problem> {
-    let (connections, unanswered, limit) = all(&hub, uri.query()).await?;
+    let (connections, unanswered, limit) = list_connections(&hub, uri.query()).await?;
     let mut subscriptions = Vec::new();
     for connection in connections {
         for channel in connection["channels"].as_array().into_iter().flatten() {
@@ -61,7 +61,7 @@ pub(crate) async fn subscriptions(
             subscriptions.push(subscription);
         }
     }
-    shown(subscriptions, &unanswered, limit)
+    build_list_response(subscriptions, &unanswered, limit)
 }
 
 /// Closes a client connection. Most clients reconnect automatically.
@@ -74,7 +74,7 @@ pub(crate) async fn close(
     Extension(hub): Extension<ChannelHub>,
     Path(connection): Path<String>,
 ) -> Result<Response, Problem> {
-    reach(&hub, ConnectionAction { connection, message: None }).await
+    perform_action(&hub, ConnectionAction { connection, message: None }).await
 }
 
 /// Sends a message to one client. The request body is the message payload.
@@ -101,19 +101,19 @@ pub(crate) async fn send(
     let body = body::read_body(&state, &parts.headers, body, PAYLOAD_BYTES_MAX).await?;
     let payload = serde_json::from_slice(&body.bytes)
         .map_err(|error| Problem::new(Code::InvalidJson, error.to_string()))?;
-    reach(
+    perform_action(
         &hub,
         ConnectionAction { connection, message: Some(DirectMessage { topic, event, payload }) },
     )
     .await
 }
 
-async fn reach(hub: &ChannelHub, reach: ConnectionAction) -> Result<Response, Problem> {
+async fn perform_action(hub: &ChannelHub, reach: ConnectionAction) -> Result<Response, Problem> {
     let detail = format!(
         "connection {:?} was not found on any reachable node, or has not joined the channel",
         reach.connection
     );
-    match hub.reach(reach).await {
+    match hub.act_on_connection(reach).await {
         true => {
             let mut answer = Response::default();
             *answer.status_mut() = StatusCode::NO_CONTENT;
@@ -125,7 +125,7 @@ async fn reach(hub: &ChannelHub, reach: ConnectionAction) -> Result<Response, Pr
 
 /// Returns the connections of all responding nodes, the nodes that did not respond, and the
 /// requested limit.
-async fn all(
+async fn list_connections(
     hub: &ChannelHub,
     query: Option<&str>,
 ) -> Result<(Vec<Value>, Vec<u64>, u64), Problem> {
@@ -134,7 +134,7 @@ async fn all(
     let (users, topic) = (params.take("user"), params.take("topic"));
     params.finish()?;
     let users: Option<Vec<&str>> = users.as_ref().map(|ids| ids.split(',').collect());
-    let (answers, unanswered) = hub.show(OperatorQuery::Connections).await;
+    let (answers, unanswered) = hub.query_nodes(OperatorQuery::Connections).await;
     let mut connections = Vec::new();
     for (node, answer) in answers {
         let Value::Array(items) = answer else { continue };
@@ -162,7 +162,11 @@ fn is_wanted(connection: &Value, users: Option<&[&str]>, topic: Option<&str>) ->
         && topic.is_none_or(|topic| channels.iter().any(|channel| channel["topic"] == topic))
 }
 
-fn shown(mut items: Vec<Value>, unanswered: &[u64], limit: u64) -> Result<Response, Problem> {
+fn build_list_response(
+    mut items: Vec<Value>,
+    unanswered: &[u64],
+    limit: u64,
+) -> Result<Response, Problem> {
     let count = items.len();
     items.truncate(usize::try_from(limit).unwrap_or(1));
     serialized(StatusCode::OK, &json!({ "items": items, "count": count, "unanswered": unanswered }))

@@ -43,7 +43,7 @@ pub(super) async fn channels(
     let (part, limit) =
         (params.take("topic").unwrap_or_default(), params.take_number("limit", 1, ITEMS_MAX)?);
     params.finish()?;
-    let (answers, unanswered) = hub.show(OperatorQuery::Channels).await;
+    let (answers, unanswered) = hub.query_nodes(OperatorQuery::Channels).await;
     let mut channels: BTreeMap<(String, bool), Value> = BTreeMap::new();
     for (node, answer) in answers {
         for channel in answer.as_array().into_iter().flatten() {
@@ -101,7 +101,7 @@ pub(super) async fn stats(
     request: Request,
 ) -> Result<Response, Problem> {
     QueryParams::parse(request.uri().query())?.finish()?;
-    let (nodes, unanswered) = hub.show(OperatorQuery::Stats).await;
+    let (nodes, unanswered) = hub.query_nodes(OperatorQuery::Stats).await;
     let mut total: BTreeMap<&str, u64> = BTreeMap::new();
     for (name, value) in nodes.values().filter_map(Value::as_object).flatten() {
         *total.entry(name.as_str()).or_default() += value.as_u64().unwrap_or(0);

@@ -13,33 +13,35 @@ use crate::socket::SocketClose;
 
 impl WebSocketConnection {
     /// Sends a channel event and a batch of those queued after it.
-    pub(super) async fn hear(
+    pub(super) async fn send_channel_events(
         &mut self,
         heard: Option<Arc<ChannelEvent>>,
     ) -> Result<(), SocketClose> {
         let mut next = heard;
         for _ in 0..MESSAGES_TOGETHER_MAX {
             let Some(heard) = next else { break };
-            self.tell(&heard).await?;
+            self.send_channel_event(&heard).await?;
             next = self.heard.try_next();
         }
         match next {
-            Some(heard) => self.tell(&heard).await,
+            Some(heard) => self.send_channel_event(&heard).await,
             None => Ok(()),
         }
     }
 
-    async fn tell(&mut self, heard: &ChannelEvent) -> Result<(), SocketClose> {
+    async fn send_channel_event(&mut self, heard: &ChannelEvent) -> Result<(), SocketClose> {
         let Some(at) = self.channels.iter().position(|channel| channel.id == heard.channel) else {
             return Ok(());
         };
         let (version, channel) = (self.version, &self.channels[at]);
         let is_for_it = match &heard.event {
-            ChannelEventKind::Broadcast(broadcast) => {
-                channel.rights.hears(&channel.id, Some(&broadcast.event), MessageKind::Broadcast)
-            }
+            ChannelEventKind::Broadcast(broadcast) => channel.rights.can_receive(
+                &channel.id,
+                Some(&broadcast.event),
+                MessageKind::Broadcast,
+            ),
             ChannelEventKind::PresenceState(_) | ChannelEventKind::PresenceDiff(_) => {
-                channel.rights.hears(&channel.id, None, MessageKind::Presence)
+                channel.rights.can_receive(&channel.id, None, MessageKind::Presence)
             }
             ChannelEventKind::Missed(_) | ChannelEventKind::CaughtUp(_) => true,
         };
@@ -55,9 +57,9 @@ impl WebSocketConnection {
                 // Version 1.0.0 has no binary messages.
                 if version == ProtocolVersion::Two {
                     let topic = &self.channels[at].topic;
-                    let meta = kept.as_ref().map(meta).unwrap_or_default();
+                    let meta = kept.as_ref().map(encode_position).unwrap_or_default();
                     let frame = heard.frame(2, |_| binary_broadcast(topic, event, &meta, bytes));
-                    self.sent();
+                    self.count_sent_message();
                     self.socket.binary(frame).await?;
                 }
                 Ok(())
@@ -67,13 +69,13 @@ impl WebSocketConnection {
                     "{count} messages were dropped because the client is reading too slowly"
                 );
                 let (topic, name) = (self.channels[at].topic.clone(), heard.channel.topic.clone());
-                self.system(&topic, &name, "broadcast", Err(&problem), None).await
+                self.send_system_message(&topic, &name, "broadcast", Err(&problem), None).await
             }
             ChannelEventKind::CaughtUp(revision) => {
                 if let Some(progress) = &mut self.channels[at].progress {
                     progress.messages = Some(*revision);
                 }
-                self.tell_progress(at).await
+                self.report_progress(at).await
             }
             ChannelEventKind::Broadcast(_)
             | ChannelEventKind::PresenceState(_)
@@ -81,7 +83,7 @@ impl WebSocketConnection {
                 let topic = &self.channels[at].topic;
                 let form = if version == ProtocolVersion::One { 0 } else { 1 };
                 let frame = heard.frame(form, |heard| encode(heard, topic, version));
-                self.sent();
+                self.count_sent_message();
                 self.socket.text(frame).await?;
                 let channel = &self.channels[at];
                 if channel.progress.is_some()
@@ -104,8 +106,10 @@ fn encode(heard: &ChannelEvent, topic: &str, version: ProtocolVersion) -> Bytes 
         ChannelEventKind::PresenceState(state) => ("presence_state", json(state)),
         ChannelEventKind::PresenceDiff(diff) => ("presence_diff", json(diff)),
         ChannelEventKind::Broadcast(ChannelMessage { event, payload, log_position: kept }) => {
-            let meta =
-                kept.as_ref().map(|kept| format!(r#","meta":{}"#, meta(kept))).unwrap_or_default();
+            let meta = kept
+                .as_ref()
+                .map(|kept| format!(r#","meta":{}"#, encode_position(kept)))
+                .unwrap_or_default();
             let payload = json(payload.bytes());
             (
                 "broadcast",
@@ -123,7 +127,7 @@ fn encode(heard: &ChannelEvent, topic: &str, version: ProtocolVersion) -> Bytes 
 }
 
 /// Serializes the position of a persistent message.
-fn meta(kept: &MessagePosition) -> String {
+fn encode_position(kept: &MessagePosition) -> String {
     format!(
         r#"{{"id":{},"revision":{},"replayed":{}}}"#,
         quoted(&kept.id),

@@ -11,7 +11,10 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_http::error::Problem;
 
 impl WebSocketConnection {
-    pub(super) async fn obey(&mut self, order: ConnectionCommand) -> Result<(), SocketClose> {
+    pub(super) async fn handle_command(
+        &mut self,
+        order: ConnectionCommand,
+    ) -> Result<(), SocketClose> {
         match order {
             ConnectionCommand::Disconnect => {
                 Err(SocketClose::Closed(1008, "the connection was closed by an admin"))
@@ -58,9 +61,9 @@ impl WebSocketConnection {
                 match self.channels.iter().position(|channel| channel.topic == topic) {
                     Some(at) => {
                         let is_other = caller.is_ok();
-                        self.renew(at, caller).await?;
+                        self.reauthorize_channel(at, caller).await?;
                         // The caller's access may have changed with the user's document.
-                        if is_other { self.follow(at).await } else { Ok(()) }
+                        if is_other { self.resubscribe(at).await } else { Ok(()) }
                     }
                     None => Ok(()),
                 }
@@ -69,9 +72,9 @@ impl WebSocketConnection {
                 for at in (0..self.channels.len()).rev() {
                     if self.channels[at].id.private {
                         let caller = self.channels[at].caller.clone();
-                        self.renew(at, Ok(caller)).await?;
+                        self.reauthorize_channel(at, Ok(caller)).await?;
                     }
-                    self.follow(at).await?;
+                    self.resubscribe(at).await?;
                 }
                 Ok(())
             }
@@ -79,7 +82,7 @@ impl WebSocketConnection {
     }
 
     /// Re-authorizes a channel after its caller has changed, and closes it if that fails.
-    pub(super) async fn renew(
+    pub(super) async fn reauthorize_channel(
         &mut self,
         at: usize,
         caller: Result<Caller, Problem>,
@@ -94,21 +97,22 @@ impl WebSocketConnection {
         };
         let (caller, rights) = match allowed {
             Ok(allowed) => allowed,
-            Err(problem) => return self.end(at, &problem).await,
+            Err(problem) => return self.close_channel(at, &problem).await,
         };
         let is_same = channel.caller.id() == caller.id() && channel.caller.role() == caller.role();
         (channel.caller, channel.rights) = (caller, rights);
-        self.open
-            .entry
-            .join(join::listed(&self.channels[at], self.open.connections.state().now_ms()));
+        self.open.entry.join(join::build_channel_entry(
+            &self.channels[at],
+            self.open.connections.state().now_ms(),
+        ));
         match is_same {
             true => Ok(()),
-            false => self.follow(at).await,
+            false => self.resubscribe(at).await,
         }
     }
 
     /// Closes a channel. The client rejoins unless it must sign in first.
-    async fn end(&mut self, at: usize, problem: &Problem) -> Result<(), SocketClose> {
+    async fn close_channel(&mut self, at: usize, problem: &Problem) -> Result<(), SocketClose> {
         let channel = self.channels.swap_remove(at);
         self.open.entry.leave(&channel.topic);
         let (topic, join_ref, name) =
@@ -116,7 +120,7 @@ impl WebSocketConnection {
         let is_over = !channel.caller.has_expired() && problem.code().status() < 500;
         drop(channel);
         let reason = reason(problem);
-        self.system(&topic, &name, "system", Err(&reason), None).await?;
+        self.send_system_message(&topic, &name, "system", Err(&reason), None).await?;
         let payload = format!(r#"{{"reason":{}}}"#, quoted(&reason));
         let event = if is_over { "phx_close" } else { "phx_error" };
         self.send(join_ref.as_deref(), join_ref.as_deref(), &topic, event, &[&payload]).await

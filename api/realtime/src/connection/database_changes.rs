@@ -19,7 +19,7 @@ pub(super) const COMPACTED: &str = "changes since the requested revision are no 
 
 impl WebSocketConnection {
     /// Subscribes to database changes again, because the caller's access has changed.
-    pub(super) async fn follow(&mut self, at: usize) -> Result<(), SocketClose> {
+    pub(super) async fn resubscribe(&mut self, at: usize) -> Result<(), SocketClose> {
         let (state, woken) = (self.open.connections.state(), &self.open.entry.woken);
         let Some(JoinedChannel { changes: Some(changes), caller, .. }) = self.channels.get_mut(at)
         else {
@@ -30,14 +30,14 @@ impl WebSocketConnection {
             Ok(()) => Ok(()),
             // The client was already notified.
             Err(problem) if was_waiting && problem.code().status() < 500 => Ok(()),
-            Err(problem) => self.interrupted(at, &problem).await,
+            Err(problem) => self.handle_interruption(at, &problem).await,
         }
     }
 
     /// Sends the next database changes of a channel.
     pub(super) async fn send_changes(&mut self, at: usize) -> Result<(), SocketClose> {
         if self.channels[at].changes.as_ref().is_some_and(ChangeSubscription::is_outdated) {
-            self.follow(at).await?;
+            self.resubscribe(at).await?;
         }
         let now_ms = self.open.connections.state().now_ms();
         let Some(JoinedChannel { changes: Some(changes), topic, .. }) = self.channels.get_mut(at)
@@ -47,14 +47,14 @@ impl WebSocketConnection {
         let (taken, more) = match changes.take(now_ms) {
             Ok(None) => return Ok(()),
             Ok(Some(taken)) => taken,
-            Err(problem) => return self.interrupted(at, &problem).await,
+            Err(problem) => return self.handle_interruption(at, &problem).await,
         };
         let (topic, count) = (topic.clone(), taken.len());
         let (mut unsaid, mut last) = (0, 0);
         for change in taken {
             if unsaid > PROGRESS_BYTES && change.revision > last {
                 unsaid = 0;
-                self.tell_part(at, last).await?;
+                self.report_partial_progress(at, last).await?;
             }
             (unsaid, last) = (unsaid + change.data.len(), change.revision);
             // Documents are JSON, so this is valid UTF-8.
@@ -67,12 +67,16 @@ impl WebSocketConnection {
             // Yield to other work before sending more.
             self.open.entry.woken.notify_one();
         }
-        if count > 0 { self.tell_progress(at).await } else { Ok(()) }
+        if count > 0 { self.report_progress(at).await } else { Ok(()) }
     }
 
     /// Reports progress up to `revision` in the middle of a batch of changes, if the client can
     /// resume.
-    async fn tell_part(&mut self, at: usize, revision: u64) -> Result<(), SocketClose> {
+    async fn report_partial_progress(
+        &mut self,
+        at: usize,
+        revision: u64,
+    ) -> Result<(), SocketClose> {
         let channel = &mut self.channels[at];
         let Some(progress) = channel.progress.as_mut().filter(|_| !channel.member.is_persistent())
         else {
@@ -80,12 +84,17 @@ impl WebSocketConnection {
         };
         progress.told = revision;
         let (topic, name) = (channel.topic.clone(), channel.id.topic.clone());
-        self.system(&topic, &name, "postgres_changes", Ok(COMPLETE), Some(revision)).await?;
+        self.send_system_message(&topic, &name, "postgres_changes", Ok(COMPLETE), Some(revision))
+            .await?;
         self.socket.flush().await
     }
 
     /// Handles an error in a database change subscription.
-    async fn interrupted(&mut self, at: usize, problem: &Problem) -> Result<(), SocketClose> {
+    async fn handle_interruption(
+        &mut self,
+        at: usize,
+        problem: &Problem,
+    ) -> Result<(), SocketClose> {
         let (state, woken) = (self.open.connections.state(), &self.open.entry.woken);
         let Some(JoinedChannel { changes: Some(changes), caller, topic, id, .. }) =
             self.channels.get_mut(at)
@@ -100,7 +109,13 @@ impl WebSocketConnection {
                 progress.told = revision;
             }
             return self
-                .system(&topic, &name, "postgres_changes", Ok(COMPACTED), Some(revision))
+                .send_system_message(
+                    &topic,
+                    &name,
+                    "postgres_changes",
+                    Ok(COMPACTED),
+                    Some(revision),
+                )
                 .await;
         }
         if let Some(cause) = problem.cause() {
@@ -115,18 +130,20 @@ impl WebSocketConnection {
             let (entry, order) = (self.open.entry.clone(), ConnectionCommand::Follow);
             panics::spawn(async move {
                 sleep(RETRY).await;
-                entry.order(order);
+                entry.send_command(order);
             });
             return Ok(());
         }
-        self.system(&topic, &name, "postgres_changes", Err(&reason(problem)), None).await
+        self.send_system_message(&topic, &name, "postgres_changes", Err(&reason(problem)), None)
+            .await
     }
 
     /// Reports progress if the client requested it and it has advanced.
-    pub(super) async fn tell_progress(&mut self, at: usize) -> Result<(), SocketClose> {
+    pub(super) async fn report_progress(&mut self, at: usize) -> Result<(), SocketClose> {
         let Some(channel) = self.channels.get_mut(at) else { return Ok(()) };
         let Some(revision) = channel.unreported_revision() else { return Ok(()) };
         let (topic, name) = (channel.topic.clone(), channel.id.topic.clone());
-        self.system(&topic, &name, "postgres_changes", Ok(COMPLETE), Some(revision)).await
+        self.send_system_message(&topic, &name, "postgres_changes", Ok(COMPLETE), Some(revision))
+            .await
     }
 }

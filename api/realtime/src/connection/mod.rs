@@ -85,8 +85,10 @@ impl WebSocketConnection {
             let done = match next {
                 ConnectionEvent::Received(Ok(message)) => Box::pin(self.receive(message)).await,
                 ConnectionEvent::Received(Err(ended)) => Err(ended),
-                ConnectionEvent::ChannelEvent(heard) => Box::pin(self.hear(heard)).await,
-                ConnectionEvent::Woken => Box::pin(self.wake()).await,
+                ConnectionEvent::ChannelEvent(heard) => {
+                    Box::pin(self.send_channel_events(heard)).await
+                }
+                ConnectionEvent::Woken => Box::pin(self.process_pending()).await,
                 ConnectionEvent::Tick => {
                     let ticked = Box::pin(self.tick()).await;
                     // Tick at the heartbeat deadline if it comes first, so that timeouts are
@@ -117,7 +119,7 @@ impl WebSocketConnection {
         self.open.entry.received.fetch_add(1, Ordering::Relaxed);
         self.open.connections.count(|metrics| metrics.received.inc());
         match received {
-            Ok(received) => self.answer(received).await,
+            Ok(received) => self.dispatch_message(received).await,
             Err(problem) => {
                 let payload =
                     format!(r#"{{"status":"error","response":{{"reason":{}}}}}"#, quoted(&problem));
@@ -127,9 +129,9 @@ impl WebSocketConnection {
     }
 
     /// Processes pending commands and database changes.
-    async fn wake(&mut self) -> Result<(), SocketClose> {
-        for order in self.open.entry.orders() {
-            self.obey(order).await?;
+    async fn process_pending(&mut self) -> Result<(), SocketClose> {
+        for order in self.open.entry.take_commands() {
+            self.handle_command(order).await?;
         }
         for at in 0..self.channels.len() {
             self.send_changes(at).await?;
@@ -143,10 +145,10 @@ impl WebSocketConnection {
         }
         for at in 0..self.channels.len() {
             let channel = &mut self.channels[at];
-            channel.changes.iter_mut().for_each(ChangeSubscription::pass);
+            channel.changes.iter_mut().for_each(ChangeSubscription::advance);
             if channel.progress.is_some() {
                 channel.member.mark();
-                self.tell_progress(at).await?;
+                self.report_progress(at).await?;
             }
         }
         Ok(())

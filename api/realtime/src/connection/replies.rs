@@ -9,7 +9,7 @@ use crate::socket::SocketClose;
 
 impl WebSocketConnection {
     /// Sends a `system` message about the channel.
-    pub(crate) async fn system(
+    pub(crate) async fn send_system_message(
         &mut self,
         topic: &str,
         name: &str,
@@ -46,7 +46,7 @@ impl WebSocketConnection {
     }
 
     /// Sends an error reply. The socket stays open.
-    pub(crate) async fn refuse(
+    pub(crate) async fn reply_with_error(
         &mut self,
         to: &ClientMessage,
         reason: &str,
@@ -74,11 +74,11 @@ impl WebSocketConnection {
     ) -> Result<(), SocketClose> {
         let text =
             ServerMessage { join_ref, reference, topic, event, payload }.encode(self.version);
-        self.sent();
+        self.count_sent_message();
         self.socket.text(text.into()).await
     }
 
-    pub(super) fn sent(&self) {
+    pub(super) fn count_sent_message(&self) {
         self.open.entry.sent.fetch_add(1, Ordering::Relaxed);
         self.open.connections.count(|metrics| metrics.sent.inc());
     }

@@ -13,15 +13,21 @@ use aerodb_api_http::error::{Code, Problem};
 
 impl WebSocketConnection {
     /// Dispatches a client message.
-    pub(super) async fn answer(&mut self, received: ClientMessage) -> Result<(), SocketClose> {
+    pub(super) async fn dispatch_message(
+        &mut self,
+        received: ClientMessage,
+    ) -> Result<(), SocketClose> {
         if let MessageBody::Malformed(problem) = &received.payload {
             let problem = problem.clone();
-            return self.refuse(&received, &problem).await;
+            return self.reply_with_error(&received, &problem).await;
         }
         if received.topic == "phoenix" {
             return match received.event.as_str() {
                 "heartbeat" => self.reply(&received, "{}").await,
-                _ => self.refuse(&received, "the `phoenix` topic accepts only heartbeats").await,
+                _ => {
+                    self.reply_with_error(&received, "the `phoenix` topic accepts only heartbeats")
+                        .await
+                }
             };
         }
         if received.event == "phx_join" {
@@ -37,7 +43,10 @@ impl WebSocketConnection {
             return match received.event.as_str() {
                 // The client has already left.
                 "phx_leave" => self.reply(&received, "{}").await,
-                _ => self.refuse(&received, "unmatched topic: join the channel first").await,
+                _ => {
+                    self.reply_with_error(&received, "unmatched topic: join the channel first")
+                        .await
+                }
             };
         };
         match received.event.as_str() {
@@ -54,19 +63,19 @@ impl WebSocketConnection {
                 self.send(join_ref.as_deref(), join_ref.as_deref(), &topic, "phx_close", &["{}"])
                     .await
             }
-            "broadcast" => self.broadcast(at, received).await,
-            "presence" => self.presence(at, received).await,
+            "broadcast" => self.handle_broadcast(at, received).await,
+            "presence" => self.handle_presence(at, received).await,
             "access_token" => Box::pin(self.renew_token(at, received)).await,
             other => {
                 let problem = format!(
                     "unsupported channel event {other:?}: send custom events as a `broadcast`"
                 );
-                self.refuse(&received, &problem).await
+                self.reply_with_error(&received, &problem).await
             }
         }
     }
 
-    async fn broadcast(
+    async fn handle_broadcast(
         &mut self,
         at: usize,
         mut received: ClientMessage,
@@ -97,11 +106,15 @@ impl WebSocketConnection {
         match sent {
             Ok(()) if acknowledges => self.reply(&received, "{}").await,
             Ok(()) => Ok(()),
-            Err(problem) => self.refuse(&received, &reason(&problem)).await,
+            Err(problem) => self.reply_with_error(&received, &reason(&problem)).await,
         }
     }
 
-    async fn presence(&mut self, at: usize, received: ClientMessage) -> Result<(), SocketClose> {
+    async fn handle_presence(
+        &mut self,
+        at: usize,
+        received: ClientMessage,
+    ) -> Result<(), SocketClose> {
         let MessageBody::Json(payload) = &received.payload else { return Ok(()) };
         let channel = &self.channels[at];
         let event = payload["event"].as_str().unwrap_or_default().to_ascii_lowercase();
@@ -122,7 +135,7 @@ impl WebSocketConnection {
         };
         match done {
             Ok(()) => self.reply(&received, "{}").await,
-            Err(problem) => self.refuse(&received, &reason(&problem)).await,
+            Err(problem) => self.reply_with_error(&received, &reason(&problem)).await,
         }
     }
 
@@ -134,14 +147,14 @@ impl WebSocketConnection {
         let caller = join::caller(self.open.connections.state(), Some(token)).await;
         match caller {
             Ok(caller) => {
-                self.renew(at, Ok(caller)).await?;
+                self.reauthorize_channel(at, Ok(caller)).await?;
                 self.reply(&received, "{}").await
             }
             // The token cannot be verified without a leader, so leave the channel unchanged.
             Err(problem) if problem.code().status() == 503 => {
-                self.refuse(&received, &reason(&problem)).await
+                self.reply_with_error(&received, &reason(&problem)).await
             }
-            Err(problem) => self.renew(at, Err(problem)).await,
+            Err(problem) => self.reauthorize_channel(at, Err(problem)).await,
         }
     }
 }

@@ -58,7 +58,7 @@ impl ChannelListener {
 
     /// Reports dropped messages to the member if its queue has space. Returns false if the report
     /// is still pending.
-    fn tell_missed(&mut self, channel: &ChannelId) -> bool {
+    fn report_missed(&mut self, channel: &ChannelId) -> bool {
         if self.missed > 0 && self.queue.has_room() {
             let event = ChannelEventKind::Missed(std::mem::take(&mut self.missed));
             self.queue.offer(&Arc::new(ChannelEvent::new(channel.clone(), event)));
@@ -122,7 +122,7 @@ impl ChannelMembers {
         for (id, listener) in &mut *self.members.lock() {
             let is_wanted = listener.own || sender != Some(*id);
             // Report a gap before delivering later messages.
-            if is_wanted && !(listener.tell_missed(&self.id) && listener.queue.offer(heard)) {
+            if is_wanted && !(listener.report_missed(&self.id) && listener.queue.offer(heard)) {
                 listener.missed += 1;
                 missed += 1;
             }
@@ -132,7 +132,7 @@ impl ChannelMembers {
     }
 
     /// Sends a presence diff to the members that receive presence.
-    pub(super) fn tell_presence(&self, diff: impl FnOnce() -> Bytes) {
+    pub(super) fn send_presence_diff(&self, diff: impl FnOnce() -> Bytes) {
         let mut members = self.members.lock();
         let mut wanted = members
             .values_mut()
@@ -150,7 +150,7 @@ impl ChannelMembers {
     }
 
     /// Whether any member has missed events and has not been notified.
-    pub(super) fn lags(&self) -> bool {
+    pub(super) fn has_lagging_members(&self) -> bool {
         self.lags.load(Ordering::Relaxed)
     }
 
@@ -162,7 +162,7 @@ impl ChannelMembers {
         for listener in
             members.values_mut().filter(|listener| listener.missed > 0 || listener.needs_state)
         {
-            if listener.queue.has_room() && listener.tell_missed(&self.id) {
+            if listener.queue.has_room() && listener.report_missed(&self.id) {
                 listener.needs_state =
                     listener.needs_state && !listener.queue.offer(&self.state(state.clone()));
             }
@@ -222,7 +222,7 @@ impl ChannelMembers {
     }
 
     /// Records that a member has caught up to `revision`.
-    pub(super) fn has_read(&self, member: u64, revision: u64) {
+    pub(super) fn record_progress(&self, member: u64, revision: u64) {
         if let Some(listener) = self.members.lock().get_mut(&member) {
             listener.progress = TopicProgress::Behind(revision);
         }

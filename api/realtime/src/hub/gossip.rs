@@ -11,17 +11,17 @@ use super::wire::{self, HubMessage};
 /// Starts the tasks of `hub`.
 pub(super) fn start(hub: &ChannelHub) {
     let inbox = hub.0.messages.inbox(wire::TOPIC);
-    hub.spawn(hear(hub.clone(), inbox));
-    hub.spawn(tell(hub.clone()));
+    hub.spawn(handle_peer_messages(hub.clone(), inbox));
+    hub.spawn(publish_presence_changes(hub.clone()));
     let (hub, stopped) = (hub.clone(), hub.0.state.shutdown().clone());
     tokio::spawn(async move {
-        stopped.run_until_cancelled(beat(hub.clone())).await;
+        stopped.run_until_cancelled(send_heartbeats(hub.clone())).await;
         let _ = hub.0.messages.send_to_others(wire::TOPIC, HubMessage::Leaving.encode());
     });
 }
 
 /// Handles messages from other nodes.
-async fn hear(hub: ChannelHub, mut inbox: Inbox) {
+async fn handle_peer_messages(hub: ChannelHub, mut inbox: Inbox) {
     while let Some(message) = inbox.next().await {
         let from = message.from;
         let Some((told, payload)) = HubMessage::decode(message.body.clone()) else {
@@ -65,8 +65,10 @@ async fn hear(hub: ChannelHub, mut inbox: Inbox) {
                     }
                 });
             }
-            HubMessage::Show(subject) => message.answer(hub.show_here(subject).to_string()),
-            HubMessage::Reach(reached) => message.answer(hub.reach_here(reached).to_string()),
+            HubMessage::Show(subject) => message.answer(hub.query_local_node(subject).to_string()),
+            HubMessage::Reach(reached) => {
+                message.answer(hub.act_on_local_connection(reached).to_string())
+            }
         }
     }
 }
@@ -102,25 +104,25 @@ async fn repair(hub: &ChannelHub, node: u64) {
 }
 
 /// Sends batched presence changes to local members and other nodes.
-async fn tell(hub: ChannelHub) {
+async fn publish_presence_changes(hub: ChannelHub) {
     loop {
         hub.0.presence_changed.notified().await;
         sleep(GATHER).await;
         let mut presence = hub.0.presence.lock();
-        while let Some(update) = presence.unsent(UPDATE_BYTES_MAX) {
+        while let Some(update) = presence.take_unsent(UPDATE_BYTES_MAX) {
             let _ =
                 hub.0.messages.send_to_others(wire::TOPIC, HubMessage::Presence(update).encode());
         }
         for (id, diff) in presence.take_diffs() {
             if let Some(channel) = hub.channel(&id) {
-                channel.tell_presence(|| diff.render());
+                channel.send_presence_diff(|| diff.render());
             }
         }
     }
 }
 
 /// Sends periodic heartbeats and detects unresponsive nodes.
-async fn beat(hub: ChannelHub) {
+async fn send_heartbeats(hub: ChannelHub) {
     let mut ticks = interval(BEAT);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last = Instant::now();
@@ -134,7 +136,7 @@ async fn beat(hub: ChannelHub) {
         if since_last < 2 * BEAT {
             forget_silent(&hub);
         }
-        for channel in hub.channels().into_iter().filter(|channel| channel.lags()) {
+        for channel in hub.channels().into_iter().filter(|channel| channel.has_lagging_members()) {
             let mut presence = hub.0.presence.lock();
             let state = presence.state(&channel.id);
             channel.catch_up(state);

@@ -260,12 +260,12 @@ impl ChannelHub {
     }
 
     /// Formats a local member as the sender ID that is stored with persistent messages.
-    fn name(&self, member: u64) -> String {
+    fn format_sender_id(&self, member: u64) -> String {
         format!("{:x}-{member}", self.0.incarnation)
     }
 
     /// Parses a sender ID, if it refers to a member on this node.
-    fn named(&self, name: Option<&str>) -> Option<u64> {
+    fn parse_sender_id(&self, name: Option<&str>) -> Option<u64> {
         let (incarnation, member) = name?.split_once('-')?;
         let is_here = u64::from_str_radix(incarnation, 16) == Ok(self.0.incarnation);
         member.parse().ok().filter(|_| is_here)

@@ -28,9 +28,9 @@ impl ChannelHub {
     }
 
     /// Performs an action on a connection on any node. Returns false if no responding node has it.
-    pub(crate) async fn reach(&self, reach: ConnectionAction) -> bool {
+    pub(crate) async fn act_on_connection(&self, reach: ConnectionAction) -> bool {
         let question = HubMessage::Reach(reach.clone()).encode();
-        if self.reach_here(reach) {
+        if self.act_on_local_connection(reach) {
             return true;
         }
         let answers = self.0.messages.ask_others(wire::TOPIC, question, ANSWER_TIME_MAX).await;
@@ -38,7 +38,7 @@ impl ChannelHub {
     }
 
     /// Performs an action on a local connection. Returns false if this node does not have it.
-    pub(super) fn reach_here(
+    pub(super) fn act_on_local_connection(
         &self,
         ConnectionAction { connection, message }: ConnectionAction,
     ) -> bool {
@@ -52,10 +52,14 @@ impl ChannelHub {
     }
 
     /// Queries all nodes. Returns their responses and the nodes that did not respond.
-    pub(crate) async fn show(&self, subject: OperatorQuery) -> (BTreeMap<u64, Value>, Vec<u64>) {
+    pub(crate) async fn query_nodes(
+        &self,
+        subject: OperatorQuery,
+    ) -> (BTreeMap<u64, Value>, Vec<u64>) {
         let question = HubMessage::Show(subject).encode();
         let asked = self.0.messages.ask_others(wire::TOPIC, question, ANSWER_TIME_MAX).await;
-        let mut answers = BTreeMap::from([(self.0.state.node_id(), self.show_here(subject))]);
+        let mut answers =
+            BTreeMap::from([(self.0.state.node_id(), self.query_local_node(subject))]);
         let mut unanswered = Vec::new();
         for (node, answer) in asked {
             match answer.ok().and_then(|answer| serde_json::from_slice(&answer).ok()) {
@@ -67,7 +71,7 @@ impl ChannelHub {
     }
 
     /// Runs the query on this node.
-    pub(super) fn show_here(&self, subject: OperatorQuery) -> Value {
+    pub(super) fn query_local_node(&self, subject: OperatorQuery) -> Value {
         match subject {
             OperatorQuery::Connections => {
                 self.0.clients.get().map_or_else(Vec::new, |clients| clients.list()).into()

@@ -105,7 +105,7 @@ pub(super) struct PersistentTopics {
 impl PersistentTopics {
     /// Returns a topic's retention period, or `None` if it is not persistent.
     pub(super) fn topic_retention_seconds(&self, topic: &str) -> Option<u64> {
-        find(&self.configured.read(), topic)
+        find_retention(&self.configured.read(), topic)
     }
 
     /// Waits until this node has loaded the topic configuration at `revision`.
@@ -121,7 +121,7 @@ impl PersistentTopics {
 }
 
 /// Looks up the retention period by exact name, and then by longest prefix.
-fn find(configured: &BTreeMap<String, u64>, topic: &str) -> Option<u64> {
+fn find_retention(configured: &BTreeMap<String, u64>, topic: &str) -> Option<u64> {
     if let Some(seconds) = configured.get(topic) {
         return Some(*seconds);
     }
@@ -169,7 +169,7 @@ pub(super) async fn write(
         event: event.to_owned(),
         payload,
         binary,
-        sender: sender.map(|member| hub.name(member)),
+        sender: sender.map(|member| hub.format_sender_id(member)),
         expires_at: rfc3339(hub.0.state.now_ms() + keep_seconds * 1_000),
     };
     let write = SystemWrite::new().insert(&MESSAGES, &Uuid::now_v7().to_string(), &stored)?;
@@ -182,7 +182,7 @@ impl StoredMessage {
     }
 
     /// Converts the message into a channel event.
-    fn heard(self, replayed: bool) -> Arc<ChannelEvent> {
+    fn into_event(self, replayed: bool) -> Arc<ChannelEvent> {
         let channel = self.channel();
         let payload = match (self.payload, self.binary) {
             (_, Some(binary)) => {
@@ -212,7 +212,7 @@ pub(super) async fn follow(hub: ChannelHub) {
     loop {
         // Mark before reading, so that no later write is missed.
         changed.mark_unchanged();
-        if let Err(problem) = look(&hub, &mut marks).await {
+        if let Err(problem) = poll_changes(&hub, &mut marks).await {
             tracing::warn!(
                 error = problem.cause().unwrap_or(problem.detail()),
                 "failed to read persistent topics"
@@ -239,7 +239,7 @@ struct TopicMarks {
     messages: Option<u64>,
 }
 
-async fn look(hub: &ChannelHub, marks: &mut TopicMarks) -> Result<(), Problem> {
+async fn poll_changes(hub: &ChannelHub, marks: &mut TopicMarks) -> Result<(), Problem> {
     let topics = SystemDocuments::on_this_node(&hub.0.state, &TOPICS)?;
     let mark = topics.write_counter()?;
     if mark != marks.topics {
@@ -292,8 +292,9 @@ async fn deliver(
             let Some(text) = change.after else { continue };
             let stored: StoredMessage = serde_json::from_slice(&text).map_err(Problem::internal)?;
             let Some(channel) = hub.channel(&stored.channel()) else { continue };
-            let (revision, sender) = (stored.revision, hub.named(stored.sender.as_deref()));
-            for member in channel.deliver(&stored.heard(false), revision, sender) {
+            let (revision, sender) =
+                (stored.revision, hub.parse_sender_id(stored.sender.as_deref()));
+            for member in channel.deliver(&stored.into_event(false), revision, sender) {
                 hub.spawn(replay(hub.clone(), channel.clone(), member, None));
             }
         }
@@ -317,9 +318,9 @@ pub(super) async fn replay(
         let read = match begins {
             Some(ReplayRange::After(revision)) => Ok(revision),
             Some(ReplayRange::Latest { since_ms, limit }) => {
-                latest(&hub, &channel.id, since_ms, limit).await
+                find_replay_start(&hub, &channel.id, since_ms, limit).await
             }
-            None => match read(&hub, &channel, member, replayed).await {
+            None => match replay_page(&hub, &channel, member, replayed).await {
                 Ok(true) => return,
                 Ok(false) => continue,
                 Err(problem) => Err(problem),
@@ -327,7 +328,7 @@ pub(super) async fn replay(
         };
         match read {
             Ok(revision) => {
-                channel.has_read(member, revision);
+                channel.record_progress(member, revision);
                 begins = None;
             }
             Err(problem) => {
@@ -344,7 +345,7 @@ pub(super) async fn replay(
 }
 
 /// Replays one page to a member. Returns true if it has caught up or left.
-async fn read(
+async fn replay_page(
     hub: &ChannelHub,
     channel: &Arc<ChannelMembers>,
     member: u64,
@@ -353,23 +354,23 @@ async fn read(
     let Some(reader) = channel.reader(member) else { return Ok(true) };
     let messages = SystemDocuments::on_this_node(&hub.0.state, &MESSAGES)?;
     let range = vec![("$gt".to_owned(), reader.after.into())];
-    let query = query(&channel.id, ("_revision", range), "_revision", REPLAY_PAGE_MESSAGES)?;
+    let query = build_query(&channel.id, ("_revision", range), "_revision", REPLAY_PAGE_MESSAGES)?;
     let page = messages.list(query).await?;
     for item in &page.items {
         let stored: StoredMessage = serde_json::from_slice(item).map_err(Problem::internal)?;
         let revision = stored.revision;
-        let is_wanted = reader.own || hub.named(stored.sender.as_deref()) != Some(member);
-        if is_wanted && !reader.queue.deliver(&stored.heard(replayed)).await {
+        let is_wanted = reader.own || hub.parse_sender_id(stored.sender.as_deref()) != Some(member);
+        if is_wanted && !reader.queue.deliver(&stored.into_event(replayed)).await {
             return Ok(true);
         }
-        channel.has_read(member, revision);
+        channel.record_progress(member, revision);
     }
     Ok(page.next_cursor.is_none()
         && channel.go_live(member, page.revision, &hub.0.persistent_topics.begun))
 }
 
 /// Returns the revision before the last `limit` messages since `since_ms`.
-async fn latest(
+async fn find_replay_start(
     hub: &ChannelHub,
     channel: &ChannelId,
     since_ms: u64,
@@ -377,7 +378,7 @@ async fn latest(
 ) -> Result<u64, Problem> {
     let messages = SystemDocuments::on_this_node(&hub.0.state, &MESSAGES)?;
     let range = vec![("$gte".to_owned(), rfc3339(since_ms).into())];
-    let query = query(
+    let query = build_query(
         channel,
         ("_created_at", range),
         "_revision.desc",
@@ -389,7 +390,7 @@ async fn latest(
     Ok(first.revision - 1)
 }
 
-fn query(
+fn build_query(
     channel: &ChannelId,
     (field, range): (&str, Vec<(String, json::Value)>),
     order: &str,
@@ -423,7 +424,7 @@ mod tests {
             ("log", Some(4)),
             ("logs", None),
         ] {
-            assert_eq!(find(&configured, topic), seconds, "{topic}");
+            assert_eq!(find_retention(&configured, topic), seconds, "{topic}");
         }
     }
 }

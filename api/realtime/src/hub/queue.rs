@@ -34,18 +34,18 @@ impl EventQueue {
     /// Returns the next event, or `None` once all senders are dropped. Cancel-safe.
     pub async fn next(&mut self) -> Option<Arc<ChannelEvent>> {
         let heard = self.events.recv().await?;
-        self.took(&heard);
+        self.record_dequeue(&heard);
         Some(heard)
     }
 
     /// The next event, if there is one.
     pub fn try_next(&mut self) -> Option<Arc<ChannelEvent>> {
         let heard = self.events.try_recv().ok()?;
-        self.took(&heard);
+        self.record_dequeue(&heard);
         Some(heard)
     }
 
-    fn took(&self, heard: &ChannelEvent) {
+    fn record_dequeue(&self, heard: &ChannelEvent) {
         self.waiting.bytes.fetch_sub(heard.bytes(), Ordering::Relaxed);
         self.waiting.taken.notify_waiters();
     }

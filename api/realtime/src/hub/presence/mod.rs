@@ -147,7 +147,7 @@ impl PresenceTracker {
     pub(super) fn new(incarnation: u64) -> Self {
         let own = Roster::new(incarnation, REMOVALS_MAX);
         Self {
-            sent: own.place(),
+            sent: own.position(),
             own,
             others: BTreeMap::new(),
             channels: HashMap::new(),
@@ -159,24 +159,24 @@ impl PresenceTracker {
     /// Adds the entry of a local member.
     pub(super) fn track(&mut self, entry: PresenceEntry) {
         let entry = Arc::new(entry);
-        self.differ((entry.reference.clone(), Some(entry.clone())));
+        self.record_change((entry.reference.clone(), Some(entry.clone())));
         self.own.insert(entry);
     }
 
     /// Removes the local entry `reference`.
     pub(super) fn untrack(&mut self, reference: &str) {
         if self.own.remove(reference) {
-            self.differ((reference.to_owned(), None));
+            self.record_change((reference.to_owned(), None));
         }
     }
 
     /// Takes about `bytes_max` of the local changes that have not been sent to other nodes.
-    pub(super) fn unsent(&mut self, bytes_max: usize) -> Option<RosterUpdate> {
-        if self.sent == self.own.place() {
+    pub(super) fn take_unsent(&mut self, bytes_max: usize) -> Option<RosterUpdate> {
+        if self.sent == self.own.position() {
             return None;
         }
         let update = self.own.since(self.sent, bytes_max);
-        self.sent = update.place();
+        self.sent = update.position();
         Some(update)
     }
 
@@ -192,10 +192,10 @@ impl PresenceTracker {
 
     /// Applies an update from `node`. Returns true if earlier changes are missing.
     pub(super) fn apply_update(&mut self, node: u64, update: RosterUpdate, now_ms: u64) -> bool {
-        let other = self.other(node, now_ms);
+        let other = self.touch_peer(node, now_ms);
         match other.copy.take(update) {
             Ok(differences) => {
-                differences.into_iter().for_each(|difference| self.differ(difference));
+                differences.into_iter().for_each(|difference| self.record_change(difference));
                 false
             }
             Err(MissingChanges) => true,
@@ -205,7 +205,7 @@ impl PresenceTracker {
     /// Records a heartbeat from `node`, which has sent changes up to `sent`. Returns true if some
     /// are missing here.
     pub(super) fn note_beat(&mut self, node: u64, sent: RosterPosition, now_ms: u64) -> bool {
-        let known = self.other(node, now_ms).copy.place();
+        let known = self.touch_peer(node, now_ms).copy.position();
         // The replica can be ahead, because repair responses can overtake heartbeats.
         known.incarnation != sent.incarnation || known.version < sent.version
     }
@@ -218,7 +218,10 @@ impl PresenceTracker {
     /// Removes `node` and its entries.
     pub(super) fn forget(&mut self, node: u64) {
         if let Some(other) = self.others.remove(&node) {
-            other.copy.into_references().for_each(|reference| self.differ((reference, None)));
+            other
+                .copy
+                .into_references()
+                .for_each(|reference| self.record_change((reference, None)));
         }
     }
 
@@ -283,7 +286,7 @@ impl PresenceTracker {
         (self.own.len(), self.others.values().map(|other| other.copy.len()).sum())
     }
 
-    fn other(&mut self, node: u64, now_ms: u64) -> &mut PresencePeer {
+    fn touch_peer(&mut self, node: u64, now_ms: u64) -> &mut PresencePeer {
         let other = self
             .others
             .entry(node)
@@ -292,7 +295,7 @@ impl PresenceTracker {
         other
     }
 
-    fn differ(&mut self, (reference, now): EntryChange) {
+    fn record_change(&mut self, (reference, now): EntryChange) {
         let channel = match &now {
             Some(entry) => {
                 self.places.insert(reference.clone(), entry.channel.clone());

@@ -83,7 +83,7 @@ pub(in crate::hub) struct RosterUpdate {
 
 impl RosterUpdate {
     /// The replica's position after it applies this update.
-    pub(super) fn place(&self) -> RosterPosition {
+    pub(super) fn position(&self) -> RosterPosition {
         let began = self.began.filter(|_| self.more);
         RosterPosition { incarnation: self.incarnation, version: self.version, began }
     }
@@ -120,7 +120,7 @@ impl Roster {
     }
 
     /// The position of the last change.
-    pub(super) fn place(&self) -> RosterPosition {
+    pub(super) fn position(&self) -> RosterPosition {
         RosterPosition { incarnation: self.incarnation, version: self.version, began: None }
     }
 
@@ -195,7 +195,7 @@ struct RosterCopy {
 }
 
 impl RosterReplica {
-    pub(super) fn place(&self) -> RosterPosition {
+    pub(super) fn position(&self) -> RosterPosition {
         self.known.place
     }
 
@@ -264,7 +264,7 @@ impl RosterCopy {
     }
 
     fn take(&mut self, update: RosterUpdate) -> Vec<EntryChange> {
-        self.place = update.place();
+        self.place = update.position();
         update.changes.into_iter().filter_map(|change| self.apply(change)).collect()
     }
 

@@ -88,7 +88,7 @@ impl PresenceCluster {
 
     /// Sends the pending updates of `from`. `arrives` decides which are delivered.
     fn send(&mut self, from: usize, mut arrives: impl FnMut(&mut SmallRng) -> bool) {
-        while let Some(update) = self.nodes[from].unsent(BYTES_MAX) {
+        while let Some(update) = self.nodes[from].take_unsent(BYTES_MAX) {
             for to in (0..NODES).filter(|to| *to != from) {
                 if arrives(&mut self.rng) {
                     self.nodes[to].apply_update(from as u64, update.clone(), 0);
@@ -220,7 +220,7 @@ fn presence_payloads_are_those_of_phoenix() {
 fn presence_removes_members_of_silent_nodes() {
     let (mut here, mut there) = (PresenceTracker::new(1), PresenceTracker::new(2));
     there.track(PresenceEntry::new("a".into(), id(1), "ann", Map::new()));
-    assert!(!here.apply_update(2, there.unsent(BYTES_MAX).unwrap(), 1_000));
+    assert!(!here.apply_update(2, there.take_unsent(BYTES_MAX).unwrap(), 1_000));
     here.take_diffs();
     assert_eq!(here.totals(), (0, 1));
     assert!(here.forget_silent(1_000).is_empty());

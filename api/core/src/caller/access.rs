@@ -58,12 +58,12 @@ impl RouteAccess {
             .is_some_and(|role| role == OperatorRole::Owner || self.operators.contains(&role))
     }
 
-    /// Whether only operators may call the route.
+    /// Whether only admins can call the route.
     pub(crate) fn is_for_operators(self) -> bool {
         !(self.anonymous || self.user || self.scoped)
     }
 
-    /// Whether operators may call the route while there is no leader.
+    /// Whether admins can call the route while there is no leader.
     pub(crate) fn is_without_leader(self) -> bool {
         self.without_leader
     }

@@ -82,7 +82,7 @@ pub struct Identity {
 enum RightsLimit {
     /// The function's own service key: everything that is not reserved for owners.
     NoOwnerRights,
-    /// An operator's invocation token: only what developers may do too.
+    /// An admin's invocation token, limited to what a developer can do.
     Developer,
 }
 
@@ -267,7 +267,7 @@ impl Caller {
         self.known.is_invocation
     }
 
-    /// Whether the credential is an operator's invocation token that is limited to developer
+    /// Whether the credential is an admin's invocation token that is limited to developer
     /// rights.
     pub fn is_limited_to_developer(&self) -> bool {
         self.known.limit == Some(RightsLimit::Developer)
@@ -312,7 +312,7 @@ impl Caller {
         self.clone().with_meter(self.meter.split_off())
     }
 
-    /// Admins and the routes for operators are never limited, so no rule can lock them out.
+    /// Admins and admin routes are never limited, so no rule can lock them out.
     pub(crate) fn is_exempt_from_rate_limits(&self) -> bool {
         self.access.is_for_operators()
             || (!self.is_service() && self.known.who.operator().is_some())

@@ -47,7 +47,7 @@ pub struct ChannelMessage {
     pub event: String,
     /// The message payload.
     pub payload: MessagePayload,
-    /// Its place in the log, if the topic is persistent.
+    /// Its position in the log, if the topic is persistent.
     pub log_position: Option<MessagePosition>,
 }
 

@@ -8,7 +8,7 @@ test('the calls of a collection run as they are copied', async ({ signedIn: page
   await page.goto(`${pages()}/collections/cities?tab=api`);
   await page.getByText('curl', { exact: true }).click();
   const code = (name: string) => page.getByRole('region', { name, exact: true }).innerText();
-  const begin = (await code('Begin')).replace(/export AERODB_KEY.*/, '');
+  const begin = (await code('Setup')).replace(/export AERODB_KEY.*/, '');
   const run = async (name: string) => {
     const program = `${begin}\n${await code(name)}`;
     const env = { ...process.env, AERODB_KEY: key };
@@ -17,5 +17,5 @@ test('the calls of a collection run as they are copied', async ({ signedIn: page
   expect(await run('Read')).toHaveLength(10);
   const [made] = await run('Insert');
   expect(made.id).toBeTruthy();
-  expect(await run('Read what matches, in an order')).toContainEqual(made);
+  expect(await run('Filter and sort')).toContainEqual(made);
 });

@@ -22,7 +22,9 @@ test('by keyboard: sign in, filter, edit while the leader dies, undo', async ({ 
   expect(bytes).toBeLessThan(400_000);
 
   await page.keyboard.press('Control+k');
-  await expect(page.getByPlaceholder('Page, document, user, file, or what to do')).toBeFocused();
+  await expect(
+    page.getByPlaceholder('Search pages, documents, users, files and actions'),
+  ).toBeFocused();
   await page.keyboard.type('cities');
   await expect(page.getByRole('dialog').getByText('cities', { exact: true })).toBeVisible();
   await page.keyboard.press('Enter');
@@ -40,7 +42,7 @@ test('by keyboard: sign in, filter, edit while the leader dies, undo', async ({ 
   const port = nodes.find(({ id }) => id === leader)?.http_addr.split(':')[1] ?? '';
   process.kill(processOf(port), 'SIGKILL');
   await page.keyboard.press('Enter');
-  await expect(page.getByText(/Changed name of/)).toBeVisible({ timeout: 20_000 });
+  await expect(page.getByText(/Updated name of/)).toBeVisible({ timeout: 20_000 });
   await expect(grid.getByText('Nidaros')).toBeVisible();
   await page.getByRole('button', { name: 'Undo' }).press('Enter');
   await expect(grid.getByText('Nidaros')).toBeHidden();
@@ -107,7 +109,7 @@ test('the focus returns once documents are deleted together', async ({ signedIn:
   await page.goto(`${pages()}/documents/leftovers`);
   const grid = page.getByRole('grid');
   const form = page.getByRole('dialog', { name: 'Delete documents' });
-  const row = (id: string) => page.getByLabel(`Mark ${id}`, { exact: true });
+  const row = (id: string) => page.getByLabel(`Select ${id}`, { exact: true });
   await expect(row('c')).toBeVisible();
   await grid.press('Delete');
   await form.getByRole('button', { name: 'Delete 1 document' }).click();
@@ -146,7 +148,7 @@ test('a file is tried, imported, and its bad lines are named', async ({ signedIn
   await page.locator('input[type=file]').setInputFiles({ ...file, buffer: Buffer.from(open) });
   await expect(page.getByText('1 document can be imported, 2 lines cannot')).toBeVisible();
   const saving = page.waitForEvent('download');
-  await page.getByRole('button', { name: 'Download them' }).click();
+  await page.getByRole('button', { name: 'Download rejected lines' }).click();
   const saved = await (await saving).path();
   expect(readFileSync(saved, 'utf8')).toBe('name;length_km\n"Namsen;228\nNumedalslågen;359');
   const found = await (await ask('GET', '/api/rivers?order=name&select=name,length_km')).json();
@@ -270,7 +272,7 @@ test('an admin signs in with a password', async ({ page }) => {
   const env = { ...process.env, AERODB_ADMIN_PASSWORD: password };
   execFileSync(process.env.AERODB_BIN ?? '', ['admin', 'create', 'ada@example.com'], { env });
   await page.goto(`${pages()}/collections`);
-  await page.getByText('As an admin').click();
+  await page.getByText('Admin account').click();
   await page.locator('input[name=email]').fill('ada@example.com');
   await page.locator('input[name=password]').fill(password);
   await page.getByRole('button', { name: 'Sign in' }).click();
@@ -292,6 +294,6 @@ test('a table that comes back shows what has changed meanwhile', async ({ signed
   // Its event tells that the feed has gone beyond the change that the filter hides.
   await ask('PUT', '/api/returns/b', { kind: 'milk', price: 'higher' });
   await expect(table.getByText('higher')).toBeVisible();
-  await page.getByRole('button', { name: 'Clear the filter' }).click();
+  await page.getByRole('button', { name: 'Clear filter' }).click();
   await expect(table.getByText('new price')).toBeVisible();
 });

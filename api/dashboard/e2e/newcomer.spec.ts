@@ -45,7 +45,7 @@ async function signIn(email: string) {
 async function newUser(page: Page, email: string) {
   await page.getByRole('button', { name: 'New user' }).click();
   const form = page.getByRole('dialog', { name: 'New user' });
-  await form.getByLabel('E-mail').fill(email);
+  await form.getByRole('textbox', { name: 'Email' }).fill(email);
   await form.getByRole('textbox', { name: 'Password' }).fill(PASSWORD);
   await page.keyboard.press('Enter');
   await expect(page.getByText(`Created ${email}`)).toBeVisible();
@@ -137,7 +137,7 @@ test('a newcomer builds a shared list without JSON, in few clicks', async ({ sig
   }
 
   await page.getByRole('tab', { name: 'Import and export' }).click();
-  await choose(page, 'A file with CSV, JSON or JSON lines', 'chores.csv', LINES);
+  await choose(page, 'CSV, JSON or JSON Lines file', 'chores.csv', LINES);
   await expect(page.getByText('2 documents can be imported, 2 lines cannot')).toBeVisible();
   await page.getByRole('button', { name: 'Import 2 documents' }).click();
   await expect(page.getByText('2 inserted, 0 replaced, 2 rejected')).toBeVisible();
@@ -145,9 +145,9 @@ test('a newcomer builds a shared list without JSON, in few clicks', async ({ sig
   await expect(page.getByText('line 4: it has 4 values, but there are 2 columns')).toBeVisible();
 
   await menu('Functions');
-  await page.getByRole('button', { name: 'Deliveries of shop' }).click();
+  await page.getByRole('button', { name: 'Deliveries for shop' }).click();
   await expect(page.getByText(/^it answered 500/).first()).toBeVisible();
-  const again = page.getByRole('button', { name: 'Send waiting changes now' });
+  const again = page.getByRole('button', { name: 'Retry pending deliveries' });
   await expect(again).toBeVisible({ timeout: 15_000 });
   hook.accepts = true;
   await again.click();
@@ -157,10 +157,10 @@ test('a newcomer builds a shared list without JSON, in few clicks', async ({ sig
   const code = page.getByRole('dialog', { name: 'New function' });
   await code.getByLabel('Name').fill('reader');
   await code.getByRole('combobox', { name: 'Template' }).click();
-  await page.getByRole('option', { name: 'Reads documents as its caller' }).click();
+  await page.getByRole('option', { name: 'Read documents as the caller' }).click();
   await code.getByRole('button', { name: 'Create' }).click();
-  await page.getByRole('button', { name: 'Call', exact: true }).click({ timeout: 30_000 });
-  await expect(page.getByRole('region', { name: 'Answer' })).toContainText('"items"');
+  await page.getByRole('button', { name: 'Invoke', exact: true }).click({ timeout: 30_000 });
+  await expect(page.getByRole('region', { name: 'Response' })).toContainText('"items"');
 
   const all = await (await ask('GET', '/api/chores?order=title')).json();
   const titles = all.items.map(({ title }: { title: string }) => title);

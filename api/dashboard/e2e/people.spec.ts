@@ -5,7 +5,7 @@ test('a user is created, found, changed, banned and deleted', async ({ signedIn:
   await page.goto(`${pages()}/users`);
   await page.getByRole('button', { name: 'New user' }).click();
   const form = page.getByRole('dialog');
-  await form.getByLabel('E-mail').fill('grace@example.com');
+  await form.getByRole('textbox', { name: 'Email' }).fill('grace@example.com');
   await form.getByRole('textbox', { name: 'Password' }).fill('correct horse');
   await form.getByRole('button', { name: 'Create' }).click();
   await expect(page.getByText('Created grace@example.com')).toBeVisible();
@@ -28,7 +28,7 @@ test('a user is created, found, changed, banned and deleted', async ({ signedIn:
   await panel.getByRole('tab', { name: 'Access' }).click();
   await panel.getByRole('button', { name: 'Delete …' }).click();
   await page.getByRole('button', { name: 'Delete', exact: true }).click();
-  await expect(page.getByText('Nobody is found')).toBeVisible();
+  await expect(page.getByText('No users found')).toBeVisible();
 });
 
 test('the audit log is searched by the address of a user', async ({ signedIn: page }) => {
@@ -88,7 +88,7 @@ test('an admin adds a second factor and signs in with it', async ({ page }) => {
   await ask('POST', '/auth/v1/admin/users', admin);
   await signInAsAdmin(page, email, password);
   await page.getByRole('button', { name: 'Your account' }).click();
-  await page.getByRole('menuitem', { name: 'Second factor' }).click();
+  await page.getByRole('menuitem', { name: 'Multi-factor authentication' }).click();
   await page.getByRole('button', { name: 'Add a factor' }).click();
   const form = page.getByRole('dialog', { name: 'Add a factor' });
   await form.getByLabel('Name').fill('Phone');
@@ -133,13 +133,13 @@ test('an admin signs in with a passkey', async ({ page }) => {
   await ask('POST', '/auth/v1/admin/users', admin);
   await signInAsAdmin(page, email, password, home);
   await page.getByRole('button', { name: 'Your account' }).click();
-  await page.getByRole('menuitem', { name: 'Second factor' }).click();
+  await page.getByRole('menuitem', { name: 'Multi-factor authentication' }).click();
   await page.getByRole('button', { name: 'Add a passkey' }).click();
   await expect(page.getByText('Added a passkey')).toBeVisible();
 
   await page.getByRole('button', { name: 'Your account' }).click();
   await page.getByRole('menuitem', { name: 'Sign out' }).click();
-  await page.getByText('As an admin').click();
-  await page.getByRole('button', { name: 'With a passkey' }).click();
+  await page.getByText('Admin account').click();
+  await page.getByRole('button', { name: 'Use a passkey' }).click();
   await expect(page.getByRole('button', { name: 'Your account' })).toBeVisible();
 });

@@ -20,29 +20,29 @@ test('indexes find words, similar documents and places', async ({ signedIn: page
   await ask('POST', '/admin/collections', { name: 'shops' });
   for (const shop of SHOPS) await ask('POST', '/api/shops', shop);
   await page.goto(`${pages()}/collections/shops?tab=indexes`);
-  await newIndex(page, 'Words', 'text', 'words of text');
-  await newIndex(page, 'Places', 'at', 'places in at');
-  await newIndex(page, 'Vectors', 'vector', 'vectors in vector');
+  await newIndex(page, 'Full-text', 'text', 'full-text: text');
+  await newIndex(page, 'Geospatial', 'at', 'geospatial: at');
+  await newIndex(page, 'Vector', 'vector', 'vector: vector');
 
   await page.goto(`${pages()}/documents/shops`);
   await page.getByLabel('Filter', { exact: true }).fill('breads');
-  await expect(page.getByText('Looked for words in text.')).toBeVisible();
+  await expect(page.getByText('Full-text search in text.')).toBeVisible();
   await expect(page.getByRole('gridcell', { name: 'Garage' })).toBeHidden();
   await page.getByRole('gridcell', { name: 'a', exact: true }).click();
 
   await page.getByRole('button', { name: 'Find similar' }).click();
-  await expect(page.getByText('The most similar to Bakery come first.')).toBeVisible();
+  await expect(page.getByText('Documents most similar to Bakery are listed first.')).toBeVisible();
   const rows = page.getByRole('row');
   for (const [place, { name }] of SHOPS.entries())
     await expect(rows.nth(place + 1)).toContainText(name);
-  await page.getByRole('button', { name: 'End', exact: true }).click();
+  await page.getByRole('button', { name: 'Show all', exact: true }).click();
 
   await page.getByRole('button', { name: 'Map' }).click();
   await expect(page.getByRole('option', { name: 'Garage' })).toBeVisible();
   await page.getByLabel('Longitude').fill('10.75');
   await page.getByLabel('Latitude').fill('59.91');
-  await page.getByLabel('Kilometres').fill('5');
-  await page.getByRole('button', { name: 'Search around' }).click();
+  await page.getByLabel('Radius (km)').fill('5');
+  await page.getByRole('button', { name: 'Search nearby' }).click();
   await expect(page.getByRole('option', { name: 'Garage' })).toHaveCount(0);
   await page.getByRole('option', { name: 'Museum' }).click();
   await expect(page.getByRole('complementary', { name: 'Document Museum' })).toBeVisible();

@@ -6,15 +6,15 @@ test('a rule opens a collection, and a refusal is explained', async ({ signedIn:
   await page.goto(`${pages()}/collections/notes?tab=policies`);
   await page.getByRole('button', { name: 'New rule' }).click();
   const rule = page.getByRole('dialog', { name: 'New rule for notes' });
-  await rule.getByLabel('Only their own').check();
+  await rule.getByLabel('Owner only').check();
   await rule.getByRole('button', { name: 'Save' }).click();
   await expect(page.getByRole('heading', { name: 'own documents' })).toBeVisible();
-  await page.getByLabel('Refused request').fill('POST /api/notes {"text":"hello"}');
-  await expect(page.getByText('The document: refused with 401')).toBeVisible();
+  await page.getByLabel('Denied request').fill('POST /api/notes {"text":"hello"}');
+  await expect(page.getByText('Document: denied with status 401')).toBeVisible();
   const greeting = { title: 'Greeting', owner: 'somebody' };
   const { id } = await (await ask('POST', '/api/notes', greeting)).json();
-  await page.getByLabel('Refused request').fill(`DELETE /api/notes/${id}`);
-  await expect(page.getByText(/^Greeting: refused with/)).toBeVisible();
+  await page.getByLabel('Denied request').fill(`DELETE /api/notes/${id}`);
+  await expect(page.getByText(/^Greeting: denied with/)).toBeVisible();
   await page.getByRole('button', { name: 'Run', exact: true }).click();
   await expect(page.getByText('No access')).toBeVisible();
 });
@@ -36,11 +36,11 @@ test('a file is uploaded, looked at, linked and deleted', async ({ signedIn: pag
   await page.getByRole('link', { name: '2.txt' }).click();
   const panel = page.getByRole('dialog', { name: '2.txt' });
   await expect(panel.getByText('letter 2')).toBeVisible();
-  await panel.getByRole('button', { name: 'Create link' }).click();
-  const link = await panel.getByRole('region', { name: 'Signed link' }).innerText();
+  await panel.getByRole('button', { name: 'Create URL' }).click();
+  const link = await panel.getByRole('region', { name: 'Signed URL' }).innerText();
   expect(await (await fetch(link)).text()).toBe('letter 2');
   await panel.getByRole('button', { name: 'Close' }).click();
-  await page.getByLabel('Mark 1.txt').check();
+  await page.getByLabel('Select 1.txt').check();
   await page.getByRole('button', { name: 'Delete …' }).click();
   await page.getByRole('button', { name: 'Delete', exact: true }).click();
   await expect(page.getByRole('link', { name: '1.txt' })).toBeHidden();
@@ -53,7 +53,7 @@ test('Ctrl+K finds files of any folder by a part of their names', async ({ signe
   await page.goto(`${pages()}/files`);
   await expect(page.getByRole('link', { name: 'albums' })).toBeVisible();
   await page.keyboard.press('Control+k');
-  await page.getByPlaceholder('Page, document, user, file, or what to do').fill('house');
+  await page.getByPlaceholder('Search pages, documents, users, files and actions').fill('house');
   await page.getByText('2026/summer/lighthouse.json').click();
   await expect(page.getByRole('dialog', { name: '2026/summer/lighthouse.json' })).toBeVisible();
 });
@@ -61,7 +61,7 @@ test('Ctrl+K finds files of any folder by a part of their names', async ({ signe
 test('a file of the same name is replaced only if that is chosen', async ({ signedIn: page }) => {
   await ask('POST', '/storage/v1/bucket', { name: 'plans' });
   await page.goto(`${pages()}/files?bucket=plans`);
-  const question = page.getByRole('dialog', { name: '2 files are there already' });
+  const question = page.getByRole('dialog', { name: '2 files already exist' });
   const send = (text: string) => {
     const buffer = Buffer.from(text);
     const files = ['a.txt', 'b.txt'].map((name) => ({ name, mimeType: 'text/plain', buffer }));
@@ -104,8 +104,8 @@ test('a function is deployed from a file and called', async ({ signedIn: page })
   await expect(page.getByRole('heading', { name: 'echo' })).toBeVisible({ timeout: 30_000 });
   await page.getByLabel('Path').fill('echo/echo');
   await page.getByRole('textbox', { name: 'Body' }).fill('{"name":"Ada"}');
-  await page.getByRole('button', { name: 'Call', exact: true }).click();
-  await expect(page.getByRole('region', { name: 'Answer' })).toContainText('Ada');
-  await page.getByRole('tab', { name: 'Calls' }).click();
+  await page.getByRole('button', { name: 'Invoke', exact: true }).click();
+  await expect(page.getByRole('region', { name: 'Response' })).toContainText('Ada');
+  await page.getByRole('tab', { name: 'Invocations' }).click();
   await expect(page.getByRole('row', { name: /http/ })).toBeVisible();
 });

@@ -19,7 +19,7 @@ test('a failed request of an app is found from Home, with its reason', async ({
   const id = refused.headers.get('x-request-id') ?? '';
 
   await page.goto(pages());
-  const errors = page.getByRole('region', { name: 'Newest errors' });
+  const errors = page.getByRole('region', { name: 'Recent errors' });
   await errors.getByRole('link', { name: 'Schema violated' }).first().click();
   const request = page.getByRole('dialog', { name: 'Request' });
   await expect(request.getByRole('heading', { name: 'Schema violated' })).toBeVisible();
@@ -36,9 +36,9 @@ test('the slowest query gets its index and is faster', async ({ signedIn: page }
   const query = page
     .getByRole('row')
     .filter({ hasText: '{"country":{"$eq":"?"},"population":{"$gt":"?"}}' });
-  await expect(query.getByText('reading every document')).toBeVisible();
-  await query.getByRole('button', { name: 'Create the index' }).click();
-  await expect(page.getByText('An index on country, population.desc')).toHaveCount(0);
+  await expect(query.getByText('full scan')).toBeVisible();
+  await query.getByRole('button', { name: 'Create index' }).click();
+  await expect(page.getByText('Missing index on country, population.desc')).toHaveCount(0);
   await expect
     .poll(async () => {
       await slow();
@@ -52,8 +52,8 @@ test('the slowest query gets its index and is faster', async ({ signedIn: page }
 test('logs of all nodes are searched, and charts show any metric', async ({ signedIn: page }) => {
   await page.goto(`${pages()}/logs?name=leader_elected`);
   await expect(page.getByRole('log').getByText('this node leads').first()).toBeVisible();
-  await page.getByRole('combobox', { name: 'Text' }).fill('nothing says this');
-  await expect(page.getByText('Nothing is found')).toBeVisible();
+  await page.getByRole('combobox', { name: 'Search' }).fill('nothing says this');
+  await expect(page.getByText('No log entries found')).toBeVisible();
 
   await page.goto(`${pages()}/metrics?metric=aerodb_raft_term&by=node&period=15m`);
   // The first samples come after ten seconds.

@@ -28,7 +28,7 @@ test('what was typed outlives a reload, a closed tab and a dead node', async ({
   process.kill(processOf(new URL(api()).port), 'SIGKILL');
   await next.getByRole('button', { name: 'Save', exact: true }).click();
   await expect(next.getByText('Saved Half a title')).toBeVisible({ timeout: 20_000 });
-  await next.getByRole('button', { name: 'Save it' }).click();
+  await next.getByRole('button', { name: 'Save edit' }).click();
   await expect(next.getByRole('grid').getByText('half a sentence')).toBeVisible({
     timeout: 20_000,
   });
@@ -117,7 +117,7 @@ test('a form goes on after a new sign-in with a second factor', async ({ page })
 
   await ask('DELETE', `/auth/v1/admin/users/${id}/sessions`);
   await expect(page.getByText('Your session has ended')).toBeVisible();
-  await page.getByLabel('E-mail').fill(email);
+  await page.getByRole('textbox', { name: 'Email' }).fill(email);
   await page.getByRole('textbox', { name: 'Password' }).fill(password);
   await page.getByRole('button', { name: 'Sign in', exact: true }).click();
   await enter(1);

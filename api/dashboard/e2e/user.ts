@@ -57,8 +57,8 @@ export function totp(secret: string, ahead = 0): string {
 
 export async function signInAsAdmin(page: Page, email: string, password: string, home = pages()) {
   await page.goto(`${home}/`);
-  await page.getByText('As an admin').click();
-  await page.getByLabel('E-mail').fill(email);
+  await page.getByText('Admin account').click();
+  await page.getByRole('textbox', { name: 'Email' }).fill(email);
   await page.getByRole('textbox', { name: 'Password' }).fill(password);
   await page.getByRole('button', { name: 'Sign in' }).click();
 }

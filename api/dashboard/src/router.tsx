@@ -33,7 +33,7 @@ const root = createRootRoute({
   // The time that pages show goes along from page to page.
   validateSearch: texts('period'),
   search: { middlewares: [retainSearchParams(['period'])] },
-  notFoundComponent: () => <Failure error={new Error('There is no such page.')} />,
+  notFoundComponent: () => <Failure error={new Error('Page not found.')} />,
 });
 
 const home = createRoute({

@@ -31,7 +31,7 @@ export const hasAuthenticators = (): boolean =>
 
 function answer(credential: Credential | null): Json {
   if (credential instanceof PublicKeyCredential) return credential.toJSON() as Json;
-  throw new Error('The browser has not returned a passkey.');
+  throw new Error('The browser did not return a passkey.');
 }
 
 async function create(options: PublicKeyCredentialCreationOptionsJSON): Promise<Json> {

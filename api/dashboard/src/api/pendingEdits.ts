@@ -42,7 +42,7 @@ const SENDER_SILENT_MS = 30_000;
 export const KEY_REMEMBERED_MS = 23 * 3_600_000;
 
 const TOO_OLD =
-  'It waited for more than a day. It may have been saved: look before you send it again.';
+  'This edit was queued for more than a day and may already be saved. Check the document before you retry.';
 
 /** Identifies this page among those of the browser. */
 const PAGE = Math.random().toString(36).slice(2);
@@ -57,7 +57,7 @@ const unkept = new Set<string>();
 /** An edit was discarded before the cluster has answered. */
 export class EditDiscarded extends Error {
   constructor() {
-    super('The edit was discarded. It may have been saved already if the answer was lost.');
+    super('The edit was discarded. If the response was lost, it may already be saved.');
   }
 }
 

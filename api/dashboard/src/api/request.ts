@@ -73,9 +73,9 @@ async function problem(response: Response): Promise<ApiError> {
 
 function noAnswer(): ApiError {
   const detail = hasOthers()
-    ? 'No node of the cluster answers. Is this computer connected?'
-    : 'The node does not answer. Is it running, and is this computer connected?';
-  return new ApiError(0, 'unreachable', 'No answer', detail);
+    ? 'Cannot reach any node in the cluster. Check your network connection.'
+    : 'Cannot reach the node. Check that it is running and that you are online.';
+  return new ApiError(0, 'unreachable', 'No response', detail);
 }
 
 /**

@@ -110,25 +110,25 @@ export function AuditPage() {
       <Group align="flex-end" gap="sm">
         <FilterInput label="Action" value={search.action} data={ACTIONS} onChange={set('action')} />
         <FilterInput
-          label="By"
+          label="Actor"
           value={search.actor}
           onChange={set('actor')}
-          placeholder="Address, key or id"
+          placeholder="Email, key or ID"
         />
         <FilterInput
-          label="On"
+          label="Target"
           value={search.target}
           onChange={set('target')}
-          placeholder="Address, name or id"
+          placeholder="Email, name or ID"
         />
         <Day label="From" value={search.since} onChange={set('since')} />
-        <Day label="Until" value={search.until} onChange={set('until')} isWhole />
+        <Day label="To" value={search.until} onChange={set('until')} isWhole />
       </Group>
       {error && <Failure error={error} />}
       {data && entries.length === 0 && (
-        <Empty title="Nothing is found">
-          Entries are kept for 90 days. They tell of sign-ins, and of changes of users, keys and
-          settings.
+        <Empty title="No entries found">
+          The audit log records sign-ins and changes to users, keys and settings. Entries are
+          retained for 90 days.
         </Empty>
       )}
       {entries.length > 0 && (
@@ -138,8 +138,8 @@ export function AuditPage() {
               <Table.Tr>
                 <Table.Th>Time</Table.Th>
                 <Table.Th>Action</Table.Th>
-                <Table.Th>By</Table.Th>
-                <Table.Th>On</Table.Th>
+                <Table.Th>Actor</Table.Th>
+                <Table.Th>Target</Table.Th>
                 <Table.Th>Details</Table.Th>
               </Table.Tr>
             </Table.Thead>
@@ -189,7 +189,7 @@ function Verify() {
   const { data, error } = check;
   const found = data?.fault
     ? `Entry ${data.fault.sequence}: ${data.fault.reason}`
-    : data && `${data.entries} entries are as they were written`;
+    : data && `Verified ${data.entries} entries: no tampering detected`;
   return (
     <Group gap="sm">
       {found && (
@@ -199,7 +199,7 @@ function Verify() {
       )}
       {error && <Failure error={error} />}
       <Button size="xs" variant="default" loading={check.isPending} onClick={() => check.mutate()}>
-        Check for changes
+        Verify integrity
       </Button>
     </Group>
   );

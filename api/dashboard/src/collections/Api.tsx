@@ -32,13 +32,13 @@ export function Api({ collection }: { collection: string }) {
         style={{ alignSelf: 'flex-start' }}
       />
       <Text size="sm">
-        Web pages use a publishable key, and policies decide what their users get; servers use a
-        scoped key.{' '}
+        Use a publishable key in browsers, where policies control what each user can access. Use a
+        scoped key on servers.{' '}
         <PageLink to="/keys" underline="always">
           API keys
         </PageLink>
       </Text>
-      <Code text={setup(ADDRESS)[language]} label="Begin" />
+      <Code text={setup(ADDRESS)[language]} label="Setup" />
       {protectable && <ViewAs collection={collection} />}
       {examples(collection, document, realtime).map(({ title, about, code }) => (
         <Stack key={title} gap={6} component="section">
@@ -48,13 +48,13 @@ export function Api({ collection }: { collection: string }) {
         </Stack>
       ))}
       <Text size="sm">
-        Transactions, cursors and earlier points in time are in the native interface:{' '}
+        For transactions, cursors and point-in-time reads, use the native API:{' '}
         <PageLink
           to="/explorer"
           search={{ operation: 'listDocuments', collection }}
           underline="always"
         >
-          all requests
+          API reference
         </PageLink>
       </Text>
     </Stack>

@@ -29,8 +29,8 @@ export function CollectionsPage() {
       {error && <Failure error={error} />}
       {data?.length === 0 && (
         <Alert color="gray" title="No collections yet">
-          A collection holds documents, such as tasks or customers. Create one with the fields that
-          each of them has, or drop a file with CSV or JSON on this page.
+          A collection stores documents, such as tasks or customers. Create one and define its
+          fields, or drop a CSV or JSON file on this page.
         </Alert>
       )}
       {data && data.length > 0 && (
@@ -108,7 +108,7 @@ function State({ collection }: { collection: Collection }) {
           color={change.state === 'failed' ? 'red' : 'blue'}
           tt="none"
         >
-          new schema {change.state === 'failed' ? 'failed' : 'is checked'}
+          schema validation {change.state === 'failed' ? 'failed' : 'in progress'}
         </Badge>
       )}
       {builds.map(({ index, progress }) => (

@@ -30,8 +30,8 @@ export function FieldTypes(props: {
         ))}
       </Group>
       <Checkbox
-        label="Refuse values of other types, now and later"
-        description="This becomes the schema of the collection, which can be changed at any time."
+        label="Reject values of other types, in this import and in future writes"
+        description="These types become the collection schema. You can change it at any time."
         checked={typed}
         onChange={(event) => onTyped(event.currentTarget.checked)}
       />

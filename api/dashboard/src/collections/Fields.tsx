@@ -21,9 +21,9 @@ import { propose } from './propose';
 type Validation = NonNullable<Collection['validation']>;
 
 const VALIDATIONS: { value: Validation; label: string }[] = [
-  { value: 'strict', label: 'are refused' },
-  { value: 'warn', label: 'are taken, with a warning' },
-  { value: 'off', label: 'are taken' },
+  { value: 'strict', label: 'Reject' },
+  { value: 'warn', label: 'Accept with a warning' },
+  { value: 'off', label: 'Accept' },
 ];
 
 interface Draft {
@@ -112,13 +112,13 @@ function FieldsForm(props: { collection: Collection; stats: Stats; editable: boo
       <SchemaFindings collection={collection} />
       <NotUnique indexes={stats.indexes} />
       {isStale && (
-        <Alert color="orange" title="The fields were changed elsewhere meanwhile">
-          Saving would put these in their place. Discard them to see the others.
+        <Alert color="orange" title="The fields were changed in another session">
+          Saving overwrites those changes. Discard your edits to see them.
         </Alert>
       )}
       {value.fields.length === 0 && (
         <Text size="sm" c="dimmed">
-          No fields yet: every document may hold anything.
+          No fields yet. Documents can contain any fields.
         </Text>
       )}
       <FieldList
@@ -144,7 +144,7 @@ function FieldsForm(props: { collection: Collection; stats: Stats; editable: boo
           <Select
             size="xs"
             w={220}
-            label="Documents that do not fit"
+            label="Invalid documents"
             data={VALIDATIONS}
             value={value.validation}
             readOnly={!editable}
@@ -153,7 +153,7 @@ function FieldsForm(props: { collection: Collection; stats: Stats; editable: boo
           />
         )}
       </Group>
-      {error !== null && <Failure error={error} title="Not saved" />}
+      {error !== null && <Failure error={error} title="Could not save" />}
       {editable && (
         <Group>
           <Button size="xs" onClick={submit} loading={busy} disabled={!draft.value || isWrong}>
@@ -166,7 +166,7 @@ function FieldsForm(props: { collection: Collection; stats: Stats; editable: boo
           )}
           {value.fields.length === 0 && stats.documents > 0 && (
             <Button size="xs" variant="default" onClick={takeFromDocuments}>
-              Take those of the documents
+              Infer from documents
             </Button>
           )}
         </Group>
@@ -182,7 +182,7 @@ function NotUnique({ indexes }: { indexes: Index[] }) {
     <Alert
       key={name}
       color="orange"
-      title={`${fields.map(({ path }) => path).join(', ')} could not become unique`}
+      title={`Could not create a unique index on ${fields.map(({ path }) => path).join(', ')}`}
     >
       {failure}
     </Alert>

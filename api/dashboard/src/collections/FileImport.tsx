@@ -147,8 +147,8 @@ export function FileImport(props: {
   const columns = documents.flatMap((document) => Object.keys(document));
   return (
     <Stack gap="sm">
-      {!seen && !progress && busy && <Loader size="sm" aria-label="The file is read" />}
-      {error !== null && <Failure error={plain(error)} title="Not imported" />}
+      {!seen && !progress && busy && <Loader size="sm" aria-label="Reading the file" />}
+      {error !== null && <Failure error={plain(error)} title="Import failed" />}
       {seen && upload && (
         <>
           <Text size="sm">
@@ -167,9 +167,9 @@ export function FileImport(props: {
         </>
       )}
       {upload && dates && (
-        <Alert color="blue" title={`Dates such as ${dates.example} are not read yet`}>
+        <Alert color="blue" title={`Dates such as ${dates.example} were not recognized`}>
           <Group gap="xs">
-            <Text size="sm">How are they written?</Text>
+            <Text size="sm">Select the date format:</Text>
             {DATES.filter(({ value }) => dates.orders.some((order) => order === value)).map(
               ({ value, label }) => (
                 <Button
@@ -194,7 +194,7 @@ export function FileImport(props: {
             aria-expanded={asking || error !== null}
             onClick={() => setAsking(!asking)}
           >
-            How the file is written
+            File format
           </Button>
           <Collapse expanded={asking || error !== null}>
             <FileOptionsForm
@@ -213,7 +213,7 @@ export function FileImport(props: {
           {collection === undefined && (
             <>
               <TextInput
-                label="Name of the new collection"
+                label="Collection name"
                 maw={420}
                 value={wanted}
                 onChange={(event) => setName(event.currentTarget.value)}
@@ -237,7 +237,7 @@ export function FileImport(props: {
             </Button>
             {collection !== undefined && (
               <Checkbox
-                label="Replace documents whose id is there"
+                label="Replace existing documents with the same ID"
                 checked={upsert}
                 onChange={(event) => setUpsert(event.currentTarget.checked)}
               />
@@ -257,7 +257,7 @@ export function FileImport(props: {
       {progress && !busy && made !== undefined && (
         <Group>
           <Button size="xs" variant="default" onClick={() => onShow(made)}>
-            Show the documents
+            View documents
           </Button>
         </Group>
       )}
@@ -270,5 +270,5 @@ function plain(error: unknown): unknown {
   if (!(error instanceof Error)) return error;
   const message = withoutOptions(error.message);
   if (message === error.message) return error;
-  return new Error(`${message}. Say below how the file is written.`);
+  return new Error(`${message}. Specify the file format below.`);
 }

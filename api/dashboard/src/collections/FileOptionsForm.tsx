@@ -54,11 +54,11 @@ export function FileOptionsForm(props: {
   );
   return (
     <Group gap="sm" align="flex-end">
-      {one('charset', 'Letters', 'UTF-8 or UTF-16', ENCODINGS)}
-      {isTable && one('separator', 'Between values', 'as the file shows', SEPARATORS)}
-      {isTable && one('decimal', 'Decimal sign', 'as the file shows', DECIMALS)}
-      {isTable && one('dates', 'Dates', 'stay as they are', DATES)}
-      {one('id_field', 'Id', 'the field id, or a new one', fields)}
+      {one('charset', 'Encoding', 'UTF-8 or UTF-16', ENCODINGS)}
+      {isTable && one('separator', 'Delimiter', 'auto-detect', SEPARATORS)}
+      {isTable && one('decimal', 'Decimal separator', 'auto-detect', DECIMALS)}
+      {isTable && one('dates', 'Date format', 'do not convert', DATES)}
+      {one('id_field', 'ID field', 'id, or generated', fields)}
     </Group>
   );
 }

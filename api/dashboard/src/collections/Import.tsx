@@ -14,11 +14,11 @@ export function Import({ collection, editable }: { collection: Collection; edita
       <Stack gap="xs">
         <Title order={2}>Export</Title>
         <Text size="sm" c="dimmed">
-          All documents. The table of documents exports what its filter matches.
+          Exports all documents. To export a filtered subset, use the documents table.
         </Text>
         <Group>
           <Download collection={collection.name} type="text/csv" label="CSV" />
-          <Download collection={collection.name} type="application/x-ndjson" label="JSON lines" />
+          <Download collection={collection.name} type="application/x-ndjson" label="JSON Lines" />
         </Group>
       </Stack>
     </Stack>
@@ -41,7 +41,7 @@ function Download(props: {
         try {
           await exportFile(props.collection, props.type, {});
         } catch (error) {
-          failed(error, 'Not exported');
+          failed(error, 'Export failed');
         } finally {
           setBusy(false);
         }
@@ -66,8 +66,8 @@ function FromFile({ collection }: { collection: string }) {
     <Stack gap="sm">
       <Title order={2}>Import</Title>
       <FileInput
-        label="A file with CSV, JSON or JSON lines"
-        description="Choose it, or drop it on this page. Nothing is written before you have seen what becomes of it"
+        label="CSV, JSON or JSON Lines file"
+        description="Choose a file or drop it on this page. You can preview the import before anything is written."
         placeholder="Choose a file"
         accept={FILE_TYPES}
         value={file}

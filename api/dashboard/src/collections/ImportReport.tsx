@@ -86,7 +86,7 @@ export function Faults({
             saveFile('rejected.txt', new Blob([await rejectedLines(upload, faults)]))
           }
         >
-          {listed < total ? `Download the first ${count(listed)}` : 'Download them'}
+          {listed < total ? `Download the first ${count(listed)}` : 'Download rejected lines'}
         </Button>
       </Group>
       <List size="sm">

@@ -26,9 +26,9 @@ export function Indexes(props: {
       children: (
         <Text size="sm">
           {text
-            ? 'Searches in all fields need a text index, and others will look at more documents.'
-            : 'Queries that use it will look at more documents.'}{' '}
-          It can be created again.
+            ? 'Searches across all fields require a full-text index, and other searches will scan more documents.'
+            : 'Queries that use this index will scan more documents.'}{' '}
+          You can recreate it later.
         </Text>
       ),
       labels: { confirm: 'Drop', cancel: 'Cancel' },
@@ -39,7 +39,7 @@ export function Indexes(props: {
           done(`Dropped ${name}`);
           await reload();
         } catch (error) {
-          failed(error, 'Not dropped');
+          failed(error, 'Could not drop the index');
         }
       },
     });
@@ -95,7 +95,7 @@ export function Indexes(props: {
       )}
       {stats && indexes.length === 0 && (
         <Text size="sm" c="dimmed">
-          No indexes yet: queries look at every document, which is fine for some thousands.
+          No indexes yet. Queries scan every document, which is fine for a few thousand documents.
         </Text>
       )}
       {editable && <NewIndex collection={collection.name} onCreated={reload} />}
@@ -111,8 +111,8 @@ function Marks({ index }: { index: Index }) {
     vector?.distance,
     index.unique && 'unique',
     index.filter && 'partial',
-    index.reference && `reference to ${index.reference.collection}`,
-    index.ttl_seconds != null && `documents go after ${duration(index.ttl_seconds * 1000)}`,
+    index.reference && `references ${index.reference.collection}`,
+    index.ttl_seconds != null && `TTL: ${duration(index.ttl_seconds * 1000)}`,
   ].filter(Boolean);
   return marks.map((mark) => (
     <Badge key={String(mark)} size="sm" variant="default" tt="none" mr={4}>
@@ -125,15 +125,15 @@ function State({ index }: { index: Index }) {
   if (index.state === 'failed') return <Text size="sm">failed: {index.failure}</Text>;
   const { replacement } = index;
   if (replacement?.state === 'failed') {
-    const fault = isForSearches(index) ? 'could not be built anew' : 'compares times as texts';
+    const fault = isForSearches(index) ? 'the rebuild failed' : 'it compares timestamps as strings';
     return (
       <Text size="sm">
         ready, but {fault}: {replacement.failure}
       </Text>
     );
   }
-  if (replacement) return 'ready, and being built anew';
+  if (replacement) return 'ready, rebuilding';
   if (index.state === 'ready') return 'ready';
   const part = Math.round((index.progress ?? 0) * 100);
-  return <Progress value={part} w={90} aria-label={`Built to ${part} %`} />;
+  return <Progress value={part} w={90} aria-label={`Index build ${part}% complete`} />;
 }

@@ -84,7 +84,7 @@ function CollectionForm({ onClose }: { onClose: () => void }) {
         <DraftNotice draft={draft} />
         <TextInput
           label="Name"
-          description="Letters, digits, _ and -, beginning with a letter"
+          description="Letters, digits, _ and -. Must start with a letter."
           value={name}
           onChange={(event) => change({ ...value, name: event.currentTarget.value })}
           required
@@ -93,7 +93,7 @@ function CollectionForm({ onClose }: { onClose: () => void }) {
         <Stack gap="xs" component="section">
           <Title order={2}>Fields</Title>
           <Text size="sm" c="dimmed">
-            What each document holds. You can change them later, or do without.
+            Optional. You can add or change fields later.
           </Text>
           <FieldList
             fields={fields}
@@ -114,7 +114,7 @@ function CollectionForm({ onClose }: { onClose: () => void }) {
             onChange={(to) => change({ ...value, title: to })}
           />
         </Stack>
-        {error !== null && <Failure error={error} title="Not created" />}
+        {error !== null && <Failure error={error} title="Could not create" />}
         <Group>
           <Button type="submit" loading={busy} disabled={isWrong}>
             Create

@@ -85,7 +85,7 @@ export function NewIndex(props: { collection: string; onCreated: () => Promise<v
     setBusy(true);
     try {
       await write('POST', `/admin/collections/${step(collection)}/indexes`, body);
-      done(`The index ${body.name} is being built`);
+      done(`Building the index ${body.name}`);
       draft.settle(value);
       await onCreated();
     } catch (failure) {
@@ -102,7 +102,7 @@ export function NewIndex(props: { collection: string; onCreated: () => Promise<v
         <DraftNotice draft={draft} />
         <SegmentedControl
           size="xs"
-          aria-label="What the index has"
+          aria-label="Index type"
           data={Object.entries(INDEX_KINDS).map(([value, { label }]) => ({ value, label }))}
           value={kind}
           onChange={(to) => change({ kind: to as IndexKind, fields: [], dimensions: null })}
@@ -129,7 +129,7 @@ export function NewIndex(props: { collection: string; onCreated: () => Promise<v
         {kind === 'values' && (
           <Checkbox
             size="xs"
-            label="No two documents have the same values"
+            label="Unique"
             checked={value.unique}
             onChange={(event) => change({ unique: event.currentTarget.checked })}
           />
@@ -151,7 +151,7 @@ export function NewIndex(props: { collection: string; onCreated: () => Promise<v
             <NumberInput
               size="xs"
               w={140}
-              label="Numbers of a vector"
+              label="Dimensions"
               min={1}
               max={DIMENSIONS_MAX}
               allowDecimal={false}
@@ -161,7 +161,7 @@ export function NewIndex(props: { collection: string; onCreated: () => Promise<v
             <Select
               size="xs"
               w={140}
-              label="Compared by"
+              label="Distance metric"
               data={DISTANCES}
               value={value.distance}
               allowDeselect={false}
@@ -169,7 +169,7 @@ export function NewIndex(props: { collection: string; onCreated: () => Promise<v
             />
           </Group>
         )}
-        {error !== null && <Failure error={error} title="Not created" />}
+        {error !== null && <Failure error={error} title="Could not create" />}
         <Group>
           <Button size="xs" type="submit" loading={busy} disabled={!body}>
             Create
@@ -203,7 +203,7 @@ function ChosenFields(props: {
               size="xs"
               w={80}
               aria-label={`Weight of ${path}`}
-              title="So many times each word of it counts"
+              title="Relevance multiplier for matches in this field"
               prefix="×"
               min={1}
               max={WEIGHT_MAX}
@@ -214,10 +214,10 @@ function ChosenFields(props: {
           ) : (
             <SegmentedControl
               size="xs"
-              aria-label={`Direction of ${path}`}
+              aria-label={`Sort order of ${path}`}
               data={[
-                { value: 'up', label: 'least first' },
-                { value: 'down', label: 'most first' },
+                { value: 'up', label: 'ascending' },
+                { value: 'down', label: 'descending' },
               ]}
               value={descending ? 'down' : 'up'}
               onChange={(to) => put(place, { descending: to === 'down' })}
@@ -227,7 +227,7 @@ function ChosenFields(props: {
             size="sm"
             variant="subtle"
             color="gray"
-            aria-label={`Leave out ${path}`}
+            aria-label={`Remove ${path}`}
             onClick={() => onChange(fields.toSpliced(place, 1))}
           >
             <IconX size={14} />
@@ -238,7 +238,7 @@ function ChosenFields(props: {
         <FieldSelect
           key={fields.length}
           aria-label="Add a field"
-          placeholder={fields.length > 0 ? 'another field …' : 'a field …'}
+          placeholder={fields.length > 0 ? 'Add another field' : 'Select a field'}
           fields={fitting.filter(isFree)}
           value=""
           onChange={({ path }) =>

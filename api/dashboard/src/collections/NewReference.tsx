@@ -9,9 +9,9 @@ import { fieldsOf } from '../fields/read';
 type OnDelete = Schemas['OnDelete'];
 
 export const ON_DELETE: { value: OnDelete; label: string }[] = [
-  { value: 'restrict', label: 'cannot be deleted' },
-  { value: 'cascade', label: 'takes these documents along' },
-  { value: 'set_null', label: 'leaves null here' },
+  { value: 'restrict', label: 'Restrict' },
+  { value: 'cascade', label: 'Cascade' },
+  { value: 'set_null', label: 'Set null' },
 ];
 
 /** Makes a field refer to documents of a collection, or to users. */
@@ -52,7 +52,7 @@ export function NewReference(props: {
         />
         <Select
           size="xs"
-          label="Refers to"
+          label="References"
           data={[...others.map(({ name }) => name), { value: USERS, label: 'users' }]}
           value={target}
           onChange={setTarget}
@@ -62,7 +62,7 @@ export function NewReference(props: {
         <Select
           size="xs"
           w={220}
-          label="A document that is referred to"
+          label="On delete"
           data={ON_DELETE}
           value={action}
           allowDeselect={false}

@@ -14,8 +14,8 @@ export function SchemaFindings({ collection }: { collection: Collection }) {
         <Offenders
           title={
             change.state === 'failed'
-              ? 'The new schema failed: documents do not fit it'
-              : 'The new schema is being checked'
+              ? 'Schema change failed: existing documents violate the new schema'
+              : 'Validating documents against the new schema'
           }
           found={change}
           collection={name}
@@ -25,8 +25,8 @@ export function SchemaFindings({ collection }: { collection: Collection }) {
         <Offenders
           title={
             check.offending_documents === 0
-              ? `All ${plural(check.checked_documents, 'document')} fit: “strict” would refuse none of them`
-              : `${plural(check.offending_documents, 'document')} of ${check.checked_documents} do not fit`
+              ? `No violations in ${plural(check.checked_documents, 'document')}: strict mode would reject nothing`
+              : `Schema violations in ${plural(check.offending_documents, 'document')} of ${check.checked_documents}`
           }
           found={check}
           collection={name}

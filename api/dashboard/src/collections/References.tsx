@@ -45,8 +45,8 @@ export function References({
             <Table.Thead>
               <Table.Tr>
                 <Table.Th>Field</Table.Th>
-                <Table.Th>Refers to</Table.Th>
-                <Table.Th>A document that is referred to</Table.Th>
+                <Table.Th>References</Table.Th>
+                <Table.Th>On delete</Table.Th>
                 <Table.Th>State</Table.Th>
                 <Table.Td />
               </Table.Tr>
@@ -71,7 +71,10 @@ export function References({
                         color="gray"
                         aria-label={`Remove the reference ${reference.field}`}
                         onClick={() =>
-                          set(kept.toSpliced(index, 1), `${reference.field} refers to nothing`)
+                          set(
+                            kept.toSpliced(index, 1),
+                            `Removed the reference on ${reference.field}`,
+                          )
                         }
                       >
                         <IconTrash size={14} />
@@ -85,16 +88,16 @@ export function References({
         </Table.ScrollContainer>
       ) : (
         <Text size="sm" c="dimmed">
-          No field refers to another collection.
+          No fields reference another collection.
         </Text>
       )}
       {editable && (
         <NewReference
           collection={collection}
-          onAdd={(made) => set([...kept, made], `${made.field} refers to ${made.collection}`)}
+          onAdd={(made) => set([...kept, made], `${made.field} now references ${made.collection}`)}
         />
       )}
-      {error !== null && <Failure error={error} title="Not changed" />}
+      {error !== null && <Failure error={error} title="Could not update" />}
     </Stack>
   );
 }

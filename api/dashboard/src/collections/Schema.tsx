@@ -29,11 +29,7 @@ export function Schema({ collection, editable }: { collection: Collection; edita
     const text = (draft ?? stored).trim();
     try {
       await write('PATCH', path, text ? { schema: parse(text), validation } : { schema: null });
-      done(
-        text
-          ? 'The schema is set; documents are checked against it'
-          : 'The collection has no schema',
-      );
+      done(text ? 'Schema saved. Validating existing documents.' : 'Schema removed');
       typed.settle(draft);
       setMode(null);
       await client.invalidateQueries({ queryKey: ['collections', collection.name] });
@@ -70,8 +66,8 @@ export function Schema({ collection, editable }: { collection: Collection; edita
             value={validation}
             onChange={setMode}
             data={[
-              { value: 'warn', label: 'Warn: refuse nothing' },
-              { value: 'strict', label: 'Strict: refuse what does not fit' },
+              { value: 'warn', label: 'Warn: accept invalid documents' },
+              { value: 'strict', label: 'Strict: reject invalid documents' },
               { value: 'off', label: 'Off' },
             ]}
           />
@@ -79,16 +75,16 @@ export function Schema({ collection, editable }: { collection: Collection; edita
             Save
           </Button>
           <Button size="xs" variant="default" onClick={suggest}>
-            Propose from documents
+            Infer from documents
           </Button>
         </Group>
       )}
       {!stored && draft === null && (
         <Text size="sm" c="dimmed">
-          Without a schema every JSON object is taken.
+          Without a schema, any JSON object is accepted.
         </Text>
       )}
-      {error !== null && <Failure error={error} title="Not saved" />}
+      {error !== null && <Failure error={error} title="Could not save" />}
     </Stack>
   );
 }

@@ -75,8 +75,8 @@ export function Settings({ collection, editable }: { collection: Collection; edi
       {error !== null && <Failure error={error} />}
       <Group align="flex-end">
         <NumberInput
-          label="Retention of history"
-          description="Undo and views of earlier times reach back this far"
+          label="History retention"
+          description="How far back you can undo changes and read earlier versions"
           suffix=" h"
           min={0}
           decimalScale={2}
@@ -97,7 +97,7 @@ export function Settings({ collection, editable }: { collection: Collection; edi
       <Group align="flex-end">
         <NumberInput
           label="Size quota"
-          description="Writes that would grow the documents beyond it are rejected"
+          description="Writes that would exceed this size are rejected"
           placeholder="No quota"
           suffix=" MiB"
           min={0}
@@ -119,16 +119,16 @@ export function Settings({ collection, editable }: { collection: Collection; edi
       </Group>
       <Switch
         label="Allow full scans"
-        description="Off: a query that no index serves is refused"
+        description="When off, queries that cannot use an index are rejected"
         checked={collection.full_scans}
         disabled={!editable}
         onChange={({ currentTarget: { checked } }) => change(() => ({ full_scans: checked }))}
       />
       <Select
         label="Audit log"
-        description="What it tells of the documents, with the caller"
+        description="Which document operations are recorded, along with the caller"
         data={[
-          { value: 'none', label: 'Nothing' },
+          { value: 'none', label: 'None' },
           { value: 'writes', label: 'Writes' },
           { value: 'reads_and_writes', label: 'Reads and writes' },
         ]}
@@ -138,14 +138,14 @@ export function Settings({ collection, editable }: { collection: Collection; edi
         onChange={(audit) => audit && change(() => ({ audit: audit as typeof collection.audit }))}
       />
       <Stack gap={6} component="section">
-        <Title order={2}>Defaults of new documents</Title>
+        <Title order={2}>Default values</Title>
         <Text size="sm" c="dimmed">
-          Fields that a new document gets if it lacks them, such as{' '}
+          Applied to new documents that omit these fields, for example{' '}
           {'{"owner":"$auth.uid","created_at":"$now"}'}
         </Text>
         <DraftNotice draft={draft} />
         <JsonEditor
-          label="Defaults of new documents"
+          label="Default values"
           value={fields}
           onChange={(text) => text !== fields && draft.change(text)}
           readOnly={!editable}
@@ -162,8 +162,8 @@ export function Settings({ collection, editable }: { collection: Collection; edi
         <Stack className="card" p="md" gap="sm">
           <Title order={2}>Drop this collection</Title>
           <Text size="sm">
-            Its documents, their history and its indexes are deleted. Snapshots has the collection
-            for a day, as long as there is room.
+            Deletes its documents, history and indexes. You can recover it from Snapshots for one
+            day, if disk space allows.
           </Text>
           <Group align="flex-end">
             <TextInput

@@ -104,7 +104,7 @@ export function examples(
       },
     },
     {
-      title: 'Read what matches, in an order',
+      title: 'Filter and sort',
       code: {
         JavaScript: ask(
           `\n  .select('*')\n  .eq(${js(column(field))}, ${js(value)})\n  .order('id', { ascending: false })\n  .range(0, 9)`,
@@ -124,8 +124,8 @@ export function examples(
       },
     },
     {
-      title: 'Insert or replace',
-      about: 'Fields that it does not bring stay as they are.',
+      title: 'Upsert',
+      about: 'Fields that you omit are left unchanged.',
       code: {
         JavaScript: ask(`.upsert(${js({ id, ...change })}).select()`),
         Python: run(`.upsert(${py({ id, ...change })})`),
@@ -138,7 +138,7 @@ export function examples(
       },
     },
     {
-      title: 'Change',
+      title: 'Update',
       code: {
         JavaScript: ask(`.update(${js(change)}).eq('id', ${js(id)}).select()`),
         Python: run(`.update(${py(change)}).eq("id", ${py(id)})`),
@@ -156,7 +156,7 @@ export function examples(
     ...(realtime
       ? [
           {
-            title: 'Follow changes',
+            title: 'Subscribe to changes',
             code: {
               JavaScript: [
                 `app.channel(${name})`,

@@ -5,9 +5,9 @@ import type { JsonObject } from '../api/json';
 export const TYPES = {
   string: 'text',
   number: 'number',
-  boolean: 'true or false',
+  boolean: 'boolean',
   array: 'list',
-  object: 'fields of its own',
+  object: 'object',
 } as const;
 export type FieldType = keyof typeof TYPES;
 

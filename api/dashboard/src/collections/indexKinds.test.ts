@@ -85,7 +85,7 @@ test('a list tells what each index has', () => {
       { path: 'body', weight: 1 },
     ],
   };
-  expect(content({ text })).toBe('words of title ×3, body');
-  expect(content({ place: 'at' })).toBe('places in at');
-  expect(content({ vector: { path: 'v', dimensions: 2 } })).toBe('vectors in v');
+  expect(content({ text })).toBe('full-text: title ×3, body');
+  expect(content({ place: 'at' })).toBe('geospatial: at');
+  expect(content({ vector: { path: 'v', dimensions: 2 } })).toBe('vector: v');
 });

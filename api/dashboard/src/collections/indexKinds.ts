@@ -6,13 +6,13 @@ import type { FieldInfo, FieldKind } from '../documents/fieldInfo';
 export type IndexKind = 'values' | 'text' | 'place' | 'vector';
 
 export const INDEX_KINDS: Record<IndexKind, { label: string; use: string }> = {
-  values: { label: 'Values', use: 'For filters and orders by these fields.' },
-  text: { label: 'Words', use: 'Finds texts by their words, the most relevant first.' },
+  values: { label: 'Standard', use: 'Speeds up filtering and sorting on these fields.' },
+  text: { label: 'Full-text', use: 'Enables full-text search, ranked by relevance.' },
   place: {
-    label: 'Places',
-    use: 'Finds what is near a place: [longitude, latitude], a Point of GeoJSON, or lat and lng.',
+    label: 'Geospatial',
+    use: 'Enables proximity queries on [longitude, latitude], a GeoJSON Point, or lat and lng.',
   },
-  vector: { label: 'Vectors', use: 'Finds similar documents by the vectors of a model.' },
+  vector: { label: 'Vector', use: 'Enables similarity search on embeddings.' },
 };
 
 /** Languages whose words are found in all their forms; `simple` takes them as they are written. */
@@ -140,10 +140,10 @@ export function contentOf({ fields, text, place, vector }: Index): string {
     const weighted = text.fields.map(({ path, weight }) =>
       weight != null && weight !== 1 ? `${path} ×${weight}` : path,
     );
-    return `words of ${weighted.join(', ')}`;
+    return `full-text: ${weighted.join(', ')}`;
   }
-  if (place != null) return `places in ${place}`;
-  if (vector) return `vectors in ${vector.path}`;
+  if (place != null) return `geospatial: ${place}`;
+  if (vector) return `vector: ${vector.path}`;
   return fields.map(({ path, order }) => `${path}${order === 'desc' ? ' ↓' : ''}`).join(', ');
 }
 

@@ -170,8 +170,8 @@ export function unreadDates(faults: Rejected[]): UnreadDates | undefined {
 function faultAt(path: string, message: string): string {
   const told = message
     .replace(/ is not a "date"$/, ' is not a date such as 2026-03-01')
-    .replace(/^there is no document (".*@.*") in "_users"$/, 'there is no user $1')
-    .replace(/^there is no document (".*") in "_users"$/, 'there is no user with the id $1');
+    .replace(/^there is no document (".*@.*") in "_users"$/, 'user $1 does not exist')
+    .replace(/^there is no document (".*") in "_users"$/, 'no user has the ID $1');
   return `${fieldAt(path)}: ${told}`;
 }
 
@@ -242,7 +242,7 @@ export async function insertAll(
   }
   if (!progress.complete) {
     const detail =
-      progress.rejected.at(-1)?.detail ?? 'The connection ended before the import did.';
+      progress.rejected.at(-1)?.detail ?? 'The connection closed before the import finished.';
     throw new ApiError(0, 'incomplete', `Stopped after ${progress.inserted} documents`, detail);
   }
   return progress;

@@ -31,7 +31,7 @@ export function BulkForm(props: BulkProps & { opened: boolean }) {
     <Modal
       opened={opened}
       onClose={onClose}
-      title={deletes ? 'Delete documents' : 'Change a field'}
+      title={deletes ? 'Delete documents' : 'Update a field'}
       closeButtonProps={{ 'aria-label': 'Close' }}
     >
       <Bulk {...props} />
@@ -72,7 +72,7 @@ function Bulk(props: BulkProps) {
       removes || value === undefined ? { $unset: { [path]: true } } : { $set: { [path]: value } };
     try {
       const written = await writeAll(collection, target, deletes ? undefined : update, setOutcome);
-      const verb = deletes ? 'Deleted' : 'Changed';
+      const verb = deletes ? 'Deleted' : 'Updated';
       done(`${verb} ${plural(written.documents, 'document')}`, undoing(collection, written));
       props.onWritten?.();
       props.onClose();
@@ -87,10 +87,10 @@ function Bulk(props: BulkProps) {
     <Stack>
       <Text size="sm">
         {isMarked
-          ? plural(chosen.ids.length, 'marked document')
+          ? plural(chosen.ids.length, 'selected document')
           : filter
-            ? 'All documents that match the search and the filter of the table.'
-            : 'Without a filter: every document of the collection.'}
+            ? 'Applies to all documents that match the current search and filter.'
+            : 'No filter is set. This applies to every document in the collection.'}
       </Text>
       {!deletes && (
         <Group align="flex-start" gap="xs">
@@ -127,14 +127,14 @@ function Bulk(props: BulkProps) {
       )}
       {matched !== undefined && matched > PART && (
         <Alert color="orange">
-          More than {count(PART)} are written in parts. If that is interrupted, some are written and
-          others not.
+          Changes to more than {count(PART)} documents are written in batches. If interrupted, the
+          operation is only partially applied.
         </Alert>
       )}
       {error !== null && outcome && outcome.documents > 0 && (
         <Text size="sm" role="status">
           {plural(outcome.documents, 'document')} {outcome.documents === 1 ? 'was' : 'were'} written
-          before it stopped.
+          before the operation stopped.
         </Text>
       )}
       {(counted.error ?? error) !== null && <Failure error={counted.error ?? error} />}
@@ -147,7 +147,7 @@ function Bulk(props: BulkProps) {
       >
         {busy
           ? `${count(outcome?.documents ?? 0)} of ${count(matched ?? 0)} …`
-          : `${deletes ? 'Delete' : 'Change'} ${plural(matched ?? 0, 'document')}`}
+          : `${deletes ? 'Delete' : 'Update'} ${plural(matched ?? 0, 'document')}`}
       </Button>
     </Stack>
   );

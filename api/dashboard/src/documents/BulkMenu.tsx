@@ -26,7 +26,9 @@ export function BulkMenu(props: {
     modal.open();
   };
   const save = (type: FileType) =>
-    exportFile(collection, type, { filter, order }).catch((error) => failed(error, 'Not exported'));
+    exportFile(collection, type, { filter, order }).catch((error) =>
+      failed(error, 'Export failed'),
+    );
   return (
     <>
       <Menu position="bottom-end">
@@ -35,20 +37,20 @@ export function BulkMenu(props: {
             size="xs"
             variant="default"
             px={8}
-            aria-label="All documents that match"
+            aria-label="Actions for all matching documents"
             disabled={!props.isReady}
           >
             <IconDots size={14} />
           </Button>
         </Menu.Target>
         <Menu.Dropdown>
-          <Menu.Label>{filter ? 'Documents that match the filter' : 'All documents'}</Menu.Label>
+          <Menu.Label>{filter ? 'Matching documents' : 'All documents'}</Menu.Label>
           <Menu.Item onClick={() => save('text/csv')}>Export as CSV</Menu.Item>
-          <Menu.Item onClick={() => save('application/x-ndjson')}>Export as JSON lines</Menu.Item>
+          <Menu.Item onClick={() => save('application/x-ndjson')}>Export as JSON Lines</Menu.Item>
           {editable && (
             <>
               <Menu.Divider />
-              <Menu.Item onClick={() => open(false)}>Change …</Menu.Item>
+              <Menu.Item onClick={() => open(false)}>Update …</Menu.Item>
               <Menu.Item color="red" onClick={() => open(true)}>
                 Delete …
               </Menu.Item>

@@ -59,15 +59,15 @@ export function CellMenu(props: {
         ))}
         {!isFiltered ? null : value === undefined ? (
           <Menu.Item onClick={() => onFilter(path, '$exists', false)}>
-            Only without {path}
+            Show rows without {path}
           </Menu.Item>
         ) : (
           <>
             <Menu.Item onClick={() => onFilter(path, '$eq', value)}>
-              Only {path} {shown}
+              Show rows where {path} is {shown}
             </Menu.Item>
             <Menu.Item onClick={() => onFilter(path, '$ne', value)}>
-              Without {path} {shown}
+              Hide rows where {path} is {shown}
             </Menu.Item>
           </>
         )}

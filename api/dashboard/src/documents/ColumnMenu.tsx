@@ -92,14 +92,14 @@ export function ColumnMenu(props: {
             mt="xs"
             size="xs"
             placeholder="address.city"
-            aria-label="Another field, by its path"
-            description="Another field, by its path: press Enter"
+            aria-label="Add a column by field path"
+            description="Type a field path and press Enter"
             value={other}
             onChange={(event) => setOther(event.currentTarget.value)}
           />
         </form>
         <Button mt="xs" size="compact-xs" variant="subtle" onClick={() => onChange(undefined)}>
-          Show the usual columns
+          Reset columns
         </Button>
       </Popover.Dropdown>
     </Popover>

@@ -84,7 +84,7 @@ function Editor(props: Props & { current: Document | null; title: string }) {
       {current && (
         <Group justify="space-between" gap={6} px="sm" pb={4}>
           <Text size="xs" c="dimmed">
-            {title !== id && `${id} · `}changed {time(current._updated_at)} · revision{' '}
+            {title !== id && `${id} · `}updated {time(current._updated_at)} · revision{' '}
             {current._revision}
           </Text>
           <FindSimilar document={current} vectors={props.vectors} onFind={props.onSimilar} />
@@ -106,14 +106,14 @@ function Editor(props: Props & { current: Document | null; title: string }) {
         </Tabs.List>
         <ScrollArea flex={1} p="sm" type="auto">
           <Stack gap="sm">
-            {error !== null && <Failure error={error} title="Not saved" />}
+            {error !== null && <Failure error={error} title="Could not save" />}
             {theirs.length > 0 && edit.isDirty && (
-              <Alert color="orange" title="Somebody else changed this document meanwhile">
+              <Alert color="orange" title="Someone else changed this document">
                 <Changes collection={collection} changes={theirs} />
                 <Text size="sm" mt={4}>
                   {met.length > 0
-                    ? `You both changed ${met.map(fieldAt).join(', ')}. Saving puts your value there; other fields keep theirs.`
-                    : 'Saving keeps both: you changed different fields.'}
+                    ? `You both changed ${met.map(fieldAt).join(', ')}. Saving overwrites those values with yours and keeps their other changes.`
+                    : 'Saving keeps both sets of changes, because you edited different fields.'}
                 </Text>
               </Alert>
             )}
@@ -128,9 +128,7 @@ function Editor(props: Props & { current: Document | null; title: string }) {
                   onChange={(to) => edit.edit(stringify(own(to), 2))}
                 />
               ) : (
-                <Text size="sm">
-                  The JSON is not valid yet. Correct it on its tab, or discard the draft.
-                </Text>
+                <Text size="sm">Invalid JSON. Fix it on the JSON tab, or discard the draft.</Text>
               )}
             </Tabs.Panel>
             <Tabs.Panel value="json">

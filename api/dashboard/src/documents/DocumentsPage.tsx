@@ -111,7 +111,7 @@ function Documents({ collection }: { collection: string }) {
           <Group gap={6}>
             {found.waiting > 0 && (
               <Button size="xs" variant="light" onClick={found.reload}>
-                {count(found.waiting)} new: show
+                {count(found.waiting)} new (refresh)
               </Button>
             )}
             <TimeMenu

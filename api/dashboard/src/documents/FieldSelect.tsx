@@ -27,7 +27,7 @@ export function FieldSelect(
       placeholder="field"
       searchable
       allowDeselect={false}
-      nothingFoundMessage="No such field"
+      nothingFoundMessage="No matching fields"
       comboboxProps={{ width: 'max-content', position: 'bottom-start' }}
       maxDropdownHeight={320}
       {...rest}
@@ -41,9 +41,9 @@ export function FieldSelect(
             <span>{option.value}</span>
             <Text size="xs" c="dimmed">
               {extra.includes(option.value)
-                ? 'another field'
+                ? 'custom field'
                 : isList
-                  ? `list: ${KIND_NAMES[kind]}`
+                  ? `list of ${KIND_NAMES[kind]}`
                   : KIND_NAMES[kind]}
             </Text>
           </Group>

@@ -21,7 +21,7 @@ function mistakeIn(draft: string): string | undefined {
     return typeof read === 'string' ? read : undefined;
   }
   return draft.length > SEARCH_LETTERS_MAX
-    ? `A search has at most ${SEARCH_LETTERS_MAX} letters`
+    ? `Search text is limited to ${SEARCH_LETTERS_MAX} characters`
     : undefined;
 }
 
@@ -89,7 +89,7 @@ export function FilterBar(props: {
             flex={1}
             size="xs"
             aria-label="Filter"
-            placeholder="Search in all text, such as milk"
+            placeholder="Search all text fields"
             styles={
               draft.trimStart().startsWith('{')
                 ? { input: { fontFamily: 'var(--mantine-font-family-monospace)' } }
@@ -108,7 +108,7 @@ export function FilterBar(props: {
                   size="sm"
                   variant="subtle"
                   color="gray"
-                  aria-label="Clear the filter"
+                  aria-label="Clear filter"
                   onClick={() => {
                     applySoon.cancel();
                     changeSoon.cancel();

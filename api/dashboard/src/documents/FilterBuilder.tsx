@@ -30,10 +30,10 @@ export function FilterBuilder(props: {
           <Select
             size="xs"
             w={170}
-            aria-label="How conditions combine"
+            aria-label="Match mode"
             data={[
-              { value: 'and', label: 'All conditions hold' },
-              { value: 'or', label: 'Any condition holds' },
+              { value: 'and', label: 'Match all conditions' },
+              { value: 'or', label: 'Match any condition' },
             ]}
             value={group.kind}
             allowDeselect={false}
@@ -74,7 +74,7 @@ export function FilterBuilder(props: {
             return (
               <Group {...common} key={common.key} gap="xs" wrap="nowrap">
                 <Text size="xs" c="dimmed">
-                  as text
+                  raw filter
                 </Text>
                 <code className="cut" title={stringify(item.filter)}>
                   {stringify(item.filter)}
@@ -129,7 +129,7 @@ function RuleRow(props: {
       <Select
         size="xs"
         w={140}
-        aria-label="Comparison"
+        aria-label="Operator"
         data={operatorsOf(field.kind, rule.operator)}
         value={rule.operator}
         allowDeselect={false}

@@ -41,7 +41,7 @@ export function History(props: {
       );
       await client.invalidateQueries({ queryKey: ['document', collection, id] });
     } catch (failure) {
-      failed(failure, 'Not restored');
+      failed(failure, 'Restore failed');
     }
   }
 
@@ -53,8 +53,10 @@ export function History(props: {
       {error && <Failure error={error} />}
       {current === null && (
         <Text size="sm">
-          The document is deleted.{' '}
-          {versions.length > 0 ? 'Its versions are still kept.' : 'No version is kept.'}
+          This document was deleted.{' '}
+          {versions.length > 0
+            ? 'Its earlier versions are still available.'
+            : 'No earlier versions are available.'}
         </Text>
       )}
       <Timeline bulletSize={12} lineWidth={2}>
@@ -94,7 +96,7 @@ export function History(props: {
                   <Text size="sm">
                     {version.document._created_at === version.document._updated_at
                       ? 'created'
-                      : 'the oldest version that is kept'}
+                      : 'oldest retained version'}
                   </Text>
                 )
               )}

@@ -41,18 +41,18 @@ export function MarkBar(props: {
       if ('ids' in chosen) await exportMarked(collection, chosen.ids, type);
       else await exportFile(collection, type, { filter, order });
     } catch (error) {
-      failed(error, 'Not exported');
+      failed(error, 'Export failed');
     }
   }
 
   return (
-    <Group gap={6} role="toolbar" aria-label="Marked documents">
+    <Group gap={6} role="toolbar" aria-label="Selected documents">
       <Text size="sm" fw={600} role="status">
-        {count(marked)} marked
+        {count(marked)} selected
       </Text>
       {!marks.all && matched !== undefined && matched > marked && (
         <Button size="compact-sm" variant="subtle" onClick={() => onMark({ ...marks, all: true })}>
-          Mark all {plural(matched, 'document')}
+          Select all {plural(matched, 'document')}
           {filter && ' that match'}
         </Button>
       )}
@@ -64,7 +64,7 @@ export function MarkBar(props: {
             leftSection={<IconPencil size={14} />}
             onClick={() => onAsk('change')}
           >
-            Change …
+            Update …
           </Button>
           <Button
             size="compact-sm"
@@ -85,10 +85,10 @@ export function MarkBar(props: {
         </Menu.Target>
         <Menu.Dropdown>
           <Menu.Item onClick={() => save('text/csv')}>As CSV</Menu.Item>
-          <Menu.Item onClick={() => save('application/x-ndjson')}>As JSON lines</Menu.Item>
+          <Menu.Item onClick={() => save('application/x-ndjson')}>As JSON Lines</Menu.Item>
         </Menu.Dropdown>
       </Menu>
-      <CloseButton size="sm" aria-label="Unmark all" onClick={() => onMark(NO_MARKS)} />
+      <CloseButton size="sm" aria-label="Clear selection" onClick={() => onMark(NO_MARKS)} />
       <BulkForm
         opened={asked !== null && editable}
         deletes={last.current === 'delete'}

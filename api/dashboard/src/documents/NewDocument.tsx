@@ -68,7 +68,7 @@ function Form(props: Props & { described: Collection | undefined; onClose: () =>
   async function submit() {
     const missing = document ? missingFields(fieldsOfDocument(described, document), document) : [];
     if (missing.length > 0)
-      return setMistakes(Object.fromEntries(missing.map((name) => [name, 'needs a value'])));
+      return setMistakes(Object.fromEntries(missing.map((name) => [name, 'is required'])));
     setBusy(true);
     setError(null);
     try {
@@ -97,10 +97,10 @@ function Form(props: Props & { described: Collection | undefined; onClose: () =>
         {draft.restoredAt && draft.value !== initial && (
           <Group gap="xs">
             <Text size="sm" c="dimmed">
-              You left this on {time(draft.restoredAt)}.
+              Draft from {time(draft.restoredAt)}.
             </Text>
             <Button size="compact-xs" variant="default" onClick={draft.discard}>
-              Begin anew
+              Start over
             </Button>
           </Group>
         )}
@@ -122,21 +122,21 @@ function Form(props: Props & { described: Collection | undefined; onClose: () =>
                 onChange={(to) => change(stringify(to, 2))}
               />
             ) : (
-              <Text size="sm">The JSON is not valid yet. Correct it on its tab.</Text>
+              <Text size="sm">Invalid JSON. Fix it on the JSON tab.</Text>
             )}
           </Tabs.Panel>
           <Tabs.Panel value="json">
             <JsonEditor
-              label="The new document"
+              label="New document as JSON"
               value={draft.value}
               onChange={(text) => text !== draft.value && change(text)}
             />
             <Text size="sm" c="dimmed" mt="xs">
-              Without a field <code>id</code> it gets one.
+              If you omit <code>id</code> from the document, an ID is generated.
             </Text>
           </Tabs.Panel>
         </Tabs>
-        {error !== null && <Failure error={error} title="Not inserted" />}
+        {error !== null && <Failure error={error} title="Insert failed" />}
         <Button type="submit" loading={busy}>
           Insert
         </Button>

@@ -9,7 +9,7 @@ const WORDS: Partial<Record<FieldKind, [string, string]>> = {
   choice: ['A to Z', 'Z to A'],
   time: ['oldest first', 'newest first'],
   date: ['oldest first', 'newest first'],
-  boolean: ['no first', 'yes first'],
+  boolean: ['false first', 'true first'],
 };
 
 /** Chooses the fields that decide on the order. */
@@ -39,7 +39,7 @@ export function OrderMenu(props: {
         <Stack gap="xs">
           {keys.map((key, index) => {
             const kind = fields.find(({ path }) => path === key.path)?.kind ?? 'any';
-            const [up, down] = WORDS[kind] ?? ['least first', 'most first'];
+            const [up, down] = WORDS[kind] ?? ['ascending', 'descending'];
             return (
               <Group key={key.path} gap={4} wrap="nowrap">
                 <Text size="sm" className="cut" flex={1} title={key.path}>
@@ -47,7 +47,7 @@ export function OrderMenu(props: {
                 </Text>
                 <SegmentedControl
                   size="xs"
-                  aria-label={`Direction of ${key.path}`}
+                  aria-label={`Sort order of ${key.path}`}
                   data={[
                     { value: 'up', label: up },
                     { value: 'down', label: down },

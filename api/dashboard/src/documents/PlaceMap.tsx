@@ -148,14 +148,14 @@ export default function PlaceMap(props: {
           <NumberInput
             size="xs"
             w={100}
-            label="Kilometres"
+            label="Radius (km)"
             hideControls
             min={0}
             value={around.kilometres ?? ''}
             onChange={(to) => setAround({ ...around, kilometres: numberIn(to) })}
           />
           <Button size="xs" type="submit" disabled={!chosen}>
-            Search around
+            Search nearby
           </Button>
           {searched && (
             <Button
@@ -166,7 +166,7 @@ export default function PlaceMap(props: {
                 onFilter(textOf(filterAround(conditions, path, undefined)));
               }}
             >
-              Anywhere
+              Clear area
             </Button>
           )}
           <Text size="xs" c="dimmed" mb={7}>

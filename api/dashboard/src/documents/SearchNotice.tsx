@@ -26,9 +26,9 @@ export function SearchNotice(props: {
   if (byWords) {
     return (
       <Group gap="xs" role="note">
-        <Text size="sm">Looked for words in {named(looked)}.</Text>
+        <Text size="sm">Full-text search in {named(looked)}.</Text>
         <Button size="compact-xs" variant="default" onClick={onWhole}>
-          Look in all fields
+          Search all fields
         </Button>
       </Group>
     );
@@ -36,10 +36,10 @@ export function SearchNotice(props: {
   if (byIndex) {
     return (
       <Text size="sm" role="note">
-        This collection does not let requests look at every document.{' '}
+        Full scans are disabled for this collection.{' '}
         {looked.length > 0
-          ? `So only documents are found whose ${named(looked)} begins with the text, in the same capitals.`
-          : 'No text field has an index, so only ids are found.'}{' '}
+          ? `The search matches only case-sensitive prefixes of ${named(looked)}.`
+          : 'No string field is indexed, so the search matches only IDs.'}{' '}
         <PageLink
           size="sm"
           underline="always"
@@ -57,13 +57,12 @@ export function SearchNotice(props: {
     <Group gap="xs" role="note">
       <Text size="sm">
         {part &&
-          `Looked at the first ${count(part.looked)} of ${count(part.total)} documents, by id. `}
-        {left.length > 0 &&
-          `Looked in ${named(looked)}, not in ${named(left)}: search there with “Filter”.`}
+          `Searched the first ${count(part.looked)} of ${count(part.total)} documents, in ID order. `}
+        {left.length > 0 && `Searched ${named(looked)}. Use “Filter” to search ${named(left)}.`}
       </Text>
       {part && (
         <Button size="compact-xs" variant="default" onClick={onWhole}>
-          Look at all
+          Search all documents
         </Button>
       )}
     </Group>
@@ -73,16 +72,17 @@ export function SearchNotice(props: {
 /** Says that the table shows what a user sees, and leads back to everything. */
 export function SeenBy(props: { as: string; policy: Condition['policy']; onEnd: () => void }) {
   const { as, policy, onEnd } = props;
-  const who = as === 'anon' ? 'somebody who is not signed in' : as;
+  const who = as === 'anon' ? 'an anonymous user' : as;
   return (
     <ViewNote end="Show all documents" onEnd={onEnd}>
       {policy === false ? (
         <>
-          Nothing is shown: no policy lets <b>{who}</b> read this collection.
+          No documents are visible: no policy allows <b>{who}</b> to read this collection.
         </>
       ) : (
         <>
-          Shown is what <b>{who}</b> sees{policy === null && ': policies hide nothing'}.
+          Showing the documents that <b>{who}</b> can read
+          {policy === null && ': policies do not hide any'}.
         </>
       )}
     </ViewNote>

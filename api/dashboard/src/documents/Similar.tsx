@@ -28,8 +28,8 @@ export function FindSimilar(props: {
 /** Says that the table has the documents that are most like one, and leads back to the others. */
 export function SimilarTo(props: { title: string; onEnd: () => void }) {
   return (
-    <ViewNote long={props.title} end="End" onEnd={props.onEnd}>
-      The most similar to <b>{props.title}</b> come first.
+    <ViewNote long={props.title} end="Show all" onEnd={props.onEnd}>
+      Documents most similar to <b>{props.title}</b> are listed first.
     </ViewNote>
   );
 }

@@ -24,7 +24,7 @@ export function MarkCell(props: {
       <input
         type="checkbox"
         tabIndex={-1}
-        aria-label={`Mark ${id}`}
+        aria-label={`Select ${id}`}
         checked={isMarked}
         // With Shift the browser would select the text in between.
         onMouseDown={(event) => event.preventDefault()}

@@ -24,8 +24,8 @@ export function TableHead(props: {
       <div role="columnheader" className={classes.mark}>
         <input
           type="checkbox"
-          aria-label="Mark all that are shown"
-          title="Mark all that are shown (Ctrl A)"
+          aria-label="Select all displayed rows"
+          title="Select all displayed rows (Ctrl A)"
           ref={(input) => {
             if (input) input.indeterminate = marked === 'some';
           }}
@@ -58,7 +58,7 @@ export function TableHead(props: {
                 event.stopPropagation();
                 onWidth(path, Math.max(WIDTH_MIN, width + step));
               }}
-              title={`Sort by ${path}; with Shift after the other columns. Shift and ← or → change the width`}
+              title={`Sort by ${path}. Shift-click to add a secondary sort. Press Shift and ← or → to resize.`}
             >
               {path}
               {key && (key.descending ? ' ↓' : ' ↑')}

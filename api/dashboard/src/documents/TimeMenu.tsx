@@ -54,17 +54,17 @@ export function TimeMenu(props: {
             type="datetime-local"
             step={1}
             size="xs"
-            label="At a time"
+            label="Point in time"
             onKeyDown={(event) => {
               const { value } = event.currentTarget;
               if (event.key === 'Enter' && value) choose(new Date(value).toISOString());
             }}
-            description="Press Enter to go there"
+            description="Press Enter to apply"
             inputWrapperOrder={['label', 'input', 'description']}
           />
           {retentionSeconds !== undefined && (
             <Text size="xs" c="dimmed">
-              This collection keeps its history for {duration(retentionSeconds * 1000)}.
+              History is retained for {duration(retentionSeconds * 1000)}.
             </Text>
           )}
         </Stack>

@@ -14,10 +14,10 @@ export function UnsavedCells(props: {
     return (
       <Group key={cell} gap="xs" role="status" aria-label={`Unsaved ${cell}`}>
         <Text size="sm" className="warning" truncate maw={700} title={text}>
-          Not saved: you typed “{text}” into {cell} {moment(at)}
+          Unsaved edit: “{text}” in {cell} {moment(at)}
         </Text>
         <Button size="compact-xs" onClick={() => props.onSave(draft)}>
-          Save it
+          Save edit
         </Button>
         <Button size="compact-xs" variant="default" onClick={() => props.onDiscard(draft)}>
           Discard

@@ -52,10 +52,10 @@ export function ValueInput(props: ValueProps) {
       <Select
         {...common(label)}
         data={[
-          { value: 'true', label: 'yes' },
-          { value: 'false', label: 'no' },
+          { value: 'true', label: 'true' },
+          { value: 'false', label: 'false' },
         ]}
-        placeholder="yes or no"
+        placeholder="boolean"
         value={typeof value === 'boolean' ? String(value) : null}
         allowDeselect={false}
         onChange={(to) => onChange(to === 'true')}
@@ -161,7 +161,7 @@ function ValueList({ field, value, onChange, label }: ValueProps) {
     <TagsInput
       {...common(label)}
       data={isText ? field.values.map(String) : []}
-      placeholder={values.length === 0 ? 'values, with commas' : ''}
+      placeholder={values.length === 0 ? 'comma-separated values' : ''}
       value={values.map((one) => (isText ? String(one) : shown(one)))}
       onChange={(to) => {
         const all = to.map((text) => (isText ? text : entered(text)));

@@ -16,5 +16,5 @@ test('ids go in parts that fit an address', () => {
 
 test('parts of a table are joined if they have the same columns', () => {
   expect(oneTable(['id,n\na,1\n', 'id,n\nb,2\n'])).toBe('id,n\na,1\nb,2\n');
-  expect(() => oneTable(['id,n\na,1\n', 'id\nb\n'])).toThrow(/JSON lines/);
+  expect(() => oneTable(['id,n\na,1\n', 'id\nb\n'])).toThrow(/JSON Lines/);
 });

@@ -112,6 +112,6 @@ export function oneTable(parts: string[]): string {
   const [first = '', ...more] = parts;
   const head = /^.*\r?\n/.exec(first)?.[0] ?? '';
   if (more.some((part) => !part.startsWith(head)))
-    throw new Error('These documents have different fields. Export them as JSON lines.');
+    throw new Error('These documents have different fields. Export them as JSON Lines instead.');
   return first + more.map((part) => part.slice(head.length)).join('');
 }

@@ -26,7 +26,7 @@ export interface FieldInfo {
 export const KIND_NAMES: Record<FieldKind, string> = {
   text: 'text',
   number: 'number',
-  boolean: 'yes or no',
+  boolean: 'boolean',
   time: 'time',
   date: 'date',
   choice: 'choice',

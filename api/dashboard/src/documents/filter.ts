@@ -28,7 +28,7 @@ export const OPERATORS = {
   $search: 'contains',
   $eq: 'is',
   $ne: 'is not',
-  $gt: 'more than',
+  $gt: 'greater than',
   $gte: 'at least',
   $lt: 'less than',
   $lte: 'at most',
@@ -36,7 +36,7 @@ export const OPERATORS = {
   $contains: 'contains exactly',
   $regex: 'matches pattern',
   $in: 'is one of',
-  $nin: 'is none of',
+  $nin: 'is not one of',
   $exists: 'exists',
 } as const;
 export type Operator = keyof typeof OPERATORS;
@@ -49,10 +49,10 @@ export function readFilter(text: string): JsonObject | string {
   if (text.trim() === '') return {};
   try {
     const value = parse(text);
-    return isObject(value) ? value : 'A filter is an object with names of fields';
+    return isObject(value) ? value : 'The filter must be a JSON object whose keys are field names';
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
-    return `Not JSON yet: ${why}. Example: {"FIELD":{"$gte":10}}`;
+    return `Invalid JSON: ${why}. Example: {"FIELD":{"$gte":10}}`;
   }
 }
 

@@ -14,8 +14,8 @@ export class Conflict extends Error {
   ) {
     super(
       current
-        ? `Somebody else changed ${paths.map(fieldAt).join(', ')} meanwhile.`
-        : 'Somebody else deleted the document meanwhile.',
+        ? `Someone else changed ${paths.map(fieldAt).join(', ')} while you were editing.`
+        : 'Someone else deleted the document while you were editing.',
     );
   }
 }

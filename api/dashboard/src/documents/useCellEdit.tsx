@@ -31,25 +31,25 @@ export function useCellEdit(collection: string, wrote: (document: Document) => v
       forget(document.id, path);
       const { revision, value: written } = await saving;
       wrote(written);
-      done(`Changed ${path} of ${document.id}`, () => undo(collection, revision));
+      done(`Updated ${path} of ${document.id}`, () => undo(collection, revision));
     } catch (error) {
       keepCell(collection, document, path, text);
       // It is offered above the table, also if the question stays without an answer.
       look();
       if (!(error instanceof Conflict) || !error.current || force) {
-        return failed(error, 'Not saved');
+        return failed(error, 'Could not save');
       }
       const { current } = error;
       const theirs = at(current, path);
-      const shown = theirs === undefined ? 'gone' : preview(theirs) || 'empty';
+      const shown = theirs === undefined ? 'unset' : preview(theirs) || 'empty';
       modals.openConfirmModal({
-        title: 'Somebody else changed this field meanwhile',
+        title: 'Someone else changed this field',
         children: (
           <Text size="sm">
-            {path} is now <code>{shown}</code>. Put your value there?
+            {path} is now <code>{shown}</code>. Overwrite it with your value?
           </Text>
         ),
-        labels: { confirm: 'Put mine', cancel: 'Keep theirs' },
+        labels: { confirm: 'Overwrite', cancel: 'Keep theirs' },
         onCancel: () => forget(document.id, path),
         onConfirm: () => edit(current, path, value, true),
       });

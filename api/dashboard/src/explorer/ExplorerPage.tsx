@@ -196,7 +196,12 @@ function Request(props: {
     } catch (failure) {
       setError(
         failure instanceof DOMException
-          ? new ApiError(0, 'timeout', 'No end within 15 s', 'Use the code below for streams.')
+          ? new ApiError(
+              0,
+              'timeout',
+              'Timed out after 15 s',
+              'For streaming responses, use the code below.',
+            )
           : failure,
       );
     } finally {
@@ -250,7 +255,7 @@ function Request(props: {
         )}
       </Group>
       {error !== null && <Failure error={error} />}
-      {answer && <JsonEditor label="Answer" value={answer.text} readOnly />}
+      {answer && <JsonEditor label="Response" value={answer.text} readOnly />}
       <Snippets
         call={{ method: operation.method, path, headers, body: object(operation.body && body) }}
       />
@@ -265,7 +270,7 @@ function CollectionInput({ value, onChange }: { value: string; onChange: (name: 
     <Autocomplete
       size="xs"
       label="collection"
-      description="Examples below are made of its first document"
+      description="The examples below use the first document in this collection"
       withAsterisk
       data={(data ?? []).map(({ name }) => name)}
       value={value}

@@ -3,7 +3,7 @@ import { useState } from 'react';
 import type { Json } from '../api/json';
 
 /** With what a field of each type begins. */
-const BEGINNINGS: Record<string, Json> = { Text: '', Number: 0, 'Yes or no': false, Group: {} };
+const BEGINNINGS: Record<string, Json> = { Text: '', Number: 0, Boolean: false, Group: {} };
 
 /** Adds a field that no schema names. */
 export function AddField(props: { taken: string[]; onAdd: (name: string, value: Json) => void }) {
@@ -23,10 +23,10 @@ export function AddField(props: { taken: string[]; onAdd: (name: string, value: 
       <TextInput
         size="xs"
         flex={1}
-        aria-label="Name of another field"
-        placeholder="Another field"
+        aria-label="New field name"
+        placeholder="New field"
         value={name}
-        error={isTaken && wanted !== '' ? 'This name is taken' : undefined}
+        error={isTaken && wanted !== '' ? 'This name is already in use' : undefined}
         onChange={(event) => setName(event.currentTarget.value)}
         onKeyDown={(event) => {
           if (event.key !== 'Enter') return;
@@ -37,7 +37,7 @@ export function AddField(props: { taken: string[]; onAdd: (name: string, value: 
       <Select
         size="xs"
         w={110}
-        aria-label="Type of the other field"
+        aria-label="New field type"
         data={Object.keys(BEGINNINGS)}
         value={type}
         allowDeselect={false}

@@ -71,7 +71,7 @@ function YesNo(props: InputProps) {
         <Checkbox
           id={id}
           size="xs"
-          label={typeof value === 'boolean' ? (value ? 'yes' : 'no') : placeholder}
+          label={typeof value === 'boolean' ? String(value) : placeholder}
           checked={value === true}
           indeterminate={typeof value !== 'boolean'}
           disabled={readOnly}

@@ -41,11 +41,11 @@ export function FieldRow(props: {
           flex="1 1 150px"
           variant={isLocked ? 'unstyled' : 'default'}
           aria-label={`Field ${number}`}
-          placeholder="Name, such as title"
+          placeholder="Name, e.g. title"
           value={field.name}
           error={problem?.name}
           readOnly={!editable || isLocked}
-          title={isLocked ? 'Documents have their values under this name' : undefined}
+          title={isLocked ? 'Existing documents store values under this name' : undefined}
           onChange={(event) => onChange({ ...field, name: typedName(event.currentTarget.value) })}
           onKeyDown={(event) => {
             if (event.key !== 'Enter') return;
@@ -82,7 +82,7 @@ export function FieldRow(props: {
           <ActionIcon
             variant={isOpened ? 'light' : 'subtle'}
             color="gray"
-            aria-label={`Rules of ${called}`}
+            aria-label={`Rules for ${called}`}
             aria-expanded={isOpened}
             onClick={onToggle}
           >

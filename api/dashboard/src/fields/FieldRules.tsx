@@ -6,9 +6,9 @@ import classes from './inputs.module.css';
 import { shownDefault, storedDefault } from './values';
 
 const ON_DELETE: Record<OnDelete, string> = {
-  restrict: 'It cannot be deleted while this one refers to it',
-  cascade: 'This document is deleted, too',
-  set_null: 'This field becomes empty',
+  restrict: 'Restrict: block the deletion',
+  cascade: 'Cascade: delete this document too',
+  set_null: 'Set null: clear this field',
 };
 
 interface RulesProps {
@@ -29,8 +29,8 @@ export function FieldRules({ field, around, onChange }: RulesProps) {
     <Stack gap="xs" className={classes.group}>
       <TextInput
         {...common}
-        label="Help"
-        placeholder="Shown below the name in forms"
+        label="Help text"
+        placeholder="Shown below the field name in forms"
         value={field.description}
         onChange={(event) => onChange({ ...field, description: event.currentTarget.value })}
       />
@@ -38,14 +38,14 @@ export function FieldRules({ field, around, onChange }: RulesProps) {
         <>
           <NumberInput
             {...common}
-            label={isText ? 'Fewest characters' : 'Lowest'}
+            label={isText ? 'Minimum length' : 'Minimum'}
             min={isText ? 0 : undefined}
             value={lowest ?? ''}
             onChange={(value) => onChange({ ...field, lowest: bound(value) })}
           />
           <NumberInput
             {...common}
-            label={isText ? 'Most characters' : 'Highest'}
+            label={isText ? 'Maximum length' : 'Maximum'}
             min={isText ? 0 : undefined}
             value={highest ?? ''}
             onChange={(value) => onChange({ ...field, highest: bound(value) })}
@@ -56,7 +56,9 @@ export function FieldRules({ field, around, onChange }: RulesProps) {
       {targetOf(field) && (
         <Select
           {...common}
-          label={type === 'user' ? 'If the user is deleted' : 'If that document is deleted'}
+          label={
+            type === 'user' ? 'When the user is deleted' : 'When the referenced document is deleted'
+          }
           data={Object.entries(ON_DELETE).map(([value, label]) => ({ value, label }))}
           value={field.onDelete}
           allowDeselect={false}
@@ -66,7 +68,7 @@ export function FieldRules({ field, around, onChange }: RulesProps) {
       {!isGroup && !several && UNIQUE.includes(type) && (
         <Checkbox
           size="xs"
-          label="Unique: no two documents have the same value"
+          label="Require unique values"
           checked={field.unique}
           disabled={!editable}
           onChange={(event) => onChange({ ...field, unique: event.currentTarget.checked })}
@@ -74,7 +76,7 @@ export function FieldRules({ field, around, onChange }: RulesProps) {
       )}
       {hidden.length > 0 && (
         <Text size="xs" c="dimmed">
-          The text of the schema has more rules, which stay: {hidden.join(', ')}
+          Additional rules in the JSON Schema are preserved: {hidden.join(', ')}
         </Text>
       )}
     </Stack>
@@ -92,8 +94,8 @@ function DefaultInput({ field, around, onChange }: RulesProps) {
         size="xs"
         label={
           type === 'user'
-            ? 'If left empty: the user who makes the document'
-            : 'If left empty: the time at which the document is made'
+            ? 'Default to the user who creates the document'
+            : 'Default to the creation time'
         }
         checked={initial === variable}
         disabled={!around.editable}

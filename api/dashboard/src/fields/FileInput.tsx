@@ -36,7 +36,7 @@ export function FileInput(props: InputProps) {
         added.push(await storeFile(field.bucket, path, file, signal));
       }
     } catch (error) {
-      if (!signal.aborted) setFailure(`Not uploaded: ${(error as Error).message}`);
+      if (!signal.aborted) setFailure(`Upload failed: ${(error as Error).message}`);
     }
     if (signal.aborted) return;
     setBusy(false);
@@ -58,7 +58,7 @@ export function FileInput(props: InputProps) {
             {!readOnly && (
               <CloseButton
                 size="xs"
-                aria-label={`Take ${fileName(path)} away`}
+                aria-label={`Remove ${fileName(path)}`}
                 onClick={() => set(paths.filter((other) => other !== path))}
               />
             )}

@@ -17,7 +17,7 @@ export function JsonInput(props: InputProps) {
       maxRows={12}
       classNames={{ input: classes.json }}
       value={draft ?? (value === undefined ? '' : stringify(value, 2))}
-      error={wrong ? 'Not JSON yet: the last valid value is kept' : error}
+      error={wrong ? 'Invalid JSON. The last valid value is used.' : error}
       onBlur={() => !wrong && setDraft(null)}
       onChange={(event) => {
         const typed = event.currentTarget.value;

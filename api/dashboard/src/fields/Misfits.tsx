@@ -40,7 +40,7 @@ export function Misfits(props: {
   if (!wanted || !data || data.count === 0) return null;
   return (
     <Text size="xs" className="warning">
-      {plural(data.count, 'document does', 'documents do')} not fit:{' '}
+      {plural(data.count, 'document violates', 'documents violate')} these rules:{' '}
       {data.items.map((document, index) => (
         <span key={document.id}>
           {index > 0 && ', '}

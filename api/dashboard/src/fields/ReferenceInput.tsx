@@ -34,7 +34,7 @@ export function ReferenceInput(props: InputProps) {
             {!readOnly && (
               <CloseButton
                 size="xs"
-                aria-label={`Take ${field.name} away`}
+                aria-label={`Clear ${field.name}`}
                 onClick={() => set(ids.filter((other) => other !== id))}
               />
             )}
@@ -96,7 +96,7 @@ function EntrySelect(props: {
     enabled: opened && collection !== '',
     placeholderData: keepPreviousData,
   });
-  const what = collection === USERS ? 'user' : `document of ${collection}`;
+  const what = collection === USERS ? 'user' : `document in ${collection}`;
   return (
     <Select
       size="xs"
@@ -112,7 +112,7 @@ function EntrySelect(props: {
       // The server has searched.
       filter={({ options }) => options}
       nothingFoundMessage={
-        error ? error.message : wanted ? `No ${what} is called so` : `No ${what}`
+        error ? error.message : wanted ? `No matching ${what}` : `No ${what} found`
       }
     />
   );

@@ -53,7 +53,7 @@ export function NumberText(props: InputProps) {
       {...common}
       inputMode="decimal"
       value={draft ?? shown}
-      error={isWrong ? 'Not a number: the last one is kept' : error}
+      error={isWrong ? 'Invalid number. The last valid value is used.' : error}
       onBlur={() => setDraft(null)}
       onChange={(event) => {
         const typed = event.currentTarget.value;

@@ -24,7 +24,7 @@ export function TitleSelect(props: {
     <Select
       size="xs"
       w={220}
-      label="Documents are called by their"
+      label="Title field"
       placeholder="id"
       data={[...new Set(names)]}
       value={title && names.includes(title) ? title : (likeliest ?? null)}

@@ -52,7 +52,7 @@ function TypeTarget({ field, around, onChange }: SettingsProps) {
         <TagsInput
           {...common}
           flex="1 1 220px"
-          aria-label={`Choices of ${field.name}`}
+          aria-label={`Choices for ${field.name}`}
           placeholder={field.choices.length > 0 ? '' : 'Type a choice, then press Enter'}
           value={field.choices}
           onChange={(choices) => onChange({ ...field, choices })}
@@ -62,9 +62,9 @@ function TypeTarget({ field, around, onChange }: SettingsProps) {
       return (
         <Select
           {...common}
-          aria-label={`What ${field.name} is a list of`}
+          aria-label={`Item type of ${field.name}`}
           data={[...ITEMS, ...(field.itemType === 'other' ? (['other'] as const) : [])].map(
-            (value) => ({ value, label: `of: ${typeLabel(value)}` }),
+            (value) => ({ value, label: `of ${typeLabel(value)}` }),
           )}
           value={field.itemType}
           allowDeselect={false}
@@ -86,11 +86,11 @@ function CollectionSelect({ field, around, onChange }: Omit<SettingsProps, 'befo
     <Select
       size="xs"
       readOnly={!around.editable}
-      aria-label={`Collection that ${field.name} refers to`}
-      placeholder="Of which collection?"
+      aria-label={`Collection that ${field.name} references`}
+      placeholder="Select a collection"
       data={(own && !names.includes(own) ? [...names, own] : names).map((value) => ({
         value,
-        label: `of ${value}`,
+        label: `in ${value}`,
       }))}
       value={field.collection || null}
       searchable={names.length > 8}
@@ -113,11 +113,11 @@ function BucketSelect({ field, around, onChange }: Omit<SettingsProps, 'before'>
     <Select
       size="xs"
       readOnly={!around.editable}
-      aria-label={`Bucket of ${field.name}`}
-      placeholder="Stored in which bucket?"
+      aria-label={`Bucket for ${field.name}`}
+      placeholder="Select a bucket"
       data={offered.map((value) => ({
         value,
-        label: names.includes(value) ? `in the bucket ${value}` : `in a new bucket ${value}`,
+        label: names.includes(value) ? `in bucket ${value}` : `in new bucket ${value}`,
       }))}
       value={field.bucket || null}
       allowDeselect={false}
@@ -132,7 +132,7 @@ function Switches({ field, around, onChange }: SettingsProps) {
     return (
       <Checkbox
         {...common}
-        label="Whole numbers only"
+        label="Integers only"
         checked={field.whole}
         onChange={(event) => onChange({ ...field, whole: event.currentTarget.checked })}
       />
@@ -141,7 +141,7 @@ function Switches({ field, around, onChange }: SettingsProps) {
     return (
       <Checkbox
         {...common}
-        label="With the time of day"
+        label="Include time"
         checked={field.withTime}
         onChange={(event) =>
           onChange({ ...field, withTime: event.currentTarget.checked, initial: undefined })
@@ -153,14 +153,14 @@ function Switches({ field, around, onChange }: SettingsProps) {
     <>
       <Checkbox
         {...common}
-        label="Several"
+        label="Allow multiple"
         checked={field.several}
         onChange={(event) => onChange(withSeveral(field, event.currentTarget.checked))}
       />
       {field.type === 'file' && !around.isGroup && (
         <Checkbox
           {...common}
-          label="Deleted with the document"
+          label="Delete with the document"
           checked={field.deletesFiles}
           onChange={(event) => onChange({ ...field, deletesFiles: event.currentTarget.checked })}
         />

@@ -5,13 +5,13 @@ import type { Schemas } from '../api/request';
 export const FIELD_TYPES = [
   { value: 'text', label: 'Text' },
   { value: 'number', label: 'Number' },
-  { value: 'boolean', label: 'Yes or no' },
+  { value: 'boolean', label: 'Boolean' },
   { value: 'date', label: 'Date' },
   { value: 'choice', label: 'Choice' },
   { value: 'list', label: 'List' },
   { value: 'object', label: 'Group of fields' },
-  { value: 'email', label: 'E-mail address' },
-  { value: 'link', label: 'Link' },
+  { value: 'email', label: 'Email address' },
+  { value: 'link', label: 'URL' },
   { value: 'file', label: 'File' },
   { value: 'user', label: 'User' },
   { value: 'reference', label: 'Document' },
@@ -110,7 +110,7 @@ export const UNIQUE: readonly FieldType[] = [
 export const ITEMS: readonly FieldType[] = ['text', 'number', 'date', 'email', 'link', 'object'];
 
 export const typeLabel = (type: FieldType): string =>
-  FIELD_TYPES.find(({ value }) => value === type)?.label ?? 'Own rules';
+  FIELD_TYPES.find(({ value }) => value === type)?.label ?? 'Custom';
 
 /** The collection that a field refers to, if it does. */
 export function targetOf({ type, collection }: FieldDefinition): string | undefined {

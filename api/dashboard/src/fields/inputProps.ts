@@ -17,7 +17,7 @@ export interface InputProps {
 
 /** Label, help and error, as all inputs show them. */
 export function frame({ field, value, readOnly, error }: InputProps) {
-  const begins = field.initial === undefined ? 'not set' : 'filled in when it is saved';
+  const begins = field.initial === undefined ? 'not set' : 'set automatically on save';
   return {
     label: field.name,
     description: field.description || undefined,

@@ -5,10 +5,10 @@ import { explained, fieldAt, mistakesByField, withFields } from './mistakes';
 type Mistake = ApiError['mistakes'][number];
 
 const MISTAKES = [
-  [['/due', 'format', '"soon" is not a "date"'], 'due', 'has to be a date, such as 2026-03-01'],
-  [['', 'required', '"title" is a required property'], 'title', 'needs a value'],
-  [['/address', 'required', '"city" is a required property'], 'address.city', 'needs a value'],
-  [['/priority', 'type', '"3" is not of type "integer"'], 'priority', 'has to be a whole number'],
+  [['/due', 'format', '"soon" is not a "date"'], 'due', 'must be a date, such as 2026-03-01'],
+  [['', 'required', '"title" is a required property'], 'title', 'is required'],
+  [['/address', 'required', '"city" is a required property'], 'address.city', 'is required'],
+  [['/priority', 'type', '"3" is not of type "integer"'], 'priority', 'must be an integer'],
   [
     ['/a~1b', 'maximum', '9 is greater than the maximum of 5'],
     'a/b',
@@ -28,9 +28,9 @@ test('errors of documents name their fields', () => {
   const mistakes = MISTAKES.slice(1, 3).map(([found]) => mistake(found));
   const error = new ApiError(422, 'schema_violation', 'Schema violated', 'no', 'r', mistakes);
   const told = withFields(error) as ApiError;
-  expect(told.message).toBe('title needs a value; address.city needs a value.');
+  expect(told.message).toBe('title is required; address.city is required.');
   for (const one of [error, told])
-    expect(mistakesByField(one)).toEqual({ title: 'needs a value', address: 'city needs a value' });
+    expect(mistakesByField(one)).toEqual({ title: 'is required', address: 'city is required' });
   const other = new ApiError(404, 'not_found', 'Not found', 'gone');
   expect(withFields(other)).toBe(other);
 });

@@ -4,18 +4,18 @@ import { escaped } from '../documents/diff';
 
 /** What formats stand for. */
 const FORMATS: Record<string, string> = {
-  date: 'has to be a date, such as 2026-03-01',
-  'date-time': 'has to be a time, such as 2026-03-01T12:00:00Z',
-  email: 'has to be an e-mail address',
-  uri: 'has to be a link, such as https://example.com',
+  date: 'must be a date, such as 2026-03-01',
+  'date-time': 'must be a timestamp, such as 2026-03-01T12:00:00Z',
+  email: 'must be an email address',
+  uri: 'must be a URL, such as https://example.com',
 };
 const TYPES: Record<string, string> = {
-  string: 'has to be a text',
-  number: 'has to be a number',
-  integer: 'has to be a whole number',
-  boolean: 'has to be true or false',
-  array: 'has to be a list',
-  object: 'has to be a group of fields',
+  string: 'must be a string',
+  number: 'must be a number',
+  integer: 'must be an integer',
+  boolean: 'must be true or false',
+  array: 'must be a list',
+  object: 'must be an object',
 };
 
 type Mistake = Schemas['Mistake'];
@@ -33,7 +33,7 @@ export function explained(mistake: Mistake): Mistake {
   const quoted = message.match(/"([^"]*)"[^"]*$/)?.[1] ?? '';
   const missing = message.match(/^"(.*)" is a required property$/)?.[1];
   if (code === 'required' && missing)
-    return { ...mistake, path: `${path}/${escaped(missing)}`, message: 'needs a value' };
+    return { ...mistake, path: `${path}/${escaped(missing)}`, message: 'is required' };
   const known = { format: FORMATS, type: TYPES }[code]?.[quoted];
   return known ? { ...mistake, message: known } : mistake;
 }

@@ -10,20 +10,20 @@ export const typedName = (text: string): string => text.replaceAll(/\s+/g, '_');
 function nameProblem(field: FieldDefinition, others: FieldDefinition[]): string | undefined {
   // What is there already may have any name.
   if (!field.isStored && !NAME.test(field.name))
-    return 'Begin with a letter; use letters, digits, _ and -';
-  if (field.name === 'id') return 'Every document has an id already';
-  return others.some(({ name }) => name === field.name) ? 'This name is taken' : undefined;
+    return 'Start with a letter, and use only letters, digits, _ and -';
+  if (field.name === 'id') return 'The name id is reserved';
+  return others.some(({ name }) => name === field.name) ? 'This name is already in use' : undefined;
 }
 
 function typeProblem(field: FieldDefinition): string | undefined {
   const { type, choices, lowest, highest } = field;
-  if (type === 'choice' && choices.length === 0) return 'Add the choices';
+  if (type === 'choice' && choices.length === 0) return 'Add at least one choice';
   if (type === 'reference' && !targetOf(field)) return 'Choose a collection';
   if (type === 'file' && !field.bucket) return 'Choose a bucket';
   if (lowest !== undefined && highest !== undefined && lowest > highest)
-    return 'The highest is below the lowest';
+    return 'The maximum is less than the minimum';
   return field.fields.some((inner) => problemOf(inner, field.fields))
-    ? 'See its fields'
+    ? 'A nested field is invalid'
     : undefined;
 }
 

@@ -52,10 +52,10 @@ export function BucketSettings(props: { bucket: Bucket | undefined; onClose: () 
     confirm({
       title: `${empties ? 'Delete all files in' : 'Delete'} ${bucket?.id}?`,
       text: empties
-        ? 'Links to them stop working. This cannot be undone.'
+        ? 'Their URLs will stop working. This cannot be undone.'
         : 'Only an empty bucket can be deleted.',
       action: empties ? 'Delete the files' : 'Delete',
-      message: empties ? `${bucket?.id} is empty` : `Deleted ${bucket?.id}`,
+      message: empties ? `Emptied ${bucket?.id}` : `Deleted ${bucket?.id}`,
       work: async () => {
         await (empties ? emptyBucket : deleteBucket)(bucket?.id ?? '');
         onClose();
@@ -69,7 +69,7 @@ export function BucketSettings(props: { bucket: Bucket | undefined; onClose: () 
       onClose={onClose}
       title={bucket ? `Bucket ${bucket.id}` : 'New bucket'}
       submit={bucket ? 'Save' : 'Create'}
-      failed="Not saved"
+      failed="Could not save"
       onSubmit={submit}
       choices={{
         Types: choice(types, setTypes),
@@ -86,7 +86,7 @@ export function BucketSettings(props: { bucket: Bucket | undefined; onClose: () 
       />
       <Switch
         label="Public"
-        description="Anyone can read its files. Files of a private bucket need a policy or a signed link."
+        description="Anyone can read files in a public bucket. Private buckets require a policy or a signed URL."
         checked={open}
         onChange={(event) => setOpen(event.currentTarget.checked)}
       />
@@ -107,14 +107,14 @@ export function BucketSettings(props: { bucket: Bucket | undefined; onClose: () 
         onChange={setQuota}
       />
       <TagsInput
-        label="Allowed types"
-        placeholder={types.length === 0 ? 'all; or image/*, application/pdf …' : ''}
+        label="Allowed MIME types"
+        placeholder={types.length === 0 ? 'all types, or e.g. image/*, application/pdf' : ''}
         value={types}
         onChange={setTypes}
       />
       {stores.length > 0 && (
         <Select
-          label="Files are kept"
+          label="Storage location"
           description={bucket ? undefined : 'This cannot be changed later.'}
           placeholder="on every node"
           data={stores.map(({ name: value }) => ({ value, label: `in ${value}` }))}

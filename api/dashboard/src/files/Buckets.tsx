@@ -24,10 +24,10 @@ export function Buckets({ editable }: { editable: boolean }) {
           {missing
             .map(
               ({ id, chunks_missing }) =>
-                `Node ${id} misses ${chunks_missing} chunks that no other node has.`,
+                `Node ${id} is missing ${chunks_missing} chunks that no other node has.`,
             )
             .join(' ')}{' '}
-          Start nodes that are down, or restore the files from a backup.
+          Start any nodes that are down, or restore the files from a backup.
         </Alert>
       )}
       {editable && (
@@ -40,7 +40,7 @@ export function Buckets({ editable }: { editable: boolean }) {
       {error && <Failure error={error} />}
       {data?.length === 0 && (
         <Empty title="No buckets yet">
-          A bucket holds files, replicated to every node. Anyone can read the files of a public
+          A bucket stores files and replicates them to every node. Anyone can read files in a public
           bucket.
         </Empty>
       )}
@@ -86,7 +86,7 @@ export function Buckets({ editable }: { editable: boolean }) {
                           size="compact-xs"
                           variant="default"
                           onClick={() => setEdited(bucket)}
-                          aria-label={`Settings of ${bucket.id}`}
+                          aria-label={`Settings for ${bucket.id}`}
                         >
                           Settings
                         </Button>

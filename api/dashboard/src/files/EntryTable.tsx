@@ -44,7 +44,7 @@ export function EntryTable(props: {
               <Table.Th w={36}>
                 <Checkbox
                   size="xs"
-                  aria-label="Mark all"
+                  aria-label="Select all"
                   checked={all ?? false}
                   indeterminate={marked.names.length > 0 && !all}
                   onChange={() => marked.onChange(all ? [] : entries.map(({ name }) => name))}
@@ -54,7 +54,7 @@ export function EntryTable(props: {
             <Table.Th>{column('name', 'Name')}</Table.Th>
             <Table.Th className="number">Size</Table.Th>
             <Table.Th>Type</Table.Th>
-            <Table.Th>{column('updated_at', 'Changed')}</Table.Th>
+            <Table.Th>{column('updated_at', 'Modified')}</Table.Th>
           </Table.Tr>
         </Table.Thead>
         <Table.Tbody>
@@ -67,7 +67,7 @@ export function EntryTable(props: {
                   <Table.Td>
                     <Checkbox
                       size="xs"
-                      aria-label={`Mark ${name}`}
+                      aria-label={`Select ${name}`}
                       checked={isMarked ?? false}
                       onChange={() =>
                         marked.onChange(

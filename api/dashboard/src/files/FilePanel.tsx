@@ -40,13 +40,13 @@ export function FilePanel(props: {
         <Stack>
           <Group justify="space-between" wrap="nowrap">
             <Text size="sm" c="dimmed">
-              {data.content_type}, {bytes(data.size)}, changed {time(data.last_modified)}
+              {data.content_type}, {bytes(data.size)}, modified {time(data.last_modified)}
             </Text>
             <Button
               size="xs"
               variant="default"
               onClick={() =>
-                attempt(() => downloadFile(bucket, name), 'The browser saves it', 'Not downloaded')
+                attempt(() => downloadFile(bucket, name), 'Download started', 'Download failed')
               }
             >
               Download
@@ -61,7 +61,7 @@ export function FilePanel(props: {
               <Code text={stringify(data.metadata, 2)} label="Metadata" />
             </Stack>
           )}
-          {isPublic && <Code text={publicLink(bucket, name)} label="Public link" />}
+          {isPublic && <Code text={publicLink(bucket, name)} label="Public URL" />}
           <Links bucket={bucket} name={name} editable={editable} />
           {editable && <Rename bucket={bucket} name={name} onMoved={onClose} />}
         </Stack>
@@ -119,7 +119,7 @@ function Links(props: { bucket: string; name: string; editable: boolean }) {
       <Group align="flex-end" gap="xs">
         <Select
           size="xs"
-          label="Signed link, valid for"
+          label="Signed URL expires in"
           data={[
             { value: '300', label: '5 minutes' },
             { value: String(HOUR), label: '1 hour' },
@@ -131,11 +131,11 @@ function Links(props: { bucket: string; name: string; editable: boolean }) {
           allowDeselect={false}
         />
         <Button size="xs" variant="default" onClick={make}>
-          Create link
+          Create URL
         </Button>
         {editable && <RevokeLinks bucket={bucket} name={name} onRevoked={() => setLink('')} />}
       </Group>
-      {link && <Code text={link} label="Signed link" />}
+      {link && <Code text={link} label="Signed URL" />}
       {error !== null && <Failure error={error} />}
     </Stack>
   );
@@ -153,7 +153,7 @@ function Rename(props: { bucket: string; name: string; onMoved: () => void }) {
         await client.invalidateQueries({ queryKey: ['files'] });
       },
       copies ? `Copied to ${to.trim()}` : `Moved to ${to.trim()}`,
-      copies ? 'Not copied' : 'Not moved',
+      copies ? 'Copy failed' : 'Move failed',
     );
   const same = to.trim() === name || to.trim() === '';
   return (

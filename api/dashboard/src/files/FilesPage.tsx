@@ -44,7 +44,7 @@ export function FilesPage() {
           {protectable && <Tabs.Tab value="policies">Policies</Tabs.Tab>}
           {speaksS3 && !bucket && <Tabs.Tab value="s3">S3</Tabs.Tab>}
           {hasStores && !bucket && <Tabs.Tab value="stores">Object stores</Tabs.Tab>}
-          {revocable && bucket && <Tabs.Tab value="links">Links</Tabs.Tab>}
+          {revocable && bucket && <Tabs.Tab value="links">Signed URLs</Tabs.Tab>}
         </Tabs.List>
         <Tabs.Panel value="files">
           {bucket ? (

@@ -62,7 +62,7 @@ export function Folder({ bucket, editable }: { bucket: string; editable: boolean
     try {
       add(bucket, await filesFor(bucket, folder, await files), resumable);
     } catch (failure) {
-      failed(failure, 'Not uploaded');
+      failed(failure, 'Upload failed');
     }
   }
 
@@ -120,9 +120,7 @@ export function Folder({ bucket, editable }: { bucket: string; editable: boolean
           w={320}
           maw="100%"
           aria-label={searchable ? 'Search this bucket' : 'Search this folder'}
-          placeholder={
-            searchable ? 'Find by any part of the name' : 'Find by the beginning of the name'
-          }
+          placeholder={searchable ? 'Search by any part of the name' : 'Search by name prefix'}
           leftSection={<IconSearch size={14} />}
           value={search}
           onChange={(event) => setSearch(event.currentTarget.value)}
@@ -145,7 +143,7 @@ export function Folder({ bucket, editable }: { bucket: string; editable: boolean
           {error && <Failure error={error} />}
           {!data && !error && <Loader size="sm" />}
           {entries?.length === 0 && (
-            <Empty title={wanted ? 'No file found' : 'This folder is empty'}>
+            <Empty title={wanted ? 'No files found' : 'This folder is empty'}>
               {editable && 'Drop files and folders here.'}
             </Empty>
           )}
@@ -160,7 +158,7 @@ export function Folder({ bucket, editable }: { bucket: string; editable: boolean
           )}
           {data?.length === ENTRIES && (
             <Text size="sm" c="dimmed">
-              Only the first {ENTRIES} are shown: search for the others.
+              Showing the first {ENTRIES} entries. Use search to find the rest.
             </Text>
           )}
         </>

@@ -35,7 +35,7 @@ export function NewFolder(props: {
         onClose={() => setOpened(false)}
         title="New folder"
         submit="Create"
-        failed="Not created"
+        failed="Could not create"
         disabled={folderOf(name) === ''}
         onSubmit={async () => {
           const made = folder + folderOf(name);
@@ -46,7 +46,7 @@ export function NewFolder(props: {
       >
         <TextInput
           label="Name"
-          description="A slash makes a folder within a folder"
+          description="Use slashes to create nested folders"
           value={name}
           onChange={(event) => setName(event.currentTarget.value)}
           required

@@ -19,7 +19,7 @@ export function ObjectStores({ editable }: { editable: boolean }) {
   const end = (name: string) =>
     confirm({
       title: `Delete the object store ${name}?`,
-      text: 'Only a store that no bucket uses can be deleted. The bucket at the other service stays.',
+      text: 'You can delete an object store only if no bucket uses it. The remote bucket is not deleted.',
       action: 'Delete',
       message: `Deleted ${name}`,
       work: async () => {
@@ -31,8 +31,8 @@ export function ObjectStores({ editable }: { editable: boolean }) {
   return (
     <Stack>
       <Text size="sm">
-        A new bucket can keep its files in S3, Google Cloud Storage or Azure, for more than the
-        disks of the nodes hold. All other buckets are on every node.
+        To store more than fits on the nodes, a new bucket can use S3, Google Cloud Storage or
+        Azure. All other buckets are replicated to every node.
       </Text>
       {editable && (
         <Group>
@@ -48,8 +48,8 @@ export function ObjectStores({ editable }: { editable: boolean }) {
             <Table.Thead>
               <Table.Tr>
                 <Table.Th>Name</Table.Th>
-                <Table.Th>Service</Table.Th>
-                <Table.Th>Bucket there</Table.Th>
+                <Table.Th>Provider</Table.Th>
+                <Table.Th>Remote bucket</Table.Th>
                 <Table.Th className="number">Buckets</Table.Th>
                 <Table.Td />
               </Table.Tr>
@@ -67,10 +67,10 @@ export function ObjectStores({ editable }: { editable: boolean }) {
                         <Button
                           size="compact-xs"
                           variant="default"
-                          aria-label={`Change ${store.name}`}
+                          aria-label={`Edit ${store.name}`}
                           onClick={() => setEdited(store)}
                         >
-                          Change
+                          Edit
                         </Button>
                         <Button
                           size="compact-xs"
@@ -127,8 +127,8 @@ function Settings(props: {
       opened
       onClose={props.onClose}
       title={store ? `Object store ${store.name}` : 'New object store'}
-      submit={store ? 'Try and save' : 'Try and add'}
-      failed="Not saved"
+      submit={store ? 'Test and save' : 'Test and add'}
+      failed="Could not save"
       onSubmit={submit}
     >
       <TextInput
@@ -140,7 +140,7 @@ function Settings(props: {
         data-autofocus
       />
       <Select
-        label="Service"
+        label="Provider"
         data={Object.entries(KINDS).map(([value, { label }]) => ({ value, label }))}
         value={type}
         onChange={(value) => setType(value ?? 's3')}

@@ -10,17 +10,17 @@ export function RevokeLinks(props: { bucket: string; name?: string; onRevoked?: 
   const client = useQueryClient();
   const revocable = useOperation('delete', '/admin/storage/signed-urls');
   if (!revocable) return null;
-  const what = name === undefined ? `files of ${bucket}` : name;
+  const what = name === undefined ? `files in ${bucket}` : name;
   return (
     <Button
       size="xs"
       variant="default"
       onClick={() =>
         confirm({
-          title: `Revoke all links to ${what}?`,
-          text: 'Every signed link that is out ends within five seconds, also those for an hour or less and those for uploads. New ones can be created at once.',
+          title: `Revoke all signed URLs for ${what}?`,
+          text: 'All existing signed URLs stop working within five seconds, including short-lived and upload URLs. You can create new ones immediately.',
           action: 'Revoke',
-          message: 'All links are revoked',
+          message: 'Revoked all signed URLs',
           work: async () => {
             await revokeAll(bucket, name);
             onRevoked?.();
@@ -30,7 +30,7 @@ export function RevokeLinks(props: { bucket: string; name?: string; onRevoked?: 
         })
       }
     >
-      Revoke all links …
+      Revoke all signed URLs …
     </Button>
   );
 }

@@ -22,7 +22,8 @@ export function S3Keys({ editable }: { editable: boolean }) {
   return (
     <Stack>
       <Text size="sm">
-        S3 tools such as rclone and the AWS command line use this endpoint, on any node, and a key:
+        S3 clients such as rclone and the AWS CLI connect to this endpoint on any node, using an S3
+        key:
       </Text>
       <Code text={`${ADDRESS}/storage/v1/s3`} label="S3 endpoint" />
       {editable && (
@@ -34,7 +35,7 @@ export function S3Keys({ editable }: { editable: boolean }) {
       )}
       {made && (
         <Stack className="card" p="sm" gap="xs">
-          <Text size="sm">Copy the secret now: it is not shown again.</Text>
+          <Text size="sm">Copy the secret now. It will not be shown again.</Text>
           <Code
             text={[
               `export AWS_ACCESS_KEY_ID=${made.access_key_id}`,
@@ -52,7 +53,7 @@ export function S3Keys({ editable }: { editable: boolean }) {
             <Table.Thead>
               <Table.Tr>
                 <Table.Th>Name</Table.Th>
-                <Table.Th>Access key id</Table.Th>
+                <Table.Th>Access key ID</Table.Th>
                 <Table.Th>Buckets</Table.Th>
                 <Table.Th>Created</Table.Th>
                 <Table.Td />
@@ -78,7 +79,7 @@ export function S3Keys({ editable }: { editable: boolean }) {
                         onClick={() =>
                           confirm({
                             title: `Revoke the S3 key “${key.name}”?`,
-                            text: 'Tools that use it lose access.',
+                            text: 'Clients that use this key will lose access.',
                             action: 'Revoke',
                             message: `Revoked ${key.name}`,
                             work: async () => {
@@ -136,7 +137,7 @@ function NewKey(props: {
       onClose={props.onClose}
       title="New S3 key"
       submit="Create"
-      failed="Not created"
+      failed="Could not create"
       onSubmit={submit}
       choices={{
         Buckets: choice(chosen, setChosen),
@@ -144,7 +145,7 @@ function NewKey(props: {
     >
       <TextInput
         label="Name"
-        description="What the key is for"
+        description="Describes what the key is used for"
         value={name}
         onChange={(event) => setName(event.currentTarget.value)}
         required

@@ -26,8 +26,8 @@ export function SearchResults(props: { bucket: string; text: string; folder: str
         <Text size="sm" c="dimmed">
           {plural(entries.length, 'file')} found
           {found.hasNextPage
-            ? ` among the first ${count(searched)} of this bucket`
-            : ' in the whole bucket'}
+            ? ` among the first ${count(searched)} in this bucket`
+            : ' in this bucket'}
         </Text>
         {found.hasNextPage && (
           <Button
@@ -36,15 +36,15 @@ export function SearchResults(props: { bucket: string; text: string; folder: str
             loading={found.isFetchingNextPage}
             onClick={() => found.fetchNextPage()}
           >
-            Search on
+            Continue searching
           </Button>
         )}
       </Group>
       {entries.length > 0 ? (
         <EntryTable bucket={bucket} folder="" opened={folder} entries={entries} />
       ) : (
-        <Empty title="No file found">
-          Any part of a name or folder is found, in small or capital letters.
+        <Empty title="No files found">
+          The search matches any part of a file or folder name, ignoring case.
         </Empty>
       )}
     </Stack>

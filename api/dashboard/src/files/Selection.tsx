@@ -28,14 +28,16 @@ export function Selection(props: {
     only && only.id !== null
       ? task(`Download ${what}`, async () => {
           await downloadFile(bucket, folder + only.name);
-          return 'The browser saves it.';
+          return 'Download started.';
         })
       : task(`Download ${what}`, (report) => downloadArchive(bucket, folder, entries, report));
 
   const ask = () =>
     modals.openConfirmModal({
       title: `Delete ${what}?`,
-      children: <Text size="sm">Folders go with all that is in them. This cannot be undone.</Text>,
+      children: (
+        <Text size="sm">Folders are deleted with all their contents. This cannot be undone.</Text>
+      ),
       labels: { confirm: 'Delete', cancel: 'Cancel' },
       confirmProps: { color: 'red.9' },
       onConfirm: () => {
@@ -50,9 +52,9 @@ export function Selection(props: {
     });
 
   return (
-    <Group gap="xs" role="group" aria-label="Marked files">
+    <Group gap="xs" role="group" aria-label="Selected files">
       <Text size="sm" c="dimmed">
-        {count(entries.length)} marked
+        {count(entries.length)} selected
       </Text>
       <Button size="xs" variant="default" onClick={download}>
         Download
@@ -77,8 +79,8 @@ export function Selection(props: {
       {moving === 'move' && (
         <MoveForm
           title={`Move ${what}`}
-          label="To the folder"
-          description="Such as 2026/summer; empty for the bucket itself. It is made if it is not there."
+          label="Destination folder"
+          description="For example, 2026/summer. Leave empty for the bucket root. Missing folders are created."
           value={folder}
           submit="Move"
           onClose={() => setMoving(null)}
@@ -118,7 +120,7 @@ function moveAll(title: string, work: (report: (files: number) => void) => Promi
     const [first] = refused;
     if (!first) return `${plural(files, 'file')} moved`;
     throw new Error(
-      `${plural(files, 'file')} moved, ${count(refused.length)} not. ${first.name}: ${first.error}`,
+      `${plural(files, 'file')} moved, ${count(refused.length)} failed. ${first.name}: ${first.error}`,
     );
   });
 }
@@ -141,7 +143,7 @@ function MoveForm(props: {
       onClose={onClose}
       title={title}
       submit={submit}
-      failed="Not moved"
+      failed="Move failed"
       disabled={to.trim() === props.value || (submit === 'Rename' && to.trim() === '')}
       onSubmit={async () => {
         onSubmit(to.trim());

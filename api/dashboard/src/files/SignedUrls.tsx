@@ -27,8 +27,9 @@ function StoredUrls({ bucket, editable }: { bucket: string; editable: boolean })
   if (error) return <Failure error={error} />;
   if (data?.length === 0)
     return (
-      <Empty title="No signed links">
-        Links that are valid for more than an hour are listed here and can be revoked one by one.
+      <Empty title="No signed URLs">
+        Signed URLs that are valid for more than an hour are listed here and can be revoked
+        individually.
       </Empty>
     );
   return (
@@ -57,8 +58,8 @@ function StoredUrls({ bucket, editable }: { bucket: string; editable: boolean })
                           await revoke(one.id);
                           await client.invalidateQueries({ queryKey: ['files', bucket, 'signed'] });
                         },
-                        `Revoked the link to ${one.name}`,
-                        'Not revoked',
+                        `Revoked the signed URL for ${one.name}`,
+                        'Could not revoke the URL',
                       )
                     }
                   >

@@ -11,26 +11,26 @@ interface Field {
 
 const PREFIX: Field = {
   name: 'prefix',
-  label: 'Folder',
-  description: 'For everything that AeroDB stores there',
+  label: 'Prefix',
+  description: 'Key prefix for all objects that AeroDB stores',
   optional: true,
 };
 
 /** The kinds of services, with what each needs. */
 export const KINDS: { [type: string]: { label: string; fields: Field[] } } = {
   s3: {
-    label: 'Amazon S3, or a service with its protocol',
+    label: 'Amazon S3 or S3-compatible',
     fields: [
-      { name: 'bucket', label: 'Bucket there' },
+      { name: 'bucket', label: 'Remote bucket' },
       { name: 'region', label: 'Region', placeholder: 'us-east-1', optional: true },
       {
         name: 'endpoint',
         label: 'Endpoint',
-        description: 'The URL of a service other than Amazon’s',
+        description: 'URL of an S3-compatible service. Leave empty for Amazon S3.',
         placeholder: 'https://minio.example:9000',
         optional: true,
       },
-      { name: 'access_key_id', label: 'Access key id' },
+      { name: 'access_key_id', label: 'Access key ID' },
       { name: 'secret_access_key', label: 'Secret access key', kind: 'secret' },
       PREFIX,
     ],
@@ -38,11 +38,11 @@ export const KINDS: { [type: string]: { label: string; fields: Field[] } } = {
   gcs: {
     label: 'Google Cloud Storage',
     fields: [
-      { name: 'bucket', label: 'Bucket there' },
+      { name: 'bucket', label: 'Remote bucket' },
       {
         name: 'service_account_key',
-        label: 'Key of a service account',
-        description: 'The text of its JSON key file',
+        label: 'Service account key',
+        description: 'Contents of the JSON key file',
         kind: 'file',
       },
       PREFIX,

@@ -16,7 +16,7 @@ function ask(taken: string[]): Promise<TakenChoice | undefined> {
       modals.close(question);
     };
     const question = modals.open({
-      title: `${only ?? plural(taken.length, 'file')} ${only ? 'is' : 'are'} there already`,
+      title: `${only ?? plural(taken.length, 'file')} already ${only ? 'exists' : 'exist'}`,
       closeButtonProps: { 'aria-label': 'Close' },
       onClose: () => resolve(undefined),
       children: (
@@ -33,7 +33,7 @@ function ask(taken: string[]): Promise<TakenChoice | undefined> {
           {taken.length > LISTED_MAX && (
             <Text size="sm">and {count(taken.length - LISTED_MAX)} more</Text>
           )}
-          <Text size="sm">If you keep both, the new one gets a number.</Text>
+          <Text size="sm">If you keep both, a number is added to the new file name.</Text>
           <Group>
             <Button data-autofocus onClick={() => choose('keep')}>
               Keep both

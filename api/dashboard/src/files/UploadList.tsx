@@ -35,7 +35,7 @@ export function UploadList() {
                 {one.error}
               </Text>
               <Button size="compact-xs" variant="default" onClick={() => retry(one.id)}>
-                Again
+                Retry
               </Button>
             </>
           ) : (
@@ -43,7 +43,7 @@ export function UploadList() {
               <Progress
                 flex={1}
                 value={(100 * one.sent) / Math.max(one.size, 1)}
-                aria-label={`Part of ${one.name} that was sent`}
+                aria-label={`Upload progress of ${one.name}`}
               />
               <Text size="xs" c="dimmed" w={70} className="number">
                 {bytes(one.size)}

@@ -25,7 +25,7 @@ export async function downloadArchive(
   const size = files.reduce((sum, file) => sum + file.size, 0);
   if (files.length > ZIP_FILES_MAX || size > ZIP_BYTES_MAX) {
     throw new Error(
-      `${plural(files.length, 'file')} with ${bytes(size)} are more than one archive holds (${count(ZIP_FILES_MAX)} files, ${bytes(ZIP_BYTES_MAX)}): mark fewer, or use an S3 tool.`,
+      `${plural(files.length, 'file')} totaling ${bytes(size)} exceed the archive limit (${count(ZIP_FILES_MAX)} files, ${bytes(ZIP_BYTES_MAX)}). Select fewer files, or use an S3 client.`,
     );
   }
   const archive = new ZipArchive();

@@ -13,7 +13,7 @@ export async function task(
 ): Promise<boolean> {
   const id = `task-${Date.now()}-${Math.random()}`;
   const shown = { id, title, autoClose: false as const, withCloseButton: false, loading: true };
-  notifications.show({ ...shown, message: 'Begins …' });
+  notifications.show({ ...shown, message: 'Starting …' });
   try {
     const message = await work((message) => notifications.update({ ...shown, message }));
     notifications.update({
@@ -26,7 +26,7 @@ export async function task(
     return true;
   } catch (error) {
     notifications.hide(id);
-    failed(error, `${title}: not finished`);
+    failed(error, `${title}: failed`);
     return false;
   } finally {
     await client.invalidateQueries({ queryKey: ['files'] });

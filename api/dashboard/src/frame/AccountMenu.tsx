@@ -31,7 +31,7 @@ export function AccountMenu() {
           to="/second-factor"
           leftSection={<IconShieldLock size={16} stroke={1.6} />}
         >
-          Second factor
+          Multi-factor authentication
         </Menu.Item>
         <Menu.Item leftSection={<IconLogout size={16} stroke={1.6} />} onClick={askAndSignOut}>
           Sign out

@@ -17,7 +17,7 @@ export function FactorStep({ over = false }: { over?: boolean }) {
   const factors = verified(data?.factors);
   const back = (
     <Button variant="default" onClick={askAndSignOut}>
-      Sign in as somebody else
+      Use another account
     </Button>
   );
   return (
@@ -33,7 +33,8 @@ export function FactorStep({ over = false }: { over?: boolean }) {
       {data && factors.length === 0 && (
         <>
           <Text size="sm">
-            Admins of this cluster need a second factor beside the password. Add yours now.
+            This cluster requires multi-factor authentication (MFA) for admins. Add a factor to
+            continue.
           </Text>
           <Enrollment name={freeName([])}>{back}</Enrollment>
         </>
@@ -49,7 +50,7 @@ function Known({ factors, children }: { factors: Factor[]; children: ReactNode }
     <>
       {factors.length > 1 && (
         <Select
-          label="Second factor"
+          label="Multi-factor authentication"
           data={factors.map((factor) => ({ value: factor.id, label: factorName(factor) }))}
           value={chosen}
           onChange={(to) => setChosen(to ?? chosen)}

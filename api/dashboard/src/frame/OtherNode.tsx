@@ -22,7 +22,7 @@ export function OtherNode() {
       if (page) page.location.href = `${address}${path}#code=${code}`;
     } catch (error) {
       page?.close();
-      failed(error, 'The page was not opened');
+      failed(error, 'Could not open the page');
     }
   }
 
@@ -38,17 +38,17 @@ export function OtherNode() {
           style={{ cursor: 'pointer', flexShrink: 0 }}
           visibleFrom="sm"
         >
-          at another node
+          using another node
         </Badge>
       </Popover.Target>
       <Popover.Dropdown>
         <Stack gap="sm">
           <Text size="sm">
-            {location.host}, which served this page, does not answer. The page goes on with{' '}
-            {new URL(nodeAddress()).host}. Until the node is back, do not load the page again.
+            {location.host}, which served this page, is not responding. Requests now go to{' '}
+            {new URL(nodeAddress()).host}. Do not reload the page until the original node is back.
           </Text>
           <Button size="compact-sm" variant="default" onClick={open}>
-            Open the page there
+            Reload from that node
           </Button>
         </Stack>
       </Popover.Dropdown>

@@ -129,7 +129,7 @@ export function Palette() {
           .map((one) => ({
             id: `document ${one.name}`,
             label: `${one.name}/${id}`,
-            description: 'Open the document with this id',
+            description: 'Open the document with this ID',
             icon: IconFileText,
             onClick: () => openDocument(one.name, id),
           })),
@@ -182,7 +182,7 @@ export function Palette() {
       scrollable
     >
       <Spotlight.Search
-        placeholder="Page, document, user, file, or what to do"
+        placeholder="Search pages, documents, users, files and actions"
         leftSection={<IconSearch size={20} />}
         aria-label="Go to"
         onKeyDown={takeFirst}
@@ -199,12 +199,12 @@ export function Palette() {
             ))}
           </Spotlight.ActionsGroup>
         ))}
-        {shown.length === 0 && <Spotlight.Empty>Nothing found</Spotlight.Empty>}
+        {shown.length === 0 && <Spotlight.Empty>No results</Spotlight.Empty>}
       </Spotlight.ActionsList>
       {found.unlooked > 0 && (
         <Spotlight.Footer>
-          Documents of {plural(found.unlooked, 'more collection')} were not looked at: type
-          collection/text.
+          Skipped documents in {plural(found.unlooked, 'other collection')} (type collection/text to
+          search one).
         </Spotlight.Footer>
       )}
     </Spotlight.Root>

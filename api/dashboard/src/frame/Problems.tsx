@@ -49,17 +49,17 @@ function NoAnswer({ error, mb }: { error: Error; mb: 'md' | 0 }) {
         starting
           ? 'This node is starting'
           : hasOthers()
-            ? 'No node of the cluster answers'
-            : 'This node does not answer'
+            ? 'Cannot reach any node in the cluster'
+            : 'This node is not responding'
       }
       role="alert"
       mb={mb}
     >
-      {starting ? error.message : 'The page goes on by itself as soon as a node is back.'}
+      {starting ? error.message : 'The page reconnects automatically when a node is available.'}
       {others.length > 0 && (
         <>
           {' '}
-          The same page on the other nodes:{' '}
+          Open this page on another node:{' '}
           {others.map((node) => (
             <a
               key={node.id}

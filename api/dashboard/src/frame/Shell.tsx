@@ -166,15 +166,15 @@ function ClusterName() {
   return (
     <Popover width={260} position="bottom-start" withArrow trapFocus onClose={save}>
       <Popover.Target>
-        <Tooltip label="Name and colour of this cluster">
+        <Tooltip label="Cluster name and color">
           <UnstyledButton miw={0}>{shown}</UnstyledButton>
         </Tooltip>
       </Popover.Target>
       <Popover.Dropdown>
         <Stack gap="sm">
           <TextInput
-            label="Name of this cluster"
-            description="For all who use this dashboard"
+            label="Cluster name"
+            description="Visible to all dashboard users"
             placeholder="Production"
             maxLength={60}
             value={name ?? look.name}
@@ -187,7 +187,7 @@ function ClusterName() {
               <ColorSwatch
                 key={color}
                 component="button"
-                aria-label={`Colour: ${color || 'none'}`}
+                aria-label={`Color: ${color || 'none'}`}
                 aria-pressed={look.color === color}
                 color={value}
                 size={22}
@@ -207,11 +207,11 @@ function Health() {
   const { data, error } = useQuery(cluster);
   const worst = data ? problems(data)[0] : undefined;
   const [color, text] = error
-    ? ['red', 'no answer']
+    ? ['red', 'no response']
     : !data
       ? ['gray', 'connecting']
       : worst?.severity === 'critical'
-        ? ['red', data.quorum.ok ? 'at risk' : 'no majority']
+        ? ['red', data.quorum.ok ? 'at risk' : 'no quorum']
         : worst?.severity === 'warning'
           ? ['orange', 'needs attention']
           : ['green', `${data.quorum.healthy} of ${data.quorum.size} nodes`];
@@ -236,7 +236,9 @@ function Tools() {
   const [locked, setLocked] = useLock();
   const { setColorScheme } = useMantineColorScheme();
   const dark = useComputedColorScheme('light') === 'dark';
-  const lock = locked ? 'Read-only: click to allow changes' : 'Changes are allowed: click to lock';
+  const lock = locked
+    ? 'Read-only mode: click to allow changes'
+    : 'Click to switch to read-only mode';
   return (
     <Group gap={4} wrap="nowrap" flex="none">
       <WaitingEdits />
@@ -256,18 +258,18 @@ function Tools() {
           variant={locked ? 'filled' : 'subtle'}
           color={locked ? 'orange.9' : 'gray'}
           onClick={() => setLocked(!locked)}
-          aria-label="Read-only lock"
+          aria-label="Read-only mode"
           aria-pressed={locked}
         >
           {locked ? <IconLock size={18} /> : <IconLockOpen size={18} />}
         </ActionIcon>
       </Tooltip>
-      <Tooltip label={dark ? 'Light colours' : 'Dark colours'}>
+      <Tooltip label={dark ? 'Light theme' : 'Dark theme'}>
         <ActionIcon
           variant="subtle"
           color="gray"
           onClick={() => setColorScheme(dark ? 'light' : 'dark')}
-          aria-label={dark ? 'Light colours' : 'Dark colours'}
+          aria-label={dark ? 'Light theme' : 'Dark theme'}
         >
           {dark ? <IconSun size={18} /> : <IconMoon size={18} />}
         </ActionIcon>

@@ -85,9 +85,9 @@ export function SignIn({ reason, over = false }: { reason: unknown; over?: boole
     } catch (failure) {
       setError(
         admin && failure instanceof ApiError && failure.status === 403
-          ? new Error('This user is no admin. `aerodb admin create` makes one.')
+          ? new Error('This user is not an admin. Create an admin with `aerodb admin create`.')
           : !admin && failure instanceof ApiError && failure.status === 401
-            ? new Error('This is not the key of this cluster. Check that it was copied whole.')
+            ? new Error('Invalid key for this cluster. Check that you copied the entire key.')
             : failure,
       );
     } finally {
@@ -105,7 +105,7 @@ export function SignIn({ reason, over = false }: { reason: unknown; over?: boole
       <form onSubmit={submit}>
         <Stack>
           {over && (
-            <Text size="sm">Your session has ended. Sign in, and the page goes on as it is.</Text>
+            <Text size="sm">Your session has ended. Sign in to continue where you left off.</Text>
           )}
           <SegmentedControl
             size="xs"
@@ -116,13 +116,13 @@ export function SignIn({ reason, over = false }: { reason: unknown; over?: boole
               setError(null);
             }}
             data={[
-              { value: 'key', label: 'With the service key' },
-              { value: 'admin', label: 'As an admin' },
+              { value: 'key', label: 'Service key' },
+              { value: 'admin', label: 'Admin account' },
             ]}
           />
           {admin && (
             <TextInput
-              label="E-mail"
+              label="Email"
               type="email"
               name="email"
               autoComplete="username"
@@ -136,7 +136,7 @@ export function SignIn({ reason, over = false }: { reason: unknown; over?: boole
             description={
               admin
                 ? undefined
-                : 'The value of AERODB_SERVICE_KEY, or of the file that service_key_file names'
+                : 'The value of AERODB_SERVICE_KEY, or the contents of service_key_file'
             }
             value={secret}
             onChange={(event) => setSecret(event.currentTarget.value)}
@@ -152,7 +152,7 @@ export function SignIn({ reason, over = false }: { reason: unknown; over?: boole
               onChange={(event) => setStay(event.currentTarget.checked)}
             />
           )}
-          {error !== null && <Failure error={error} title="Not signed in" />}
+          {error !== null && <Failure error={error} title="Sign-in failed" />}
           {ready.data && (
             <Text size="sm" c="dimmed" role="status">
               This node is not ready: {ready.data}
@@ -160,7 +160,7 @@ export function SignIn({ reason, over = false }: { reason: unknown; over?: boole
           )}
           {admin && (
             <Anchor href={`${PREFIX}/auth/v1/account?page=forgotten&from=dashboard`} size="sm">
-              Forgotten password
+              Forgot password?
             </Anchor>
           )}
           <Group grow>
@@ -178,7 +178,7 @@ export function SignIn({ reason, over = false }: { reason: unknown; over?: boole
                 disabled={busy}
                 onClick={() => enter(() => signInWithPasskey<AdminSession>())}
               >
-                With a passkey
+                Use a passkey
               </Button>
             )}
           </Group>

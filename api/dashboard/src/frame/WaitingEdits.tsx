@@ -79,7 +79,7 @@ export function WaitingEdits() {
       <Popover.Dropdown>
         <Stack gap="sm" mah="60vh" style={{ overflow: 'auto' }}>
           <Text size="sm" c="dimmed">
-            Edits are sent by themselves once the cluster answers, also after a reload.
+            Queued edits survive a reload and are sent automatically when the cluster is reachable.
           </Text>
           {edits.map((edit) => (
             <WaitingEdit key={edit.id} edit={edit} onResume={() => resume(edit)} />
@@ -90,7 +90,7 @@ export function WaitingEdits() {
   );
 }
 
-const waiting = (count: number) => `${plural(count, 'edit')} ${count === 1 ? 'waits' : 'wait'}`;
+const waiting = (count: number) => `${plural(count, 'edit')} queued`;
 
 function WaitingEdit({ edit, onResume }: { edit: NamedEdit; onResume: () => void }) {
   const target = editedDocument(edit.path);
@@ -115,7 +115,7 @@ function WaitingEdit({ edit, onResume }: { edit: NamedEdit; onResume: () => void
         )}
       </Text>
       <Text size="xs" c="dimmed">
-        made {time(edit.at)}
+        edited {time(edit.at)}
       </Text>
       {edit.refused && (
         <Text size="sm" className="failure" style={{ overflowWrap: 'anywhere' }}>

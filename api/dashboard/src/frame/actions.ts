@@ -26,7 +26,7 @@ export interface PaletteAction {
 export const ACTIONS: PaletteAction[] = [
   {
     label: 'New collection',
-    about: 'For documents of one kind',
+    about: 'Store a new type of document',
     words: 'create add table',
     icon: IconDatabasePlus,
     area: 'collections',
@@ -35,7 +35,7 @@ export const ACTIONS: PaletteAction[] = [
   },
   {
     label: 'Invite a user',
-    about: 'By mail',
+    about: 'Send an invitation email',
     words: 'new create add account person people',
     icon: IconMailPlus,
     area: 'users',
@@ -44,7 +44,7 @@ export const ACTIONS: PaletteAction[] = [
   },
   {
     label: 'New function',
-    about: 'Code that runs on every node',
+    about: 'Run server-side code',
     words: 'create add deploy',
     icon: IconBolt,
     area: 'functions',
@@ -53,7 +53,7 @@ export const ACTIONS: PaletteAction[] = [
   },
   {
     label: 'New bucket',
-    about: 'For files',
+    about: 'Store files',
     words: 'create add upload folder',
     icon: IconFolderPlus,
     area: 'files',
@@ -71,7 +71,7 @@ export const ACTIONS: PaletteAction[] = [
   },
   {
     label: 'Add a node',
-    about: 'Another machine for the cluster',
+    about: 'Add a machine to the cluster',
     words: 'new join server',
     icon: IconServer2,
     area: 'cluster',

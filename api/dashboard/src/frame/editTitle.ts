@@ -18,10 +18,10 @@ export function editTitle(
   { method, path }: Pick<EditRequest, 'method' | 'path'>,
   title?: string,
 ): string {
-  if (path === '/transactions') return 'Several documents, or an undo';
+  if (path === '/transactions') return 'Multi-document change or undo';
   const target = editedDocument(path);
   const collection = decodeURIComponent(/^\/api\/([^/?]+)/.exec(path)?.[1] ?? path);
-  const what = method === 'DELETE' ? 'Deletion' : 'Change';
+  const what = method === 'DELETE' ? 'Deletion' : 'Update';
   if (target && title === undefined) return `${what} of ${collection}/${target.id}`;
   if (target) return `${what} of ${title} in ${collection}`;
   if (method === 'POST') return `New document in ${collection}`;

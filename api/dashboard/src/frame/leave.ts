@@ -20,7 +20,7 @@ export function askAndSignOut(): void {
   }
   confirm({
     title: 'Sign out and delete unsaved work?',
-    text: `Signing out deletes what this browser keeps for you: ${plural(unsaved, 'unsaved draft or edit', 'unsaved drafts and edits')}.`,
+    text: `Signing out deletes ${plural(unsaved, 'unsaved draft or edit', 'unsaved drafts and edits')} from this browser.`,
     action: 'Sign out and delete',
     message: 'Signed out',
     work: async () => leave(),

@@ -32,7 +32,7 @@ export function useLook(): [ClusterLook, ((look: ClusterLook) => Promise<void>) 
     try {
       await write('PUT', PATH, { ...to });
     } catch (error) {
-      failed(error, 'Not saved');
+      failed(error, 'Could not save');
       await client.invalidateQueries({ queryKey: look.queryKey });
     }
   }

@@ -12,14 +12,16 @@ export function Calls({ fn, editable }: { fn: Fn; editable: boolean }) {
   const { data, error } = useQuery(invocations(fn.name));
   return (
     <Stack>
-      <FailedCalls title="Failed calls of triggers" name={fn.name} editable={editable} />
+      <FailedCalls title="Failed trigger invocations" name={fn.name} editable={editable} />
       {error && <Failure error={error} />}
       {data?.length === 0 && (
-        <Empty title="No recent calls">Recent calls appear here, with their cost.</Empty>
+        <Empty title="No recent invocations">
+          Recent invocations appear here with their resource usage.
+        </Empty>
       )}
       {data && data.length > 1 && (
         <Stack className="card" p="sm" gap="xs">
-          <Title order={2}>Time of calls</Title>
+          <Title order={2}>Invocation time</Title>
           <Chart
             times={data.map(({ time }) => Date.parse(time) / 1000)}
             series={[
@@ -27,7 +29,7 @@ export function Calls({ fn, editable }: { fn: Fn; editable: boolean }) {
               { label: 'CPU time', values: data.map(({ cpu_ms }) => cpu_ms) },
             ]}
             unit="ms"
-            label="Duration and CPU time of the last calls"
+            label="Duration and CPU time of recent invocations"
           />
         </Stack>
       )}
@@ -37,7 +39,7 @@ export function Calls({ fn, editable }: { fn: Fn; editable: boolean }) {
             <Table.Thead>
               <Table.Tr>
                 <Table.Th>Time</Table.Th>
-                <Table.Th>Cause</Table.Th>
+                <Table.Th>Source</Table.Th>
                 <Table.Th>Result</Table.Th>
                 <Table.Th className="number">Duration</Table.Th>
                 <Table.Th className="number">CPU</Table.Th>

@@ -29,16 +29,16 @@ export function Deliveries({ webhook, editable }: { webhook: Webhook; editable: 
         await sendWaiting(name);
         await client.invalidateQueries({ queryKey: ['webhooks'] });
       },
-      'What waits is sent now',
-      'Not sent',
+      'Retrying pending deliveries',
+      'Could not send',
     );
   return (
-    <Stack gap="sm" component="section" aria-label={`Deliveries of ${name}`}>
+    <Stack gap="sm" component="section" aria-label={`Deliveries for ${name}`}>
       <Group justify="space-between">
-        <Title order={2}>Deliveries of {name}</Title>
+        <Title order={2}>Deliveries for {name}</Title>
         {editable && isListed && waits && (
           <Button size="xs" variant="default" onClick={sendAgain}>
-            Send waiting changes now
+            Retry pending deliveries
           </Button>
         )}
       </Group>
@@ -46,7 +46,7 @@ export function Deliveries({ webhook, editable }: { webhook: Webhook; editable: 
       <FailedCalls title="Failed deliveries" name={ownerOf(name)} editable={editable} />
       {error && <Failure error={error} />}
       {data?.length === 0 && (
-        <Text size="sm">Nothing was sent lately. Deliveries appear here with their answers.</Text>
+        <Text size="sm">No recent deliveries. Deliveries appear here with their responses.</Text>
       )}
       {data && data.length > 0 && (
         <Table.ScrollContainer minWidth={620} className="card">
@@ -55,7 +55,7 @@ export function Deliveries({ webhook, editable }: { webhook: Webhook; editable: 
               <Table.Tr>
                 <Table.Th>Time</Table.Th>
                 <Table.Th>Event</Table.Th>
-                <Table.Th>Answer</Table.Th>
+                <Table.Th>Response</Table.Th>
                 <Table.Th className="number">Duration</Table.Th>
               </Table.Tr>
             </Table.Thead>
@@ -106,28 +106,28 @@ function Trial({ name }: { name: string }) {
           Send a test event
         </Button>
         <Text size="sm" c="dimmed">
-          Its type is aerodb.trial, and it stands for no change.
+          The event has the type aerodb.trial and does not represent a real change.
         </Text>
       </Group>
-      {error !== null && <Failure error={error} title="Not sent" />}
+      {error !== null && <Failure error={error} title="Could not send" />}
       {trial && (
         <Stack gap="xs" role="status">
           <Group gap="xs">
             <Badge color={trial.delivered ? 'green.8' : 'red.8'}>
-              {trial.status ?? 'no answer'}
+              {trial.status ?? 'no response'}
             </Badge>
             <Text size="sm">
-              {trial.delivered ? 'Delivered' : 'Not delivered'} in {duration(trial.duration_ms)}
+              {trial.delivered ? 'Delivered' : 'Failed'} in {duration(trial.duration_ms)}
             </Text>
           </Group>
           {trial.error && (
-            <Alert color="red" title="Why it was not delivered">
+            <Alert color="red" title="Delivery error">
               <Text size="sm" style={{ overflowWrap: 'anywhere' }}>
                 {trial.error}
               </Text>
             </Alert>
           )}
-          {trial.delivered && trial.answer && <Code text={trial.answer} label="Answer" />}
+          {trial.delivered && trial.answer && <Code text={trial.answer} label="Response" />}
         </Stack>
       )}
     </Stack>

@@ -49,7 +49,7 @@ export function Editor({ fn, editable }: { fn: Fn; editable: boolean }) {
       {unread && <Failure error={unread} />}
       {stored === null && (
         <Text size="sm">
-          This version is a WebAssembly component. Deploy another one here or with{' '}
+          This version is a WebAssembly component. Deploy a new version here or with{' '}
           <Inline>aerodb function deploy {fn.name}.wasm</Inline>
         </Text>
       )}
@@ -66,10 +66,10 @@ export function Editor({ fn, editable }: { fn: Fn; editable: boolean }) {
       )}
       {isChanged && (
         <Text size="sm" role="status">
-          Not deployed yet{draft.restoredAt && `, from ${time(draft.restoredAt)}`}. This browser
-          keeps it.
+          Undeployed draft{draft.restoredAt && ` from ${time(draft.restoredAt)}`}. It is saved in
+          this browser.
           {draft.value?.version !== fn.version &&
-            ` It began with version ${draft.value?.version}; version ${fn.version} is active.`}
+            ` It is based on version ${draft.value?.version}, but version ${fn.version} is now active.`}
         </Text>
       )}
       {editable && (
@@ -98,7 +98,7 @@ export function Editor({ fn, editable }: { fn: Fn; editable: boolean }) {
           </FileButton>
         </Group>
       )}
-      {error !== null && <Failure error={error} title="Not deployed" />}
+      {error !== null && <Failure error={error} title="Deployment failed" />}
       {stored !== undefined && <TestCall fn={fn} source={stored ?? ''} />}
     </Stack>
   );

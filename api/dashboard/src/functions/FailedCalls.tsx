@@ -16,8 +16,8 @@ export function FailedCalls(props: { title: string; name: string; editable: bool
         await resend(name, call.id);
         await client.invalidateQueries({ queryKey: ['functions', name] });
       },
-      'It is sent again',
-      'Not sent',
+      'Retry started',
+      'Could not retry',
     );
   return (
     <Stack gap="xs">
@@ -32,12 +32,12 @@ export function FailedCalls(props: { title: string; name: string; editable: bool
                 <Table.Td style={{ overflowWrap: 'anywhere' }}>{call.error}</Table.Td>
                 <Table.Td>
                   {plural(call.attempts, 'attempt')}
-                  {call.next_at ? `, next ${time(call.next_at)}` : ', given up'}
+                  {call.next_at ? `, next attempt ${time(call.next_at)}` : ', retries exhausted'}
                 </Table.Td>
                 <Table.Td className="number">
                   {editable && (
                     <Button size="compact-xs" variant="default" onClick={() => again(call)}>
-                      Send again
+                      Retry
                     </Button>
                   )}
                 </Table.Td>

@@ -40,7 +40,7 @@ function Whole({ name }: { name: string }) {
   const tabs = {
     code: ['Code', <Editor key={`${name} ${data.version}`} {...common} />],
     logs: ['Logs', <Logs key="logs" name={name} />],
-    calls: ['Calls', <Calls key="calls" {...common} />],
+    calls: ['Invocations', <Calls key="calls" {...common} />],
     triggers: ['Triggers', <Triggers key="triggers" {...common} />],
     versions: ['Versions', <Versions key="versions" {...common} />],
     settings: ['Settings', <Settings key={name} {...common} />],

@@ -43,7 +43,7 @@ export function FunctionsPage() {
       {error && <Failure error={error} />}
       {data?.length === 0 && (
         <Empty title="No functions yet">
-          Functions run your code on every node: over HTTP, after changes of documents, or by
+          Functions run your code on any node in response to HTTP requests, document changes or a
           schedule.
         </Empty>
       )}
@@ -53,9 +53,9 @@ export function FunctionsPage() {
             <Table.Thead>
               <Table.Tr>
                 <Table.Th>Name</Table.Th>
-                <Table.Th>Called by</Table.Th>
+                <Table.Th>Invoked by</Table.Th>
                 <Table.Th className="number">Version</Table.Th>
-                <Table.Th className="number">Calls</Table.Th>
+                <Table.Th className="number">Invocations</Table.Th>
                 <Table.Th className="number">Errors</Table.Th>
                 <Table.Th className="number">Duration</Table.Th>
                 <Table.Th>Deployed</Table.Th>
@@ -118,13 +118,13 @@ function NewFunction() {
         onClose={modal.close}
         title="New function"
         submit="Create"
-        failed="Not created"
+        failed="Could not create"
         onSubmit={submit}
         choices={{ Template: choice(template, setTemplate) }}
       >
         <TextInput
           label="Name"
-          description="The function is called at /functions/v1/NAME"
+          description="The function is served at /functions/v1/NAME"
           value={name}
           onChange={(event) => setName(event.currentTarget.value)}
           required
@@ -139,7 +139,7 @@ function NewFunction() {
           allowDeselect={false}
         />
         <FileInput
-          label="Or a file of your own"
+          label="Or upload a file"
           description="JavaScript that calls Deno.serve, or a WebAssembly component"
           accept=".js,.wasm"
           value={file}
@@ -147,7 +147,8 @@ function NewFunction() {
           clearable
         />
         <Text size="sm" c="dimmed">
-          The first JavaScript function takes up to a minute: each node compiles the engine once.
+          The first JavaScript function can take up to a minute to deploy, because each node
+          compiles the engine once.
         </Text>
       </FormModal>
     </>

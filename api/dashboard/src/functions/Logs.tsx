@@ -16,18 +16,18 @@ export function Logs({ name }: { name: string }) {
   );
   if (error) return <Failure error={error} />;
   if (data?.length === 0)
-    return <Empty title="No recent log lines">The output of console.log appears here.</Empty>;
+    return <Empty title="No recent logs">The output of console.log appears here.</Empty>;
   return (
     <Stack gap="sm">
       <TextInput
         size="xs"
         maw={360}
-        aria-label="Search the lines"
-        placeholder="Text or request id"
+        aria-label="Search logs"
+        placeholder="Text or request ID"
         value={search}
         onChange={(event) => setSearch(event.currentTarget.value)}
       />
-      <Lines lines={shown?.toReversed() ?? []} label={`Lines of ${name}`} />
+      <Lines lines={shown?.toReversed() ?? []} label={`Logs of ${name}`} />
     </Stack>
   );
 }

@@ -32,7 +32,7 @@ export function NewTrigger(props: {
     if (kind === 'signup') return void (await onAdd({ kind }));
     const wanted = filter.trim() ? parse(filter) : undefined;
     if (wanted !== undefined && !isObject(wanted))
-      throw new Error('A filter is an object with names of fields');
+      throw new Error('The filter must be a JSON object whose keys are field names');
     const change = { kind, collection: collection ?? '', events };
     await onAdd(
       kind === 'cron'
@@ -56,7 +56,7 @@ export function NewTrigger(props: {
         onClose={modal.close}
         title={title}
         submit="Create"
-        failed="Not created"
+        failed="Could not create"
         onSubmit={submit}
         choices={{
           Collection: choice(collection, setChosen),
@@ -65,13 +65,13 @@ export function NewTrigger(props: {
       >
         {props.children}
         <SegmentedControl
-          aria-label="Called"
+          aria-label="Trigger type"
           value={kind}
           onChange={(to) => setKind(to as Trigger['kind'])}
           data={[
-            { value: 'database', label: 'On changes' },
+            { value: 'database', label: 'On change' },
             { value: 'signup', label: 'On sign-up' },
-            { value: 'cron', label: 'By schedule' },
+            { value: 'cron', label: 'On a schedule' },
           ]}
         />
         {kind === 'database' && (
@@ -93,7 +93,7 @@ export function NewTrigger(props: {
             />
             <TextInput
               label="Filter"
-              description="Only changes of documents that match"
+              description="Fire only for documents that match"
               placeholder='{"state":"paid"}'
               value={filter}
               onChange={(event) => setFilter(event.currentTarget.value)}
@@ -104,7 +104,7 @@ export function NewTrigger(props: {
           <>
             <TextInput
               label="Schedule"
-              description="Minute, hour, day of month, month, day of week"
+              description="Cron expression: minute, hour, day of month, month, day of week"
               value={schedule}
               onChange={(event) => setSchedule(event.currentTarget.value)}
               required

@@ -18,9 +18,9 @@ import { attempt, confirm } from '../ui/confirm';
 import { changeFunction, deleteFunction, type Fn } from './functions';
 
 const LIMITS: [string, string, number, string][] = [
-  ['cpu_ms_max', 'CPU time of a call', 1, ' ms'],
-  ['wall_ms_max', 'Duration of a call', 1_000, ' s'],
-  ['memory_bytes_max', 'Memory of a call', 1 << 20, ' MiB'],
+  ['cpu_ms_max', 'CPU time limit', 1, ' ms'],
+  ['wall_ms_max', 'Timeout', 1_000, ' s'],
+  ['memory_bytes_max', 'Memory limit', 1 << 20, ' MiB'],
 ];
 
 /** Who may call a function, its variables, hosts and limits. */
@@ -39,7 +39,7 @@ export function Settings({ fn, editable }: { fn: Fn; editable: boolean }) {
         await client.invalidateQueries({ queryKey: ['functions'] });
       },
       message,
-      'Not saved',
+      'Could not save',
     );
 
   const remove = () =>
@@ -58,12 +58,12 @@ export function Settings({ fn, editable }: { fn: Fn; editable: boolean }) {
   return (
     <Stack maw={620}>
       <Select
-        label="Called by"
+        label="Access"
         data={[
-          { value: 'public', label: 'anyone, also without a key' },
+          { value: 'public', label: 'anyone, no key required' },
           { value: 'key', label: 'any key or signed-in user' },
           { value: 'user', label: 'signed-in users' },
-          { value: 'roles', label: 'users with certain roles' },
+          { value: 'roles', label: 'users with specific roles' },
         ]}
         value={access}
         onChange={(to) => setAccess(to ?? 'key')}
@@ -75,7 +75,7 @@ export function Settings({ fn, editable }: { fn: Fn; editable: boolean }) {
       )}
       <TagsInput
         label="Allowed hosts"
-        placeholder={hosts.length === 0 ? 'all public hosts; or *.example.com …' : ''}
+        placeholder={hosts.length === 0 ? 'all public hosts, or e.g. *.example.com' : ''}
         value={hosts}
         onChange={setHosts}
         disabled={!editable}
@@ -131,7 +131,7 @@ function Variables(props: {
 
   async function submit(event: FormEvent) {
     event.preventDefault();
-    if (await onSave({ env: { [name.trim()]: value } }, `${name.trim()} is set`)) {
+    if (await onSave({ env: { [name.trim()]: value } }, `Saved ${name.trim()}`)) {
       setName('');
       setValue('');
     }
@@ -139,9 +139,9 @@ function Variables(props: {
 
   return (
     <Stack gap="xs" component="section">
-      <Title order={2}>Variables</Title>
+      <Title order={2}>Environment variables</Title>
       <Text size="sm" c="dimmed">
-        Code reads them with Deno.env.get. Values are not shown again.
+        Read them with Deno.env.get. Values are hidden after you save them.
       </Text>
       {fn.env.map((one) => (
         <Group key={one} gap="xs">

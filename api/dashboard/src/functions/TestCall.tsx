@@ -39,7 +39,7 @@ export function TestCall({ fn, source }: { fn: Fn; source: string }) {
 
   return (
     <Stack className="card" p="sm" gap="sm" component="section">
-      <Title order={2}>Test call</Title>
+      <Title order={2}>Test invocation</Title>
       <Group align="flex-end" gap="sm">
         <Select
           size="xs"
@@ -61,11 +61,11 @@ export function TestCall({ fn, source }: { fn: Fn; source: string }) {
           onChange={(event) => setPath(event.currentTarget.value)}
         />
         <Button size="xs" variant="default" onClick={run} loading={busy}>
-          Call
+          Invoke
         </Button>
       </Group>
       {method !== 'GET' && <JsonEditor label="Body" value={body} onChange={setTyped} />}
-      {error !== null && <Failure error={error} title="No answer" />}
+      {error !== null && <Failure error={error} title="No response" />}
       {answer && <Result name={path.split('/')[0] ?? fn.name} answer={answer} />}
     </Stack>
   );
@@ -84,17 +84,17 @@ function Result({ name, answer }: { name: string; answer: Answer }) {
         </Text>
       </Group>
       {reason && (
-        <Alert color="red" title="Why it failed">
+        <Alert color="red" title="Error details">
           <Text size="sm" style={{ overflowWrap: 'anywhere' }}>
             {reason}
           </Text>
         </Alert>
       )}
-      {text && <Code text={text} label="Answer" />}
+      {text && <Code text={text} label="Response" />}
       {lines.length > 0 && (
         <>
-          <Text size="sm">Printed by this call:</Text>
-          <Lines lines={lines} label="Printed lines" />
+          <Text size="sm">Logs from this invocation:</Text>
+          <Lines lines={lines} label="Invocation logs" />
         </>
       )}
     </Stack>

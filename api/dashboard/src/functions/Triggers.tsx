@@ -29,7 +29,9 @@ export function Triggers({ fn, editable }: { fn: Fn; editable: boolean }) {
   return (
     <Stack>
       {fn.triggers.length === 0 && (
-        <Text size="sm">Only requests to /functions/v1/{fn.name} call this function.</Text>
+        <Text size="sm">
+          No triggers. Only requests to /functions/v1/{fn.name} invoke this function.
+        </Text>
       )}
       {fn.triggers.length > 0 && (
         <Table.ScrollContainer minWidth={520} className="card">
@@ -39,7 +41,7 @@ export function Triggers({ fn, editable }: { fn: Fn; editable: boolean }) {
                 <Table.Tr key={JSON.stringify(asWanted(trigger))}>
                   <Table.Td>{triggerText(trigger)}</Table.Td>
                   <Table.Td>
-                    {trigger.next_at && `next at ${time(trigger.next_at)}`}
+                    {trigger.next_at && `next run at ${time(trigger.next_at)}`}
                     {triggerProblems(trigger).map((text) => (
                       <Text size="sm" key={text}>
                         {text}
@@ -55,7 +57,7 @@ export function Triggers({ fn, editable }: { fn: Fn; editable: boolean }) {
                           attempt(
                             () => save(fn.triggers.filter((one) => one !== trigger)),
                             'Trigger removed',
-                            'Not removed',
+                            'Could not remove the trigger',
                           )
                         }
                       >

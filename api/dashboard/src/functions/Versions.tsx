@@ -82,7 +82,7 @@ function Source({ fn, version }: { fn: Fn; version: Version }) {
   return (
     <Stack gap="xs">
       <Title order={2}>
-        From version {version.version} to version {active.version}, the active one
+        Changes from version {version.version} to version {active.version} (active)
       </Title>
       <pre
         // biome-ignore lint/a11y/noNoninteractiveTabindex: long lines are scrolled with the keyboard

@@ -41,7 +41,7 @@ export function Webhooks({ editable }: { editable: boolean }) {
     <Stack component="section" gap="sm">
       <Title order={2}>Webhooks</Title>
       <Text size="sm">
-        A webhook sends changes of documents, or a schedule, to a URL. Requests are signed.
+        A webhook sends a signed HTTP request to a URL when documents change or on a schedule.
       </Text>
       {error && <Failure error={error} />}
       {data.length > 0 && (
@@ -66,7 +66,7 @@ export function Webhooks({ editable }: { editable: boolean }) {
                       variant="default"
                       mr={4}
                       aria-expanded={open === webhook.name}
-                      aria-label={`Deliveries of ${webhook.name}`}
+                      aria-label={`Deliveries for ${webhook.name}`}
                       onClick={() => setOpen(open === webhook.name ? '' : webhook.name)}
                     >
                       Deliveries
@@ -78,7 +78,7 @@ export function Webhooks({ editable }: { editable: boolean }) {
                         onClick={() =>
                           confirm({
                             title: `Delete the webhook ${webhook.name}?`,
-                            text: 'Its URL is no longer called.',
+                            text: 'Events will no longer be sent to its URL.',
                             action: 'Delete',
                             message: `Deleted ${webhook.name}`,
                             work: async () => {
@@ -102,10 +102,10 @@ export function Webhooks({ editable }: { editable: boolean }) {
       {secret && (
         <>
           <Text size="sm">
-            The receiver checks signatures with this secret (Standard Webhooks). Copy it now: it is
-            not shown again.
+            Use this secret to verify signatures (Standard Webhooks). Copy it now. It will not be
+            shown again.
           </Text>
-          <Code text={secret} label="Secret of the webhook" />
+          <Code text={secret} label="Signing secret" />
         </>
       )}
       {editable && (

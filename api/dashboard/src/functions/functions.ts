@@ -234,12 +234,12 @@ export function triggerText(trigger: Trigger): string {
 /** What is wrong with a trigger, in words. */
 export function triggerProblems(trigger: Trigger): string[] {
   const { waiting_since, room_used = 0, error, missed_before } = trigger;
-  const used = `${Math.round(room_used * 100)} % of the room for them is used`;
+  const used = `the queue is ${Math.round(room_used * 100)}% full`;
   return [
-    waiting_since && `Changes wait since ${time(waiting_since)}; ${used}.`,
-    error && `Calls fail: ${error}`,
+    waiting_since && `Changes have been pending since ${time(waiting_since)}; ${used}.`,
+    error && `Invocations are failing: ${error}`,
     missed_before &&
-      `Changes before revision ${missed_before} were missed: there was no room left.`,
+      `Changes before revision ${missed_before} were dropped because the queue was full.`,
   ].filter((text) => typeof text === 'string');
 }
 

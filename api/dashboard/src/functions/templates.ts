@@ -10,7 +10,7 @@ export interface Template {
 export const TEMPLATES: Template[] = [
   {
     name: 'hello',
-    title: 'Answers a request',
+    title: 'Respond to an HTTP request',
     body: () => '{"name":"Ada"}',
     source: `Deno.serve(async (request) => {
   const { name = 'world' } = await request.json();
@@ -20,7 +20,7 @@ export const TEMPLATES: Template[] = [
   },
   {
     name: 'documents',
-    title: 'Reads documents as its caller',
+    title: 'Read documents as the caller',
     body: (collection) => JSON.stringify({ collection }),
     source: `Deno.serve(async (request) => {
   const { collection } = await request.json();
@@ -34,7 +34,7 @@ export const TEMPLATES: Template[] = [
   },
   {
     name: 'on-change',
-    title: 'Follows changes of documents',
+    title: 'React to document changes',
     body: (table) =>
       JSON.stringify({ type: 'INSERT', table, record: { id: '1' }, old_record: null }),
     source: `// Add a trigger under "Triggers". A call that fails is made again.
@@ -47,7 +47,7 @@ Deno.serve(async (request) => {
   },
   {
     name: 'nightly',
-    title: 'Runs by schedule',
+    title: 'Run on a schedule',
     body: () => '',
     source: `// Add a schedule under "Triggers", such as 0 3 * * *
 Deno.serve(async (request) => {

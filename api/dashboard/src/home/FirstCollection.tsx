@@ -21,7 +21,7 @@ export function FirstCollection() {
       await write('POST', '/admin/collections', { name: collection });
       await client.invalidateQueries({ queryKey: ['collections'] });
     };
-    if (!(await attempt(work, `Created ${collection}`, 'Not created'))) return;
+    if (!(await attempt(work, `Created ${collection}`, 'Could not create'))) return;
     if (isForFile)
       await navigate({
         to: '/collections/$collection',
@@ -39,7 +39,7 @@ export function FirstCollection() {
 
   return (
     <Stack gap="sm">
-      <Text size="sm">Documents are JSON and live in collections. A schema is not needed.</Text>
+      <Text size="sm">Collections store JSON documents. A schema is optional.</Text>
       <form onSubmit={submit}>
         <Group gap="sm" align="flex-end">
           <TextInput
@@ -59,11 +59,10 @@ export function FirstCollection() {
         </Group>
       </form>
       <Text size="sm">
-        Or import from a terminal, here with a small file as an example. First the cluster and its
-        key:
+        Or import a small sample file from a terminal. First, set the cluster URL and key:
       </Text>
-      <Code text={connect(ADDRESS)} label="Commands for the key" />
-      <Code text={IMPORT} label="Commands for an import" />
+      <Code text={connect(ADDRESS)} label="Setup commands" />
+      <Code text={IMPORT} label="Import commands" />
     </Stack>
   );
 }

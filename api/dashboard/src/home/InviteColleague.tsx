@@ -28,21 +28,23 @@ export function InviteColleague() {
       await createUser({ ...body, ...roleChange(undefined, 'admin', role) });
       await client.invalidateQueries({ queryKey: ['users'] });
     };
-    if (!(await attempt(work, `Created the admin ${address}`, 'Not created'))) return;
+    if (!(await attempt(work, `Created the admin ${address}`, 'Could not create'))) return;
     setMessage(invitation(`${ADDRESS}/_/`, address, password));
     setEmail('');
   }
 
-  if (!editable) return <Text size="sm">An owner can create admins.</Text>;
+  if (!editable) return <Text size="sm">Only owners can create admins.</Text>;
   return (
     <Stack gap="sm">
-      <Text size="sm">Admins sign in here with an address and a password of their own.</Text>
+      <Text size="sm">
+        Each admin signs in to the dashboard with their own email address and password.
+      </Text>
       <form onSubmit={submit}>
         <Group gap="sm" align="flex-end">
           <TextInput
             size="xs"
             w={240}
-            label="E-mail"
+            label="Email"
             type="email"
             value={email}
             onChange={(event) => setEmail(event.currentTarget.value)}
@@ -67,7 +69,7 @@ export function InviteColleague() {
       </form>
       {message && (
         <>
-          <Text size="sm">Send this to your colleague. The password is shown here only.</Text>
+          <Text size="sm">Send this to your colleague. The password will not be shown again.</Text>
           <Code text={message} label="Invitation" />
         </>
       )}

@@ -20,16 +20,16 @@ export function LetUsersIn() {
         await changeSettings({ signup });
         await client.invalidateQueries({ queryKey: settings.queryKey });
       },
-      signup ? 'Sign-ups are open' : 'Sign-ups are closed',
-      'Not changed',
+      signup ? 'Sign-ups enabled' : 'Sign-ups disabled',
+      'Could not update',
     );
   return (
     <Stack gap="sm">
       {data && (
         <Switch
           size="sm"
-          label="Sign-ups are open"
-          description="Everybody can create an account in your apps."
+          label="Allow sign-ups"
+          description="Anyone can create an account in your apps."
           checked={data.signup}
           disabled={!editable}
           onChange={(event) => change(event.currentTarget.checked)}
@@ -39,22 +39,22 @@ export function LetUsersIn() {
         <PageLink to="/users" hash="new" size="sm">
           Create a user
         </PageLink>{' '}
-        with a password, or choose{' '}
+        with a password, or let users sign in with{' '}
         <PageLink to="/sign-in" size="sm" search={{ tab: 'providers' }}>
-          services such as Google
+          OAuth providers
         </PageLink>{' '}
-        by which users sign in.
+        such as Google.
       </Text>
       {first && (
         <Text size="sm">
-          Users see nothing until a rule allows it:{' '}
+          Users cannot access data until a policy allows it:{' '}
           <PageLink
             to="/collections/$collection"
             params={{ collection: first.name }}
             search={{ tab: 'policies' }}
             size="sm"
           >
-            who may read and change {first.name}
+            manage access to {first.name}
           </PageLink>
           .
         </Text>

@@ -21,9 +21,9 @@ const quantile = (share: number): MetricQuestion => ({
   labels: APP_ROUTES,
 });
 const CLASSES: Record<string, string> = {
-  '2xx': 'answered',
-  '3xx': 'not changed, or elsewhere',
-  '4xx': 'refused',
+  '2xx': 'succeeded',
+  '3xx': 'redirected or not modified',
+  '4xx': 'rejected',
   '5xx': 'failed',
 };
 const COLORS: Record<string, string> = {
@@ -52,12 +52,12 @@ export function Load() {
     total(answered, isClass('4xx')),
   ];
   const tiles = [
-    ['Requests', shown(all), 'of apps, on all nodes', undefined],
-    ['Failed', shown(failed), `and ${shown(refused)} refused`, failed ? 'failure' : undefined],
+    ['Requests', shown(all), 'from apps, across all nodes', undefined],
+    ['Failed', shown(failed), `and ${shown(refused)} rejected`, failed ? 'failure' : undefined],
     [
       'p99 latency',
       latencies.length > 0 ? duration(Math.max(...latencies) * 1000) : '–',
-      'at its highest',
+      'peak',
       undefined,
     ],
     [

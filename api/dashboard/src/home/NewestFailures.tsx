@@ -16,20 +16,22 @@ const OF_APPS = /^\/(api|rest|auth|storage|functions|realtime|transactions)(\/|$
 export function NewestFailures() {
   const [period] = usePeriod();
   const { data, error } = useQuery(newestFailures(period, LOOKED_AT));
-  if (!data) return <Failure error={error} title="The newest errors cannot be read" />;
+  if (!data) return <Failure error={error} title="Could not load recent errors" />;
   const items = data.items.filter((one) => OF_APPS.test(fieldText(one, 'route'))).slice(0, SHOWN);
   const isAll = data.next_cursor === null && data.unanswered.length === 0;
   return (
-    <Stack className="card" gap={0} component="section" aria-label="Newest errors">
+    <Stack className="card" gap={0} component="section" aria-label="Recent errors">
       <Group justify="space-between" p="sm">
-        <Title order={2}>Newest errors</Title>
+        <Title order={2}>Recent errors</Title>
         <PageLink to="/requests" size="sm">
-          All requests that failed or were slow
+          View all failed and slow requests
         </PageLink>
       </Group>
       {items.length === 0 ? (
         <Text size="sm" c="dimmed" px="sm" pb="sm">
-          {isAll ? 'No request of an app failed in this time.' : 'None among the newest records.'}
+          {isAll
+            ? 'No app requests failed in this period.'
+            : 'No app errors in the most recent log entries.'}
         </Text>
       ) : (
         <Table.ScrollContainer minWidth={480}>

@@ -33,7 +33,7 @@ export function ProtectionList() {
   return (
     <Stack className="card" p="sm" gap="xs" component="section" aria-labelledby="unprotected">
       <Title order={2} id="unprotected">
-        Not protected yet
+        Security recommendations
       </Title>
       <Stack component="ul" gap="xs" m={0} p={0}>
         {found.map(({ title, text, action, link }) => (

@@ -21,13 +21,14 @@ export function StarterApp() {
   const createKey = useCreateKey();
   const collection = chosen ?? known[0]?.name;
 
-  if (!collection) return <Text size="sm">Create a collection first: the app shows it.</Text>;
+  if (!collection)
+    return <Text size="sm">Create a collection first. The app displays its documents.</Text>;
   if (!key)
     return (
       <Stack gap="xs" align="flex-start">
         <Text size="sm">
-          The app needs a publishable key. It stands in the page, and opens only what policies allow
-          to everybody.
+          The app needs a publishable key. It is embedded in the page and grants only the access
+          that policies give anonymous users.
         </Text>
         <Button
           size="xs"
@@ -35,7 +36,7 @@ export function StarterApp() {
             attempt(
               () => createKey({ name: 'my app', kind: 'publishable' }),
               'Created the key “my app”',
-              'Not created',
+              'Could not create',
             )
           }
         >
@@ -50,7 +51,7 @@ export function StarterApp() {
       <Group gap="sm" align="flex-end">
         <SegmentedControl
           size="xs"
-          aria-label="Made with"
+          aria-label="Framework"
           data={[...FRAMEWORKS]}
           value={framework}
           onChange={(to) => setFramework(to as Framework)}
@@ -90,17 +91,17 @@ export function StarterApp() {
         ))}
       </Tabs>
       <Text size="sm">
-        {framework === 'Plain page' ? (
+        {framework === 'Plain HTML' ? (
           'Open the downloaded file in a browser.'
         ) : (
           <>
-            Start it in the downloaded folder: <code>npm install && npm run dev</code>
+            Run this in the downloaded directory: <code>npm install && npm run dev</code>
           </>
         )}
       </Text>
       <details>
-        <summary>Or let a terminal write the files and start it</summary>
-        <Code text={commands(framework, files)} label="Commands for the app" />
+        <summary>Or create and start the app from a terminal</summary>
+        <Code text={commands(framework, files)} label="Commands to create the app" />
       </details>
     </Stack>
   );
@@ -117,15 +118,15 @@ function ReadAccess({ collection }: { collection: string }) {
         await savePolicy(collection, rulePolicy({ kind: 'public' }));
         await client.invalidateQueries({ queryKey: ['policies', collection] });
       },
-      `Everybody can read ${collection}`,
-      'Not changed',
+      `Anyone can now read ${collection}`,
+      'Could not update',
     );
   return (
-    <Alert color="orange" title="The app would see nothing yet">
+    <Alert color="orange" title="The app cannot read any data yet">
       <Group justify="space-between" gap="xs">
-        <Text size="sm">No policy lets visitors read {collection} without signing in.</Text>
+        <Text size="sm">No policy allows anonymous users to read {collection} yet.</Text>
         <Button size="xs" variant="default" onClick={open}>
-          Let everybody read {collection}
+          Allow anyone to read {collection}
         </Button>
       </Group>
     </Alert>

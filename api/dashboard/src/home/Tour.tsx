@@ -14,8 +14,8 @@ import { StarterApp } from './StarterApp';
 
 const TITLES: Record<StepName, [string, ReactNode]> = {
   collection: ['Create a collection, or import a file', <FirstCollection key="collection" />],
-  users: ['Let users in', <LetUsersIn key="users" />],
-  app: ['Start an app', <StarterApp key="app" />],
+  users: ['Set up authentication', <LetUsersIn key="users" />],
+  app: ['Build an app', <StarterApp key="app" />],
   colleague: ['Invite a colleague', <InviteColleague key="colleague" />],
 };
 

@@ -18,7 +18,7 @@ export function newPassword(): string {
 export const invitation = (address: string, email: string, password: string): string =>
   [
     `Dashboard: ${address}`,
-    'Choose “As an admin” to sign in.',
-    `E-mail: ${email}`,
+    'Select “Admin account” to sign in.',
+    `Email: ${email}`,
     `Password: ${password}`,
   ].join('\n');

@@ -7,7 +7,7 @@ export interface StarterFile {
   text: string;
 }
 
-export const FRAMEWORKS = ['React', 'Vue', 'Plain page'] as const;
+export const FRAMEWORKS = ['React', 'Vue', 'Plain HTML'] as const;
 export type Framework = (typeof FRAMEWORKS)[number];
 
 export interface Connection {
@@ -50,7 +50,7 @@ const client = ({
   key,
 }: Connection) => `import { createClient } from '@supabase/supabase-js';
 
-// The key is publishable: every visitor may have it, and policies say what it opens.
+// A publishable key is safe to expose. Policies control what it can access.
 export const db = createClient(
   ${literal(address)},
   ${literal(key)},
@@ -76,7 +76,7 @@ function App() {
       setProblem(error?.message ?? '');
     }
     load();
-    // Loads again whenever a document changes.
+    // Reload whenever a document changes.
     const channel = db.channel('app').on('postgres_changes', ${changes('collection')}, load);
     channel.subscribe();
     return () => db.removeChannel(channel);
@@ -112,7 +112,7 @@ async function load() {
   problem.value = error?.message ?? '';
 }
 
-// Loads again whenever a document changes.
+// Reload whenever a document changes.
 const channel = db.channel('app').on('postgres_changes', ${changes('collection')}, load);
 onMounted(() => {
   load();
@@ -143,7 +143,7 @@ const plain = ({ address, key, collection }: Connection) => `<!doctype html>
     <ul></ul>
     <script type="module">
       const address = ${literal(address)};
-      // The key is publishable: every visitor may have it, and policies say what it opens.
+      // A publishable key is safe to expose. Policies control what it can access.
       const key = ${literal(key)};
       const collection = ${literal(collection)};
 
@@ -173,7 +173,7 @@ export default defineConfig({ plugins: [${name}()] });
 
 /** The files of an app, the one to look at first. */
 export function starter(framework: Framework, connection: Connection): StarterFile[] {
-  if (framework === 'Plain page') return [{ path: 'index.html', text: plain(connection) }];
+  if (framework === 'Plain HTML') return [{ path: 'index.html', text: plain(connection) }];
   const database = { path: 'src/db.js', text: client(connection) };
   if (framework === 'React') {
     const packages = {

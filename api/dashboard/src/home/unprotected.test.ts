@@ -39,7 +39,7 @@ test('admins without a second factor are named, with the page that helps', () =>
   const admins = [admin('ada', 'unverified'), admin('bob', 'verified'), admin('eve')];
   const [entry] = unprotected({ page, now, admins });
   expect(entry?.text).toContain('ada@x.example, eve@x.example.');
-  const title = 'Admins without a second factor';
+  const title = 'Admins without multi-factor authentication';
   expect(found({ admins, self: 'eve', settings })).toEqual([`${title} -> /second-factor`]);
   expect(found({ admins, self: 'bob', settings })).toEqual([`${title} -> /sign-in`]);
   const strict = { ...settings, operators_need_factor: true };
@@ -49,7 +49,7 @@ test('admins without a second factor are named, with the page that helps', () =>
 test('a backup is due after a week', () => {
   expect(found({ backups: backup(8) })).toEqual(['The last backup is 8 days old -> /backups']);
   expect(found({ backups: { outside_effects_held: false } })).toEqual([
-    'There is no backup yet -> /backups',
+    'No backups yet -> /backups',
   ]);
 });
 

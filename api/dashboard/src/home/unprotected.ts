@@ -40,8 +40,8 @@ export function unprotected(facts: Facts) {
 function plainHttp({ page }: Facts) {
   if (page.protocol !== 'http:' || isLocal(page.hostname)) return;
   return {
-    title: 'This page came over plain HTTP',
-    text: 'Networks on the way can read passwords and keys. Set https_cert and https_key on each node, then restart the nodes one after another.',
+    title: 'This page was served over plain HTTP',
+    text: 'Passwords and keys can be intercepted in transit. Set https_cert and https_key on each node, then restart the nodes one at a time.',
     action: 'Nodes',
     link: linkOptions({ to: '/cluster' }),
   };
@@ -53,13 +53,13 @@ function weakAdmins({ admins = [], self, settings }: Facts) {
   const names = weak.slice(0, NAMES_MAX).map(nameOf).join(', ');
   const more = weak.length > NAMES_MAX ? ` and ${weak.length - NAMES_MAX} more` : '';
   const entry = {
-    title: 'Admins without a second factor',
+    title: 'Admins without multi-factor authentication',
     text: `A stolen password is enough to sign in as ${names}${more}.`,
   };
   if (weak.some(({ id }) => id === self))
-    return { ...entry, action: 'Add yours', link: linkOptions({ to: '/second-factor' }) };
+    return { ...entry, action: 'Set up MFA', link: linkOptions({ to: '/second-factor' }) };
   if (settings && !settings.operators_need_factor)
-    return { ...entry, action: 'Require one', link: linkOptions({ to: '/sign-in' }) };
+    return { ...entry, action: 'Require MFA', link: linkOptions({ to: '/sign-in' }) };
   const link = linkOptions({ to: '/users', search: { role: 'admin' } });
   return { ...entry, action: 'Admins', link };
 }
@@ -69,8 +69,8 @@ function oldBackup({ backups, now }: Facts) {
   const age = backups.last ? now - backups.last.time_ms : Number.POSITIVE_INFINITY;
   if (age <= BACKUP_AGE_MAX_MS) return;
   return {
-    title: backups.last ? `The last backup is ${duration(age)} old` : 'There is no backup yet',
-    text: 'Copies on several nodes do not protect from a wrong delete, a stolen key or a fire.',
+    title: backups.last ? `The last backup is ${duration(age)} old` : 'No backups yet',
+    text: 'Replication does not protect against accidental deletion, a stolen key or the loss of a site.',
     action: 'Create a backup',
     link: linkOptions({ to: '/backups' }),
   };
@@ -79,13 +79,13 @@ function oldBackup({ backups, now }: Facts) {
 function unprovenAddresses({ settings }: Facts) {
   if (!settings?.signup || siteIsLocal(settings.site_url)) return;
   const entry = {
-    title: 'E-mail addresses are not confirmed',
-    text: 'Sign-ups are open, and anybody can sign up with the address of somebody else.',
+    title: 'Email addresses are not verified',
+    text: 'Sign-ups are enabled, and anyone can sign up with an email address that they do not own.',
   };
   if (!settings.sends_mail) {
     const link = linkOptions({ to: '/sign-in', search: { tab: 'mails' } });
-    return { ...entry, action: 'Set up a mail server', link };
+    return { ...entry, action: 'Set up an SMTP server', link };
   }
   if (!settings.autoconfirm) return;
-  return { ...entry, action: 'Confirm addresses', link: linkOptions({ to: '/sign-in' }) };
+  return { ...entry, action: 'Require confirmation', link: linkOptions({ to: '/sign-in' }) };
 }

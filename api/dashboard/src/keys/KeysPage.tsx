@@ -28,7 +28,7 @@ export function KeysPage() {
   const revoke = (key: Key) =>
     confirm({
       title: `Revoke the key “${key.name}”?`,
-      text: 'Programs that use it are refused at once, on every node. It cannot be taken back.',
+      text: 'All nodes immediately reject requests that use this key. This cannot be undone.',
       action: 'Revoke',
       message: `Revoked ${key.name}`,
       work: async () => {
@@ -44,14 +44,14 @@ export function KeysPage() {
         {editable && <NewKey />}
       </Group>
       <Text size="sm" c="dimmed" maw={760}>
-        Web pages and apps carry a publishable key; their users sign in on top of it. Jobs and
-        servers get a scoped key. A service key may do everything.
+        Use a publishable key in web and mobile apps, where users also sign in. Use a scoped key for
+        jobs and servers. A service key has full access.
       </Text>
       {error && <Failure error={error} />}
       {shown && texts[shown] && (
         <Code
           text={texts[shown]}
-          label={`The key “${data?.find(({ id }) => id === shown)?.name ?? ''}”`}
+          label={`Key “${data?.find(({ id }) => id === shown)?.name ?? ''}”`}
         />
       )}
       {data && (
@@ -60,11 +60,11 @@ export function KeysPage() {
             <Table.Thead>
               <Table.Tr>
                 <Table.Th>Name</Table.Th>
-                <Table.Th>Kind</Table.Th>
-                <Table.Th>May</Table.Th>
+                <Table.Th>Type</Table.Th>
+                <Table.Th>Permissions</Table.Th>
                 <Table.Th>Created</Table.Th>
                 <Table.Th>Last used</Table.Th>
-                <Table.Th>Ends</Table.Th>
+                <Table.Th>Expires</Table.Th>
                 <Table.Td />
               </Table.Tr>
             </Table.Thead>
@@ -120,8 +120,8 @@ export function KeysPage() {
 }
 
 function rights(key: Key): string {
-  if (key.kind === 'service') return 'everything';
-  if (key.kind === 'publishable') return 'what is open to everybody';
+  if (key.kind === 'service') return 'full access';
+  if (key.kind === 'publishable') return 'anonymous access';
   const operations = key.operations?.join(', ') ?? 'all operations';
   return `${operations} in ${key.collections?.join(', ') ?? 'all collections'}`;
 }

@@ -23,9 +23,13 @@ import { FormModal } from '../ui/FormModal';
 import { type Key, useCreateKey } from './keys';
 
 const KINDS: [Key['kind'], string, string][] = [
-  ['publishable', 'Publishable', 'For web pages and apps. Whoever has it is an anonymous caller.'],
-  ['scoped', 'Scoped', 'For a job or server: all documents of some collections.'],
-  ['service', 'Service', 'May do everything. Keep it secret.'],
+  ['publishable', 'Publishable', 'For web and mobile apps. Grants anonymous access only.'],
+  [
+    'scoped',
+    'Scoped',
+    'For jobs and servers. Grants access to all documents in selected collections.',
+  ],
+  ['service', 'Service', 'Grants full access. Keep it secret.'],
 ];
 const OPERATIONS = ['select', 'insert', 'update', 'delete'];
 const DAY_MS = 86_400_000;
@@ -64,7 +68,7 @@ export function NewKey() {
         onClose={modal.close}
         title="New key"
         submit="Create"
-        failed="Not created"
+        failed="Could not create"
         onSubmit={submit}
         choices={{
           Collections: choice(chosen, setChosen),
@@ -75,13 +79,13 @@ export function NewKey() {
       >
         <TextInput
           label="Name"
-          description="What the key is for"
+          description="Describes what the key is used for"
           value={name}
           onChange={(event) => setName(event.currentTarget.value)}
           required
           data-autofocus
         />
-        <Radio.Group label="Kind" value={kind} onChange={(to) => setKind(to as Key['kind'])}>
+        <Radio.Group label="Type" value={kind} onChange={(to) => setKind(to as Key['kind'])}>
           <Stack gap="xs" mt={4}>
             {KINDS.map(([value, label, description]) => (
               <Radio key={value} value={value} label={label} description={description} />
@@ -109,7 +113,7 @@ export function NewKey() {
         )}
         {kind !== 'service' && (
           <Select
-            label="Ends"
+            label="Expires"
             value={days}
             onChange={(to) => setDays(to ?? '')}
             allowDeselect={false}
@@ -126,7 +130,7 @@ export function NewKey() {
       <Modal
         opened={made !== null}
         onClose={() => setMade(null)}
-        title={`The key “${made?.name}”`}
+        title={`Key “${made?.name}”`}
         size="lg"
         closeOnClickOutside={false}
         closeButtonProps={{ 'aria-label': 'Close' }}
@@ -134,8 +138,8 @@ export function NewKey() {
         <Stack>
           <Text size="sm">
             {made?.kind === 'publishable'
-              ? 'It is public: put it into your web pages and apps. The list shows it again.'
-              : 'Copy it now: it is shown here only. The cluster keeps nothing but its digest.'}
+              ? 'This key is safe to embed in your apps. You can view it again in the key list.'
+              : 'Copy the key now. The cluster stores only its hash, so it cannot be shown again.'}
           </Text>
           <Code text={made?.key ?? ''} label="Key" />
           <Group>

@@ -24,20 +24,22 @@ export function LogLevel() {
         await write('PUT', '/admin/log-level', level ? { level, minutes: MINUTES } : { level });
         await client.invalidateQueries({ queryKey: levels.queryKey });
       },
-      level ? `All nodes write more lines for ${MINUTES} minutes` : 'The usual lines are written',
-      'The level was not changed',
+      level
+        ? `Debug logging enabled on all nodes for ${MINUTES} minutes`
+        : 'Debug logging disabled',
+      'Could not change the log level',
     );
   if (!data || !editable) return null;
   return until > 0 ? (
     <Button size="xs" variant="default" onClick={() => change(null)}>
-      Fewer lines again
+      Disable debug logs
       <Text span size="xs" c="dimmed" ml={6}>
-        or from {time(until)} on
+        (active until {time(until)})
       </Text>
     </Button>
   ) : (
     <Button size="xs" variant="default" onClick={() => change('debug')}>
-      More lines for {MINUTES} minutes
+      Enable debug logs for {MINUTES} minutes
     </Button>
   );
 }

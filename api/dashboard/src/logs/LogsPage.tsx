@@ -52,7 +52,7 @@ export function LogsPage() {
       </Group>
       <Group align="flex-end" gap="sm">
         <FilterInput
-          label="Text"
+          label="Search"
           value={text}
           onChange={set('text')}
           placeholder="Any"
@@ -83,7 +83,9 @@ export function LogsPage() {
       </Group>
       {error && <Failure error={error} />}
       {data && found.length === 0 && !hasNextPage && (
-        <Empty title="Nothing is found">Records are kept for a week, within 256 MB a node.</Empty>
+        <Empty title="No log entries found">
+          Logs are retained for a week, up to 256 MB per node.
+        </Empty>
       )}
       {found.length > 0 && (
         <pre
@@ -91,7 +93,7 @@ export function LogsPage() {
           tabIndex={0}
           role="log"
           aria-live="off"
-          aria-label="Records"
+          aria-label="Log entries"
           className="card"
           style={{ margin: 0, padding: 10, overflow: 'auto', maxHeight: '70vh' }}
         >
@@ -109,7 +111,7 @@ export function LogsPage() {
             onClick={() => fetchNextPage()}
             loading={isFetchingNextPage}
           >
-            Look further back
+            Search older entries
           </Button>
         </Group>
       )}

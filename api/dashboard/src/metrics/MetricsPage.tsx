@@ -37,7 +37,7 @@ export function MetricsPage() {
         })}
       />
       <MetricChart
-        title="Processor"
+        title="CPU"
         unit="%"
         scale={100}
         lines={byNode({ metric: 'aerodb_processor_seconds_total', function: 'rate' })}
@@ -55,7 +55,7 @@ export function MetricsPage() {
         lines={byNode({ metric: 'aerodb_disk_free_bytes' })}
       />
       <MetricChart
-        title="p99 latency of a synced write"
+        title="p99 disk sync latency"
         unit="ms"
         scale={1000}
         lines={byNode({ metric: 'aerodb_log_fsync_duration_seconds', function: 'quantile' })}
@@ -118,7 +118,7 @@ function OwnChart() {
     return (
       <Group>
         <Button size="xs" variant="default" onClick={() => setOpened(true)}>
-          Chart of another metric
+          Custom chart
         </Button>
       </Group>
     );
@@ -143,21 +143,21 @@ function OwnChart() {
         <Select
           size="xs"
           w={150}
-          label="Shown as"
+          label="Display as"
           data={usable.map((value) => ({ value, label: FUNCTIONS[value] }))}
           value={used}
           onChange={set('function')}
           allowDeselect={false}
         />
         <FilterInput
-          label="One line for each"
+          label="Group by"
           placeholder="node, route …"
           value={by ?? usual.join()}
           data={['node', ...(found?.labels ?? [])]}
           onChange={set('by')}
         />
       </Group>
-      {error && <Failure error={error} title="The names of metrics cannot be read" />}
+      {error && <Failure error={error} title="Could not load metric names" />}
       {metric && !isPending && (
         <MetricChart
           // A chart keeps its lines until there are others: these would be of another metric.

@@ -17,7 +17,7 @@ export function CallerInput(props: { value: string; onChange: (to: string) => vo
       size="xs"
       w={240}
       label="User"
-      placeholder="anonymous; or an address, an id"
+      placeholder="anonymous, or an email or ID"
       // An address that is complete needs no list, which would cover what follows.
       data={[...new Set(addresses)].filter((address) => address !== value)}
       value={value}

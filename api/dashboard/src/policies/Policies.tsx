@@ -38,7 +38,7 @@ import { ViewAs } from './ViewAs';
 const NAMES: Record<Operation, string> = {
   select: 'Read',
   insert: 'Insert',
-  update: 'Change',
+  update: 'Update',
   delete: 'Delete',
 };
 const ROLES: Record<string, string> = { anon: 'Anonymous', authenticated: 'Signed-in users' };
@@ -104,7 +104,7 @@ export function Policies({ collection, editable }: { collection: string; editabl
       {warnings.length > 0 && (
         <Alert
           color="orange"
-          title="Check these policies"
+          title="Review these policies"
           withCloseButton
           closeButtonLabel="Close"
           onClose={() => setWarnings([])}
@@ -130,7 +130,7 @@ export function Policies({ collection, editable }: { collection: string; editabl
                 await reload();
               },
               `${policy.name} is ${enabled ? 'on' : 'off'}`,
-              'Not changed',
+              'Could not update',
             )
           }
           onDrop={(policy) =>
@@ -138,8 +138,8 @@ export function Policies({ collection, editable }: { collection: string; editabl
               title: `Delete the policy “${policy.name}”?`,
               text:
                 policy.kind === 'permissive'
-                  ? 'Access that only this policy grants ends at once.'
-                  : 'Access that only this policy restricts opens at once.',
+                  ? 'Access granted only by this policy is revoked immediately.'
+                  : 'Access restricted only by this policy is allowed immediately.',
               action: 'Delete',
               message: `Deleted ${policy.name}`,
               work: async () => {
@@ -305,7 +305,7 @@ function List(props: {
           {policy.check && (
             <>
               {' '}
-              written as <code>{stringify(policy.check)}</code>
+              with check <code>{stringify(policy.check)}</code>
             </>
           )}
         </Text>

@@ -21,7 +21,8 @@ import { rulePolicy, scopeOf } from './rules';
 function filter(text: string, name: string): JsonObject | undefined {
   if (text.trim() === '') return undefined;
   const value = parse(text);
-  if (!isObject(value)) throw new Error(`${name} is an object, such as {"owner":"$auth.uid"}`);
+  if (!isObject(value))
+    throw new Error(`${name} must be a JSON object, such as {"owner":"$auth.uid"}`);
   return value;
 }
 
@@ -77,7 +78,7 @@ export function PolicyEditor(props: {
       onClose={onClose}
       title={exists ? `Policy “${policy.name}”` : 'New policy'}
       submit="Save"
-      failed="Not saved"
+      failed="Could not save"
       onSubmit={submit}
       size="lg"
       choices={{
@@ -104,14 +105,14 @@ export function PolicyEditor(props: {
         data={[
           { value: 'select', label: 'read' },
           { value: 'insert', label: 'insert' },
-          { value: 'update', label: 'change' },
+          { value: 'update', label: 'update' },
           { value: 'delete', label: 'delete' },
-          { value: 'all', label: 'all of them' },
+          { value: 'all', label: 'all' },
         ]}
       />
       <TagsInput
         label="Roles"
-        description="anon (not signed in), authenticated (every user), or roles of your app"
+        description="anon (not signed in), authenticated (any signed-in user), or custom roles"
         data={['anon', 'authenticated']}
         value={roles}
         onChange={setRoles}
@@ -122,14 +123,14 @@ export function PolicyEditor(props: {
         onChange={(to) => setScope({ ...scope, kind: (to ?? 'all') as typeof scope.kind })}
         allowDeselect={false}
         data={[
-          { value: 'all', label: 'all of them' },
-          { value: 'own', label: "the user's own" },
-          { value: 'filter', label: 'those that match a filter' },
+          { value: 'all', label: 'all documents' },
+          { value: 'own', label: 'documents that the user owns' },
+          { value: 'filter', label: 'documents that match a filter' },
         ]}
       />
       {scope.kind === 'own' && (
         <Autocomplete
-          label="Field with the id of the user"
+          label="User ID field"
           data={known?.names ?? []}
           value={field}
           onChange={setField}
@@ -146,8 +147,8 @@ export function PolicyEditor(props: {
         value={restrictive ? 'restrictive' : 'permissive'}
         onChange={(to) => setRestrictive(to === 'restrictive')}
         data={[
-          { value: 'permissive', label: 'Permissive: one is enough' },
-          { value: 'restrictive', label: 'Restrictive: all must hold' },
+          { value: 'permissive', label: 'Permissive: any can allow' },
+          { value: 'restrictive', label: 'Restrictive: all must allow' },
         ]}
       />
       <Switch
@@ -177,8 +178,8 @@ function Filters(props: {
           {operation === 'insert' ? 'New documents' : 'Existing documents (using)'}
         </Text>
         <Text size="xs" c="dimmed" mb={4}>
-          Such as <code>{props.example}</code>; {'{}'} matches all. $auth.uid, $auth.email,
-          $auth.role, $auth.claims.app_metadata.… and $now are the caller's values.
+          For example, <code>{props.example}</code>; {'{}'} matches all documents. You can use the
+          variables $auth.uid, $auth.email, $auth.role, $auth.claims.app_metadata.… and $now.
         </Text>
         <JsonEditor label="Documents" value={props.using} onChange={props.setUsing} />
       </div>
@@ -188,7 +189,7 @@ function Filters(props: {
             Documents after the change (check)
           </Text>
           <Text size="xs" c="dimmed" mb={4}>
-            A filter; empty: the same as above
+            Leave empty to use the filter above
           </Text>
           <JsonEditor label="Written documents" value={props.check} onChange={props.setCheck} />
         </div>

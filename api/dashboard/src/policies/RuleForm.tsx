@@ -73,7 +73,7 @@ export function RuleForm(props: {
       onClose={onClose}
       title={exists ? `Rule “${policy.name}”` : `New rule for ${collection}`}
       submit="Save"
-      failed="Not saved"
+      failed="Could not save"
       onSubmit={submit}
       size="lg"
       choices={{
@@ -83,11 +83,7 @@ export function RuleForm(props: {
         'User field': choice(userField, setUserField),
       }}
     >
-      <Radio.Group
-        label="Who may do what"
-        value={kind}
-        onChange={(to) => setKind(to as Rule['kind'])}
-      >
+      <Radio.Group label="Access rule" value={kind} onChange={(to) => setKind(to as Rule['kind'])}>
         <Stack gap="xs" mt={4}>
           {RULES.map(({ kind: value, title, about }) => (
             <Radio key={value} value={value} label={title} description={about} />
@@ -96,8 +92,8 @@ export function RuleForm(props: {
       </Radio.Group>
       {(kind === 'own' || kind === 'team') && (
         <Autocomplete
-          label={kind === 'own' ? 'Field with the id of the user' : 'Field with the team'}
-          description={`In the documents of ${collection}`}
+          label={kind === 'own' ? 'User ID field' : 'Team ID field'}
+          description={`In ${collection}`}
           data={own}
           value={byField}
           onChange={setField}
@@ -108,7 +104,7 @@ export function RuleForm(props: {
         <Group grow align="flex-start">
           <Select
             label="Members"
-            description="A document for each member"
+            description="Collection with one document per member"
             data={[...new Set([...others, members])].sort()}
             value={members}
             onChange={(to) => setMembers(to ?? 'members')}
@@ -125,7 +121,7 @@ export function RuleForm(props: {
           />
           <Autocomplete
             label="User field"
-            description="The id of the user"
+            description="Contains the user ID"
             data={ofMembers ?? []}
             value={userField}
             onChange={setUserField}
@@ -135,10 +131,10 @@ export function RuleForm(props: {
       )}
       <Text size="sm" role="status">
         {sentence(body)}
-        {kind === 'own' && ` New documents get ${byField} by themselves.`}
+        {kind === 'own' && ` New documents get ${byField} automatically.`}
         {kind === 'team' &&
           !others.includes(members) &&
-          ` The collection ${members} does not exist yet: until then nobody is in a team.`}
+          ` The collection ${members} does not exist yet, so no user belongs to a team.`}
       </Text>
       <Button
         variant="subtle"
@@ -146,7 +142,7 @@ export function RuleForm(props: {
         style={{ alignSelf: 'flex-start' }}
         onClick={() => onFilters(exists ? { ...policy, ...body } : { ...body, name: '' })}
       >
-        Write the filters yourself
+        Write custom filters
       </Button>
     </FormModal>
   );

@@ -21,7 +21,7 @@ import { type Refused, readRequest } from './refused';
 const OPERATIONS: { value: Operation; label: string }[] = [
   { value: 'select', label: 'read' },
   { value: 'insert', label: 'insert' },
-  { value: 'update', label: 'change' },
+  { value: 'update', label: 'update' },
   { value: 'delete', label: 'delete' },
 ];
 
@@ -83,12 +83,12 @@ export function Trial({ collection }: { collection: string }) {
 
   return (
     <Stack className="card" p="sm" gap="sm" component="section">
-      <Title order={2}>Why is a request refused?</Title>
+      <Title order={2}>Troubleshoot a request</Title>
       {!collection.startsWith('_') && (
         <Textarea
           size="xs"
-          label="Refused request"
-          description="“Copy as cURL” in the browser's developer tools, or method, path and body. Nothing is written."
+          label="Denied request"
+          description="Paste the result of “Copy as cURL” from your browser’s developer tools, or enter a method, path and body. This is a dry run."
           placeholder={`PATCH /api/${collection}/ID {"text":"hello"}`}
           autosize
           maxRows={6}
@@ -117,7 +117,7 @@ export function Trial({ collection }: { collection: string }) {
             size="xs"
             w={280}
             label={operation === 'insert' ? 'New document' : 'Document'}
-            placeholder={operation === 'insert' ? '{"text":"hello"}' : 'an id, or a filter'}
+            placeholder={operation === 'insert' ? '{"text":"hello"}' : 'ID or filter'}
             value={asked.subject}
             onChange={(event) => set({ subject: event.currentTarget.value })}
           />
@@ -136,11 +136,11 @@ export function Trial({ collection }: { collection: string }) {
           </Button>
         </Group>
       </form>
-      {error !== null && <Failure error={error} title="Not tried" />}
+      {error !== null && <Failure error={error} title="Could not test the request" />}
       {result && asked.collection !== collection && (
-        <Text size="sm">By the policies of {asked.collection}:</Text>
+        <Text size="sm">Evaluated against the policies of {asked.collection}:</Text>
       )}
-      {result?.items.length === 0 && <Text size="sm">There is no such document.</Text>}
+      {result?.items.length === 0 && <Text size="sm">Document not found.</Text>}
       {result && <Verdicts collection={asked.collection} items={result.items} />}
     </Stack>
   );
@@ -160,14 +160,14 @@ function Verdicts({ collection, items }: { collection: string; items: Result['it
     if (!first) return null;
     const ids = alike.flatMap(({ id }) => id ?? []);
     const others = ids.length - NAMED_MAX;
-    const verdict = first.allowed ? 'allowed' : `refused with ${first.status}`;
+    const verdict = first.allowed ? 'allowed' : `denied with status ${first.status}`;
     return (
       <Alert
         key={reason}
         color={first.allowed ? 'green' : 'red'}
         title={
           <>
-            {ids.length === 0 && 'The document'}
+            {ids.length === 0 && 'Document'}
             {ids.slice(0, NAMED_MAX).map((id, index) => (
               <Fragment key={id}>
                 {index > 0 && ', '}
@@ -181,7 +181,7 @@ function Verdicts({ collection, items }: { collection: string; items: Result['it
         <Text size="sm">{reason}</Text>
         {first.deciding.map(({ policy, holds, clause, unmet }) => (
           <Text size="sm" key={policy}>
-            “{policy}” {holds ? 'holds' : 'does not hold'}
+            “{policy}” {holds ? 'matches' : 'does not match'}
             {clause && (
               <>
                 : <code>{stringify(clause)}</code>

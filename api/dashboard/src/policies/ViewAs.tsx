@@ -50,7 +50,8 @@ export function ViewAs({ collection }: { collection: string }) {
 
   async function read(policy: JsonObject | null): Promise<Seen> {
     const wanted = filter.trim() ? parse(filter) : {};
-    if (!isObject(wanted)) throw new Error('A filter is an object with names of fields');
+    if (!isObject(wanted))
+      throw new Error('The filter must be a JSON object whose keys are field names');
     const both = policy ? { $and: [policy, wanted] } : wanted;
     const view = { filter: stringify(Object.keys(wanted).length === 0 && policy ? policy : both) };
     const [page, count] = await Promise.all([
@@ -66,7 +67,7 @@ export function ViewAs({ collection }: { collection: string }) {
 
   return (
     <Stack className="card" p="sm" gap="sm" component="section">
-      <Title order={2}>Read as a user</Title>
+      <Title order={2}>View as a user</Title>
       <form onSubmit={run}>
         <Group align="flex-end" gap="sm">
           <CallerInput
@@ -91,10 +92,10 @@ export function ViewAs({ collection }: { collection: string }) {
           </Button>
         </Group>
       </form>
-      {error !== null && <Failure error={error} title="Not read" />}
+      {error !== null && <Failure error={error} title="Query failed" />}
       {seen === 'closed' && (
         <Alert color="orange" title="No access">
-          <Text size="sm">No policy lets this user read the collection.</Text>
+          <Text size="sm">No policy allows this user to read the collection.</Text>
         </Alert>
       )}
       {seen && seen !== 'closed' && (
@@ -106,7 +107,7 @@ export function ViewAs({ collection }: { collection: string }) {
                 Policies add the filter <code>{stringify(seen.policy)}</code>
               </>
             ) : (
-              'Policies hide none.'
+              'Policies do not hide any documents.'
             )}{' '}
             <PageLink
               to="/documents/$collection"

@@ -97,7 +97,10 @@ function fromParameters(parameters: URLSearchParams): JsonObject {
     if (OTHERS.test(field)) continue;
     const [, operator = '', value = ''] = /^(\w+)\.(.*)$/s.exec(text) ?? [];
     const native = OPERATORS[operator];
-    if (!native) throw new Error(`Name the document: ${field}=${text} is not understood here.`);
+    if (!native)
+      throw new Error(
+        `The filter ${field}=${text} is not supported here. Specify the document instead.`,
+      );
     const literal = field !== 'id' && /^(true|false|null|-?\d+(\.\d+)?)$/.test(value);
     filter[field] = { [native]: literal ? parse(value) : value };
   }
@@ -135,7 +138,7 @@ export function readRequest(text: string): Refused {
     /^\/(api|rest\/v1)\/([^/]+)(?:\/([^/]+))?$/.exec(pathname) ?? []
   ).map((part) => part && decodeURIComponent(part));
   if (!form || !collection)
-    throw new Error('This is no request for documents: its path begins with /api/ or /rest/v1/.');
+    throw new Error('Not a document request: the path must start with /api/ or /rest/v1/.');
   const caller = callerOf(request.token);
   const body = request.body ? parse(request.body) : null;
   const asked = { collection, caller, change: '' };

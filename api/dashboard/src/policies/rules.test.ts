@@ -11,15 +11,15 @@ const team = {
 
 test('a rule is found again in its policy', () => {
   const rules: [Rule, string][] = [
-    [{ kind: 'public' }, 'Everybody may read all documents.'],
-    [{ kind: 'users' }, 'Signed-in users may read all documents.'],
+    [{ kind: 'public' }, 'Anyone can read all documents.'],
+    [{ kind: 'users' }, 'Signed-in users can read all documents.'],
     [
       { kind: 'own', field: 'author' },
-      'Signed-in users may read, insert, change and delete documents whose author is their id.',
+      'Signed-in users can read, insert, update and delete documents whose author is their user ID.',
     ],
     [
       team,
-      'Signed-in users may read, insert, change and delete documents whose team is a team of theirs in members.',
+      'Signed-in users can read, insert, update and delete documents whose team matches their team in members.',
     ],
   ];
   for (const [rule, text] of rules) {
@@ -35,9 +35,9 @@ test('a rule is found again in its policy', () => {
 test('other policies are no rules, and are told with their filters', () => {
   const policy = { ...rulePolicy({ kind: 'users' }), using: { state: 'open' } };
   expect(ruleOf(policy)).toBeUndefined();
-  expect(sentence(policy)).toBe('Signed-in users may read documents that match {"state":"open"}.');
+  expect(sentence(policy)).toBe('Signed-in users can read documents that match {"state":"open"}.');
   expect(sentence({ ...policy, kind: 'restrictive', roles: ['editor'], operation: 'delete' })).toBe(
-    'Users with the role editor may delete only documents that match {"state":"open"}, whatever other policies allow.',
+    'Users with the role editor can delete only documents that match {"state":"open"}, regardless of other policies.',
   );
 });
 

@@ -14,13 +14,21 @@ export type Rule =
   | { kind: 'team'; field: string; members: string; team: string; user: string };
 
 export const RULES: { kind: Rule['kind']; title: string; about: string }[] = [
-  { kind: 'public', title: 'Everybody reads', about: 'All documents, also without signing in' },
-  { kind: 'users', title: 'Signed-in users read', about: 'All documents' },
-  { kind: 'own', title: 'Only their own', about: 'Users see and change only their own documents' },
+  {
+    kind: 'public',
+    title: 'Public read access',
+    about: 'Anyone can read all documents without signing in',
+  },
+  {
+    kind: 'users',
+    title: 'Authenticated read access',
+    about: 'Signed-in users can read all documents',
+  },
+  { kind: 'own', title: 'Owner only', about: 'Users can read and write only their own documents' },
   {
     kind: 'team',
-    title: 'Members of a team',
-    about: 'They see and change documents of their team',
+    title: 'Team members',
+    about: 'Users can read and write documents that belong to their team',
   },
 ];
 
@@ -118,13 +126,13 @@ export function scopeOf(policy: Partial<Policy>): {
 const VERBS: Record<Operation | 'all', string> = {
   select: 'read',
   insert: 'insert',
-  update: 'change',
+  update: 'update',
   delete: 'delete',
-  all: 'read, insert, change and delete',
+  all: 'read, insert, update and delete',
 };
 
 function who(roles: string[]): string {
-  if (roles.includes('anon')) return roles.includes('authenticated') ? 'Everybody' : 'Visitors';
+  if (roles.includes('anon')) return roles.includes('authenticated') ? 'Anyone' : 'Anonymous users';
   if (roles.includes('authenticated')) return 'Signed-in users';
   return `Users with the role ${roles.join(' or ')}`;
 }
@@ -133,9 +141,9 @@ function who(roles: string[]): string {
 function which(filter: JsonObject | undefined): string {
   if (!filter || Object.keys(filter).length === 0) return 'all documents';
   const [rule] = candidates(filter);
-  if (rule?.kind === 'own') return `documents whose ${rule.field} is their id`;
+  if (rule?.kind === 'own') return `documents whose ${rule.field} is their user ID`;
   if (rule?.kind === 'team')
-    return `documents whose ${rule.field} is a ${rule.team} of theirs in ${rule.members}`;
+    return `documents whose ${rule.field} matches their ${rule.team} in ${rule.members}`;
   return `documents that match ${stringify(filter)}`;
 }
 
@@ -143,8 +151,8 @@ function which(filter: JsonObject | undefined): string {
 export function sentence({ operation, roles, using, check, kind }: Omit<Policy, 'name'>): string {
   const about = which(using ?? check);
   return kind === 'restrictive'
-    ? `${who(roles)} may ${VERBS[operation]} only ${about}, whatever other policies allow.`
-    : `${who(roles)} may ${VERBS[operation]} ${about}.`;
+    ? `${who(roles)} can ${VERBS[operation]} only ${about}, regardless of other policies.`
+    : `${who(roles)} can ${VERBS[operation]} ${about}.`;
 }
 
 /** A name that no policy has yet. */

@@ -8,14 +8,15 @@ const TEMPLATES: Record<string, Template[]> = {
   _objects: [
     {
       name: 'own-folder',
-      title: 'Own folder',
-      description: 'Users read and write the files below a folder with their id, in one bucket.',
+      title: 'Per-user folder',
+      description:
+        'In one bucket, users can read and write files in the folder named after their user ID.',
       policies: [{ name: 'own folder', operation: 'all', roles: ['authenticated'], using: folder }],
     },
     {
       name: 'bucket-read',
       title: 'Read a bucket',
-      description: 'Signed-in users read all files of one bucket.',
+      description: 'Signed-in users can read all files in one bucket.',
       policies: [
         {
           name: 'read photos',
@@ -30,14 +31,14 @@ const TEMPLATES: Record<string, Template[]> = {
     {
       name: 'users',
       title: 'Signed-in users',
-      description: 'Signed-in users join all private channels and send to them.',
+      description: 'Signed-in users can join and send to all private channels.',
       policies: [{ name: 'users', operation: 'all', roles: ['authenticated'], using: {} }],
     },
     {
       name: 'members',
-      title: 'Members of a room',
+      title: 'Room members',
       description:
-        'Users join and send if the collection members has a document with the room and their id.',
+        'Users can join and send if the members collection has a document with the room and their user ID.',
       policies: [
         {
           name: 'members',

@@ -48,28 +48,28 @@ export function Explain({ collection, query }: { collection: string; query: Json
         name,
         fields: wanted,
       });
-      done(`The index ${name} is being built`);
+      done(`Building the index ${name}`);
       await client.invalidateQueries({ queryKey: ['collections', collection] });
     } catch (error) {
-      failed(error, 'The index was not created');
+      failed(error, 'Could not create the index');
     }
   }
 
   return (
     <Stack className="card" p="sm" gap="xs" component="section">
-      <Title order={2}>How it is answered</Title>
+      <Title order={2}>Query plan</Title>
       <Text size="sm">{inWords(data, stats?.documents).join(' ')}</Text>
       {fields && (
         <Alert color="blue" icon={<IconBulb size={18} />}>
           <Group justify="space-between">
             <Text size="sm">
-              An index over{' '}
+              An index on{' '}
               {fields.map(({ path, order }) => path + (order === 'desc' ? ' ↓' : '')).join(', ')}{' '}
-              would leave far fewer to look at.
+              would scan far fewer documents.
             </Text>
             {editable && (
               <Button size="compact-sm" onClick={create}>
-                Create it
+                Create index
               </Button>
             )}
           </Group>
@@ -82,7 +82,7 @@ export function Explain({ collection, query }: { collection: string; query: Json
               <Table.Th>Access path</Table.Th>
               <Table.Th className="number">Rows</Table.Th>
               <Table.Th className="number">Cost</Table.Th>
-              <Table.Th>Why</Table.Th>
+              <Table.Th>Reason</Table.Th>
             </Table.Tr>
           </Table.Thead>
           <Table.Tbody>

@@ -123,7 +123,7 @@ export function QueriesPage() {
     enabled: collection !== undefined && condition.isReady,
     placeholderData: keepPreviousData,
   });
-  if (all && !collection) return <Text>There is no collection yet.</Text>;
+  if (all && !collection) return <Text>No collections yet.</Text>;
   const setFigures = (to: Figure[]) =>
     go({ figures: to.length > 0 ? stringify(aggregatesOf(to)) : undefined });
 
@@ -164,7 +164,7 @@ export function QueriesPage() {
           <TagsInput
             size="xs"
             label="Group by"
-            placeholder={groups.length === 0 ? 'a field' : ''}
+            placeholder={groups.length === 0 ? 'Select a field' : ''}
             data={fields}
             value={groups}
             miw={200}
@@ -258,7 +258,7 @@ function Figures(props: {
             <Select
               size="xs"
               w={150}
-              aria-label="of the field"
+              aria-label="Field to aggregate"
               data={fields}
               value={figure.field}
               searchable

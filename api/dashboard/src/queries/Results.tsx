@@ -20,7 +20,7 @@ export function Results(props: {
   const named = useNamedFields(props.collection);
   const keys = readOrder(order);
   const figure = figures[0];
-  if (rows.length === 0) return <Text size="sm">Nothing matches.</Text>;
+  if (rows.length === 0) return <Text size="sm">No results.</Text>;
   if (props.chart && figure) return <Bars {...{ named, rows, groups, figure }} />;
   const found = new Set(rows.flatMap((row) => Object.keys(row)));
   const names = [...found].filter((name) => !name.startsWith('_'));
@@ -43,7 +43,7 @@ export function Results(props: {
                   <UnstyledButton
                     fz="sm"
                     fw={700}
-                    title={`Sort by ${name}; with Shift after the other columns`}
+                    title={`Sort by ${name}. Shift-click to add a secondary sort.`}
                     onClick={(event) => onOrder(nextOrder(order, name, event.shiftKey))}
                   >
                     {name}

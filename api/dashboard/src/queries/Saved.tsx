@@ -45,7 +45,7 @@ export function Saved() {
       done(message);
       await client.invalidateQueries({ queryKey: ['saved-queries'] });
     } catch (error) {
-      failed(error, 'Not done');
+      failed(error, 'Action failed');
     }
   }
 
@@ -56,7 +56,7 @@ export function Saved() {
     setName('');
     void run(
       write('PUT', `${PATH}/${step(wanted)}`, { query: { ...search } }),
-      `Saved ${wanted} for everybody`,
+      `Saved ${wanted} for all admins`,
     );
   }
 
@@ -112,7 +112,7 @@ export function Saved() {
             ))}
             {data?.length === 0 && (
               <Text size="sm" c="dimmed">
-                Nothing is saved yet.
+                No saved queries yet.
               </Text>
             )}
           </ScrollArea.Autosize>
@@ -122,8 +122,8 @@ export function Saved() {
                 <TextInput
                   size="xs"
                   flex={1}
-                  placeholder="Name of this query"
-                  aria-label="Name of this query"
+                  placeholder="Query name"
+                  aria-label="Query name"
                   value={name}
                   onChange={(event) => setName(event.currentTarget.value)}
                 />

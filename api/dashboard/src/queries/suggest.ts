@@ -66,19 +66,19 @@ export function inWords(explained: Explanation, documents = explained.plan.rows)
   const first: Record<string, string> = {
     scan:
       plan.rows < documents
-        ? `Looks at documents one by one, until there are enough rows: about ${count(plan.rows)} of ${count(documents)}.`
-        : `Looks at every document, ${count(documents)} in all.`,
-    ids: `Reads the documents by id, about ${count(plan.rows)}.`,
-    index: `Reads about ${plural(plan.rows, 'entry', 'entries')} of the index ${plan.index}.`,
-    intersection: `Takes what ${ways} have in common, about ${plural(plan.rows, 'document')}.`,
-    union: `Takes all that ${ways} lead to, about ${plural(plan.rows, 'document')}.`,
+        ? `Scans documents until it has enough rows: about ${count(plan.rows)} of ${count(documents)}.`
+        : `Scans the entire collection (${count(documents)} in total).`,
+    ids: `Looks up documents by ID (about ${count(plan.rows)}).`,
+    index: `Reads about ${plural(plan.rows, 'entry', 'entries')} from the index ${plan.index}.`,
+    intersection: `Intersects the results of ${ways}: about ${plural(plan.rows, 'document')}.`,
+    union: `Combines the results of ${ways}: about ${plural(plan.rows, 'document')}.`,
   };
   const said = [first[plan.access] ?? `${plan.access}: ${plan.reason}.`];
-  if (index_only) said.push('The index holds all that is asked for: no document is read.');
-  if (!ordered) said.push('What matches is then sorted.');
+  if (index_only) said.push('The index covers the query, so no documents are read.');
+  if (!ordered) said.push('The results are then sorted.');
   if (actual) {
     said.push(
-      `It looked at ${count(actual.examined)}, found ${count(actual.matched)} and took ${duration(actual.milliseconds)}.`,
+      `Examined ${count(actual.examined)} and matched ${count(actual.matched)} in ${duration(actual.milliseconds)}.`,
     );
   }
   return said;

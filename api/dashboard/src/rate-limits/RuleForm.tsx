@@ -78,7 +78,7 @@ export function RuleForm(props: {
       )}
       <Group grow align="flex-end">
         <Select
-          label="Kind"
+          label="Type"
           data={options(KINDS)}
           value={kind}
           allowDeselect={false}
@@ -111,7 +111,7 @@ export function RuleForm(props: {
       />
       <Select
         label="Count by"
-        description="Callers without it are counted by user, secret key or IP address"
+        description="Callers without this attribute are counted by user, secret key or IP address"
         data={options(COUNTED_BY)}
         value={per}
         allowDeselect={false}

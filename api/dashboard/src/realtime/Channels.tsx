@@ -25,7 +25,7 @@ export function Channels() {
             <Table.Tr>
               <Table.Th>Channel</Table.Th>
               <Table.Th className="number">Members</Table.Th>
-              <Table.Th className="number">Present</Table.Th>
+              <Table.Th className="number">Presence</Table.Th>
             </Table.Tr>
           </Table.Thead>
           <Table.Tbody>
@@ -61,13 +61,13 @@ function Present({ channel }: { channel: Channel }) {
       <Group justify="space-between">
         <Title order={2}>{channel.topic}</Title>
         <PageLink size="sm" to="/realtime" search={{ tab: 'connections', channel: channel.topic }}>
-          Its connections
+          View connections
         </PageLink>
       </Group>
       {error && <Failure error={error} />}
-      {data && members === 0 && <Text size="sm">No member shows its presence.</Text>}
+      {data && members === 0 && <Text size="sm">No members are tracking presence.</Text>}
       {data && members > 0 && (
-        <Code text={stringify(data.presence, 2)} label={`Present in ${channel.topic}`} />
+        <Code text={stringify(data.presence, 2)} label={`Presence in ${channel.topic}`} />
       )}
     </Stack>
   );

@@ -56,7 +56,7 @@ export function Connections({ editable }: { editable: boolean }) {
       <Group align="flex-end" gap="sm">
         <FilterInput
           label="User"
-          placeholder="all; an address or an id"
+          placeholder="all, or an email or ID"
           width={240}
           value={text}
           onChange={set('user')}
@@ -65,15 +65,15 @@ export function Connections({ editable }: { editable: boolean }) {
         <Text size="sm">{unanswered(data)}</Text>
       </Group>
       {shown?.length === 0 && (
-        <Empty title={named || topic ? 'No connection matches' : 'No connections'}>
-          Clients of all nodes appear here.
+        <Empty title={named || topic ? 'No matching connections' : 'No connections'}>
+          Clients connected to any node appear here.
         </Empty>
       )}
       {shown && shown.length > 0 && <List connections={shown} editable={editable} />}
       {data?.count && data.count > data.items.length ? (
         <Text size="sm" c="dimmed">
-          The first {count(data.items.length)} of {count(data.count)}. Name a user or a channel to
-          find others.
+          Showing the first {count(data.items.length)} of {count(data.count)}. Filter by user or
+          channel to find others.
         </Text>
       ) : null}
     </Stack>
@@ -86,7 +86,7 @@ function List(props: { connections: Connection[]; editable: boolean }) {
   const disconnect = (one: Connection) =>
     confirm({
       title: `Disconnect ${one.address}?`,
-      text: 'Most clients connect again by themselves.',
+      text: 'Most clients reconnect automatically.',
       action: 'Disconnect',
       message: `Disconnected ${one.address}`,
       work: async () => {
@@ -101,9 +101,9 @@ function List(props: { connections: Connection[]; editable: boolean }) {
           <Table.Thead>
             <Table.Tr>
               <Table.Th>User</Table.Th>
-              <Table.Th>Address</Table.Th>
-              <Table.Th>Channels, and what they follow</Table.Th>
-              <Table.Th>Since</Table.Th>
+              <Table.Th>IP address</Table.Th>
+              <Table.Th>Channels and subscriptions</Table.Th>
+              <Table.Th>Connected</Table.Th>
               <Table.Th className="number">Messages</Table.Th>
               <Table.Td />
             </Table.Tr>

@@ -30,7 +30,7 @@ const STATES: Record<State, [string, string]> = {
   closed: ['gray', 'not connected'],
   joining: ['blue', 'connecting'],
   joined: ['green', 'live'],
-  failed: ['red', 'refused'],
+  failed: ['red', 'failed'],
 };
 /** What the list calls the events of the protocol. */
 const KINDS: Record<string, string> = {
@@ -82,8 +82,8 @@ export function Inspector() {
           />
           <Select
             size="xs"
-            label="Changes in"
-            placeholder="no collection"
+            label="Collection"
+            placeholder="none"
             data={known.map(({ name }) => name)}
             value={join.collection || null}
             onChange={set('collection')}
@@ -134,17 +134,19 @@ export function Inspector() {
           </Badge>
         </Group>
       </form>
-      {state === 'failed' && <Failure error={new Error(reason)} title="Not joined" />}
+      {state === 'failed' && (
+        <Failure error={new Error(reason)} title="Could not join the channel" />
+      )}
       {state === 'joined' && <Send />}
       {messages.length > 0 ? (
         <Messages messages={messages} onClear={() => listener.clear()} />
       ) : (
-        <Empty title={live ? 'No messages yet' : 'Not in a channel'}>
-          Changes of documents, messages and presence of the channel appear here.
+        <Empty title={live ? 'No messages yet' : 'No channel joined'}>
+          Document changes, broadcasts and presence events in the channel appear here.
         </Empty>
       )}
       <Stack gap="xs" component="section">
-        <Title order={2}>The same with supabase-js</Title>
+        <Title order={2}>Equivalent supabase-js code</Title>
         <Code text={snippet(join, ADDRESS, key)} label="JavaScript" />
       </Stack>
     </Stack>
@@ -166,7 +168,7 @@ function Send() {
     try {
       await listener.send(event, parse(payload));
     } catch (error) {
-      failed(error, 'Not sent');
+      failed(error, 'Could not send');
     }
   }
 
@@ -184,7 +186,7 @@ function Send() {
         <TextInput
           size="xs"
           w={320}
-          aria-label="Content as JSON"
+          aria-label="JSON payload"
           value={payload}
           onChange={(change) => setPayload(change.currentTarget.value)}
           required
@@ -213,9 +215,9 @@ function Messages({ messages, onClear }: { messages: Message[]; onClear: () => v
           <Table.Thead>
             <Table.Tr>
               <Table.Th>Time</Table.Th>
-              <Table.Th>Kind</Table.Th>
+              <Table.Th>Type</Table.Th>
               <Table.Th>Name</Table.Th>
-              <Table.Th>Content</Table.Th>
+              <Table.Th>Payload</Table.Th>
             </Table.Tr>
           </Table.Thead>
           <Table.Tbody>

@@ -77,13 +77,13 @@ export function PastChanges() {
           placeholder={exampleFilter(fields)}
         />
         <Button size="xs" variant="default" onClick={() => refetch()} loading={isFetching}>
-          Read again
+          Refresh
         </Button>
       </Group>
-      {error && <Failure error={error} title="Not read" />}
+      {error && <Failure error={error} title="Query failed" />}
       {data && items.length === 0 && (
         <Empty title="No changes">
-          Changes are found as long as the history of the collection is kept.
+          Changes are available for the history retention period of the collection.
         </Empty>
       )}
       {items.length > 0 && (

@@ -25,15 +25,15 @@ export function SendTo({ to, onClose }: { to: Connection; onClose: () => void })
       onClose={onClose}
       title={`Message to ${to.address}`}
       submit="Send"
-      failed="Not sent"
+      failed="Could not send"
       onSubmit={submit}
     >
       <Text size="sm" c="dimmed">
-        The client gets it as a broadcast. Other members of the channel do not.
+        Only this client receives the broadcast. Other channel members do not.
       </Text>
       <Select
         label="Channel"
-        placeholder="all that it has joined"
+        placeholder="all joined channels"
         data={[...new Set(to.channels.map((channel) => channel.topic))]}
         value={topic}
         onChange={setTopic}

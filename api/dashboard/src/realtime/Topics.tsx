@@ -28,15 +28,16 @@ export function Topics({ editable }: { editable: boolean }) {
       await exchange('PUT', path, body);
       await reload();
     };
-    if (await attempt(work, `Messages to ${name.trim()} are stored`, 'Not saved')) setName('');
+    if (await attempt(work, `Messages to ${name.trim()} are now stored`, 'Could not save'))
+      setName('');
   }
 
   if (error) return <Failure error={error} />;
   return (
     <Stack>
       <Text size="sm" maw={760}>
-        Messages to these topics are stored: all members get them in the same order, and clients
-        that reconnect get those they missed.
+        Messages to these topics are stored. All members receive them in the same order, and clients
+        catch up on missed messages when they reconnect.
       </Text>
       {editable && (
         <form onSubmit={submit}>
@@ -52,7 +53,7 @@ export function Topics({ editable }: { editable: boolean }) {
             <NumberInput
               size="xs"
               w={120}
-              label="Kept for"
+              label="Retention"
               suffix=" h"
               min={0}
               value={hours}
@@ -70,7 +71,7 @@ export function Topics({ editable }: { editable: boolean }) {
             {data.items.map((topic) => (
               <Table.Tr key={topic.id}>
                 <Table.Td>{topic.id}</Table.Td>
-                <Table.Td>kept for {duration(topic.keep_seconds * 1000)}</Table.Td>
+                <Table.Td>retained for {duration(topic.keep_seconds * 1000)}</Table.Td>
                 <Table.Td className="number">
                   {editable && (
                     <Button
@@ -79,7 +80,7 @@ export function Topics({ editable }: { editable: boolean }) {
                       onClick={() =>
                         confirm({
                           title: `Stop storing messages to ${topic.id}?`,
-                          text: 'Stored messages stay until they expire.',
+                          text: 'Existing messages are retained until they expire.',
                           action: 'Stop storing',
                           message: `Messages to ${topic.id} are no longer stored`,
                           work: async () => {
@@ -132,11 +133,11 @@ function Events() {
         {field('event', 'Event')}
         {hasFilter && field('filter', 'Filter', '{"payload.text":"hello"}', 280)}
         <Button size="xs" variant="default" onClick={() => refetch()} loading={isFetching}>
-          Read again
+          Refresh
         </Button>
       </Group>
-      {error && <Failure error={error} title="Not read" />}
-      {items.length === 0 && !error && <Text size="sm">No stored message matches.</Text>}
+      {error && <Failure error={error} title="Query failed" />}
+      {items.length === 0 && !error && <Text size="sm">No matching messages.</Text>}
       {items.length > 0 && (
         <Table.ScrollContainer minWidth={560} className="card">
           <Table>

@@ -6,7 +6,7 @@ import { nameOf, user as userQuery } from '../users/users';
 import { userOf } from './connections';
 
 const PAUSE_MS = 300_000;
-const ROLES: Record<string, string> = { anon: 'not signed in', service_role: 'service key' };
+const ROLES: Record<string, string> = { anon: 'anonymous', service_role: 'service key' };
 
 /** Who has a connection: a user by the address, or a key. */
 export function UserName({ user, role }: { user: string; role: string }) {

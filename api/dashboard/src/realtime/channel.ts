@@ -43,7 +43,7 @@ const FOLLOWS = 'Subscribed to PostgreSQL';
 export function nameOf(kind: string, seen: Seen, collection: string): string {
   if (kind === 'broadcast') return seen.event ?? '';
   if (kind === 'postgres_changes') return seen.data?.type.toLowerCase() ?? '';
-  return seen.message === FOLLOWS ? `follows changes in ${collection}` : (seen.message ?? '');
+  return seen.message === FOLLOWS ? `subscribed to changes in ${collection}` : (seen.message ?? '');
 }
 
 export class Listener {
@@ -100,8 +100,10 @@ export class Listener {
     this.channel
       .join()
       .receive('ok', () => this.set('joined'))
-      .receive('error', ({ reason }: { reason?: string }) => this.fail(reason ?? 'It was refused.'))
-      .receive('timeout', () => this.fail('The node did not answer in time.'));
+      .receive('error', ({ reason }: { reason?: string }) =>
+        this.fail(reason ?? 'The request was rejected.'),
+      )
+      .receive('timeout', () => this.fail('The request to the node timed out.'));
   }
 
   private add(kind: string, seen: Seen): void {
@@ -126,7 +128,7 @@ export class Listener {
         ?.push('broadcast', body)
         .receive('ok', () => resolve())
         .receive('error', ({ reason }: { reason?: string }) => reject(new Error(reason)))
-        .receive('timeout', () => reject(new Error('The node did not answer in time.')));
+        .receive('timeout', () => reject(new Error('The request to the node timed out.')));
     });
   }
 

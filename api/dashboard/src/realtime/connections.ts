@@ -143,4 +143,4 @@ export const events = (search: MessageSearch) =>
   });
 
 export const unanswered = (answers: Answers<unknown> | undefined): string =>
-  answers?.unanswered?.length ? `Node ${answers.unanswered.join(', ')} did not answer.` : '';
+  answers?.unanswered?.length ? `Node ${answers.unanswered.join(', ')} did not respond.` : '';

@@ -13,7 +13,7 @@ export function snippet(join: Join, origin: string, key: string | undefined): st
   return [
     "import { createClient } from '@supabase/supabase-js';",
     '',
-    ...(key ? [] : ['// Create a publishable key under “API keys”, and put it here.']),
+    ...(key ? [] : ['// Create a publishable key under “API keys” and paste it here.']),
     `const app = createClient(${literal(origin)}, ${literal(key ?? 'aerodb_publishable_…')});`,
     `app.channel(${literal(join.topic)}${join.private ? ', { config: { private: true } }' : ''})`,
     ...(join.collection

@@ -41,11 +41,11 @@ export function RequestPanel({ id, onClose }: { id: string; onClose: () => void 
         <Stack>
           {request && <Reason request={request} />}
           {request && <Stages request={request} />}
-          <Title order={2}>On all nodes</Title>
+          <Title order={2}>Logs from all nodes</Title>
           {all.length === 0 && (
             <Text size="sm">
-              No record is found. Requests that succeed have none, and of many equal failures within
-              a minute some are only counted.
+              No log entries found. Successful requests are not logged, and identical failures
+              within a minute may only be counted.
             </Text>
           )}
           <Stack gap={4}>
@@ -77,13 +77,13 @@ function Reason({ request }: { request: LogRecord }) {
   const rows: [string, React.ReactNode][] = [
     ['Request', requestText(request)],
     ['Status', status],
-    ['Took', duration(Number(fieldText(request, 'ms')))],
+    ['Duration', duration(Number(fieldText(request, 'ms')))],
     ['Node', request.node],
-    ['By', request.caller ? <CallerName key="by" id={request.caller} /> : '–'],
+    ['Caller', request.caller ? <CallerName key="by" id={request.caller} /> : '–'],
   ];
-  if (collection) rows.splice(1, 0, ['On', collection]);
+  if (collection) rows.splice(1, 0, ['Collection', collection]);
   const mistakes = fieldText(request, 'mistakes');
-  if (mistakes) rows.push(['Places', mistakes]);
+  if (mistakes) rows.push(['Invalid fields', mistakes]);
   return (
     <Stack gap="xs">
       <Title order={2}>{request.text}</Title>
@@ -95,7 +95,7 @@ function Reason({ request }: { request: LogRecord }) {
           params={{ collection }}
           search={{ tab: 'policies' }}
         >
-          Why refused? Try it with the policies of {collection}
+          Test this request against the policies of {collection}
         </PageLink>
       )}
       <Table withRowBorders={false} verticalSpacing={2} horizontalSpacing={0}>

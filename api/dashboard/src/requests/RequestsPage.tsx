@@ -50,23 +50,23 @@ export function RequestsPage() {
           clearable
         />
         <FilterInput
-          label="Text"
+          label="Search"
           value={text}
           onChange={set('text')}
-          placeholder="Route, collection, reason or id"
+          placeholder="Route, collection, reason or ID"
           width={260}
         />
         <FilterInput
-          label="By"
+          label="Caller"
           value={caller}
           onChange={set('caller')}
-          placeholder="Address, key or id"
+          placeholder="Email, key or ID"
         />
       </Group>
       {error && <Failure error={error} />}
       {data && found.length === 0 && !hasNextPage && (
-        <Empty title="No request failed or was slow">
-          Failed requests of this time appear here, and those that took longer than a second.
+        <Empty title="No failed or slow requests">
+          Requests in this period that failed or took longer than a second appear here.
         </Empty>
       )}
       {found.length > 0 && (
@@ -79,7 +79,7 @@ export function RequestsPage() {
                 <Table.Th>Request</Table.Th>
                 <Table.Th>Result</Table.Th>
                 <Table.Th className="number">Duration</Table.Th>
-                <Table.Th>By</Table.Th>
+                <Table.Th>Caller</Table.Th>
               </Table.Tr>
             </Table.Thead>
             <Table.Tbody>
@@ -103,7 +103,7 @@ export function RequestsPage() {
             onClick={() => fetchNextPage()}
             loading={isFetchingNextPage}
           >
-            Look further back
+            Search older entries
           </Button>
         </Group>
       )}
@@ -136,7 +136,7 @@ function Row({ record, onOpen }: { record: LogRecord; onOpen: () => void }) {
         {record.text}
         {repeated > 1 && (
           <Text size="xs" c="dimmed">
-            and {count(repeated - 1)} more like it within a minute
+            and {count(repeated - 1)} similar within a minute
           </Text>
         )}
       </Table.Td>

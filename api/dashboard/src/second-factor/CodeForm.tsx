@@ -49,7 +49,7 @@ export function CodeForm(props: {
         <TextInput
           ref={input}
           label="Code"
-          description="Six digits that your authenticator app shows"
+          description="The six-digit code from your authenticator app"
           value={code}
           onChange={(event) => setCode(event.currentTarget.value)}
           inputMode="numeric"
@@ -62,7 +62,7 @@ export function CodeForm(props: {
         {error !== null && (
           <Failure
             error={error}
-            title={isRefused ? 'The code was not accepted' : 'The code could not be checked'}
+            title={isRefused ? 'The code was not accepted' : 'Could not verify the code'}
           />
         )}
         <Group>

@@ -30,7 +30,7 @@ export function Enrollment(props: { name: string; onAdded?: () => void; children
   if (error)
     return (
       <Stack>
-        <Failure error={error} title="No factor can be added" />
+        <Failure error={error} title="Could not add a factor" />
         <Group>{children}</Group>
       </Stack>
     );
@@ -38,12 +38,12 @@ export function Enrollment(props: { name: string; onAdded?: () => void; children
   return (
     <Stack>
       <Text size="sm">
-        Scan this picture with an authenticator app, or type the secret there. Then enter the code
-        that the app shows.
+        Scan this QR code with an authenticator app, or enter the secret manually. Then enter the
+        code from the app.
       </Text>
       <img
         src={`data:image/svg+xml,${encodeURIComponent(data.totp.qr_code)}`}
-        alt="QR code of the secret below"
+        alt="QR code for the secret below"
         width={200}
         height={200}
         style={{ alignSelf: 'center' }}

@@ -34,12 +34,12 @@ export function KeyForm(props: {
   return (
     <Stack>
       <Text size="sm">
-        Your browser asks for the key: plug it in or hold it near, and touch it.
+        When your browser prompts you, insert or tap your security key, then touch it.
       </Text>
       {error !== null && <Failure error={error} title="The key was not accepted" />}
       <Group>
         <Button onClick={show} loading={busy} autoFocus data-autofocus>
-          Use the key
+          Use security key
         </Button>
         {props.children}
       </Group>

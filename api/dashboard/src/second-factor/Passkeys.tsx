@@ -44,7 +44,7 @@ export function Passkeys({ editable }: { editable: boolean }) {
   const remove = (passkey: Passkey) =>
     confirm({
       title: 'Remove this passkey?',
-      text: 'It no longer signs you in. Your password and your other passkeys do.',
+      text: 'You can no longer sign in with it. Your password and other passkeys still work.',
       action: 'Remove',
       message: 'Removed the passkey',
       work: async () => {
@@ -64,13 +64,13 @@ export function Passkeys({ editable }: { editable: boolean }) {
         )}
       </Group>
       <Text size="sm">
-        A passkey signs you in with this device, a phone or a security key, in place of your
+        A passkey lets you sign in with this device, a phone or a security key instead of a
         password.
         {!hasAuthenticators() &&
-          ' This browser has none for this page: open the dashboard by a name and not by numbers.'}
+          ' Passkeys are not available on this page. Open the dashboard by hostname instead of IP address.'}
       </Text>
       {error && <Failure error={error} />}
-      {failure !== null && <Failure error={failure} title="No passkey was added" />}
+      {failure !== null && <Failure error={failure} title="Could not add the passkey" />}
       {data.map((passkey) => (
         <Group key={passkey.id} className="card" p="sm" justify="space-between">
           <div>
@@ -78,7 +78,7 @@ export function Passkeys({ editable }: { editable: boolean }) {
               {nameOf(passkey)}
             </Text>
             <Text size="sm" c="dimmed">
-              since {time(passkey.created_at)}
+              added {time(passkey.created_at)}
               {passkey.last_used_at && `, last used ${time(passkey.last_used_at)}`}
             </Text>
           </div>
@@ -87,7 +87,7 @@ export function Passkeys({ editable }: { editable: boolean }) {
               size="compact-xs"
               variant="default"
               onClick={() => remove(passkey)}
-              aria-label={`Remove ${nameOf(passkey)} of ${time(passkey.created_at)}`}
+              aria-label={`Remove ${nameOf(passkey)}, added ${time(passkey.created_at)}`}
             >
               Remove
             </Button>

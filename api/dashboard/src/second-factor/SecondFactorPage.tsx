@@ -22,8 +22,8 @@ export function SecondFactorPage() {
       title: `Remove ${factorName(factor)}?`,
       text:
         factors.length > 1
-          ? 'It no longer signs you in. Your other factors stay.'
-          : 'It is your only one: from now on, your password alone signs you in, unless this cluster requires a second factor.',
+          ? 'You can no longer sign in with it. Your other factors still work.'
+          : 'This is your only factor. You will sign in with only your password, unless this cluster requires MFA.',
       action: 'Remove',
       message: `Removed ${factorName(factor)}`,
       work: async () => {
@@ -36,17 +36,17 @@ export function SecondFactorPage() {
   return (
     <Stack maw={760}>
       <Group justify="space-between">
-        <Title order={1}>Second factor</Title>
+        <Title order={1}>Multi-factor authentication</Title>
         {admin && !locked && <Add factors={factors} />}
       </Group>
       <Text size="sm">
         {admin
-          ? 'With a second factor, nobody signs in as you with your password alone: a code from your authenticator app or your security key is needed, too.'
-          : 'You are signed in with a key. Second factors belong to admins, who sign in with a password.'}
+          ? 'With multi-factor authentication (MFA), signing in requires a code from your authenticator app or a security key in addition to your password.'
+          : 'You are signed in with a key. MFA is available only for admin accounts.'}
       </Text>
       {admin && factors.length === 0 && (
         <Text size="sm" c="dimmed">
-          You have no second factor.
+          You have not set up MFA.
         </Text>
       )}
       {factors.map((factor) => (
@@ -56,7 +56,7 @@ export function SecondFactorPage() {
               {factorName(factor)}
             </Text>
             <Text size="sm" c="dimmed">
-              since {time(factor.created_at)}
+              added {time(factor.created_at)}
             </Text>
           </div>
           {!locked && (
@@ -73,7 +73,7 @@ export function SecondFactorPage() {
       ))}
       {factors.length === 1 && (
         <Text size="sm" c="dimmed">
-          A second one, on another device, lets you in when this one is lost.
+          Add a backup factor on another device in case you lose this one.
         </Text>
       )}
       {admin && <Passkeys editable={!locked} />}
@@ -130,7 +130,7 @@ function Add({ factors }: { factors: Factor[] }) {
             <Stack>
               <TextInput
                 label="Name"
-                description="Such as the device that has the app"
+                description="For example, the name of the device"
                 value={name}
                 onChange={(event) => setName(event.currentTarget.value)}
                 required

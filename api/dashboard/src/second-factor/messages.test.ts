@@ -6,8 +6,8 @@ import { codeError, freeName } from './messages';
 test('a refused code is explained, and other errors stay', () => {
   const refused = (status: number, code: string) =>
     String(codeError(new ApiError(status, code, 'Refused', 'as the API says it')));
-  expect(refused(422, 'mfa_verification_failed')).toContain('Enter the one that the app shows now');
-  expect(refused(429, 'over_request_rate_limit')).toContain('Wait some minutes');
+  expect(refused(422, 'mfa_verification_failed')).toContain('Enter the current code from your app');
+  expect(refused(429, 'over_request_rate_limit')).toContain('Wait a few minutes');
   expect(refused(503, 'no_leader')).toContain('as the API says it');
 });
 

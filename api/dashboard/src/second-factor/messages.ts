@@ -8,10 +8,10 @@ export function codeError(error: unknown): unknown {
   switch (error.code) {
     case 'mfa_verification_failed':
       return new Error(
-        'This code is not right, or was used already. Enter the one that the app shows now. If none is right, correct the clock of the device with the app.',
+        'This code is invalid or was already used. Enter the current code from your app. If codes keep failing, check the clock on that device.',
       );
     case 'over_request_rate_limit':
-      return new Error('There were too many wrong codes. Wait some minutes, then enter a new one.');
+      return new Error('Too many failed attempts. Wait a few minutes, then enter a new code.');
     default:
       return error;
   }

@@ -18,7 +18,7 @@ export function ChangeSetting(props: { row: SettingRow; nodes: number[]; onClose
         // Without a value it is as at the start again.
         await write('PATCH', `/admin/nodes/${node}/settings`, { [name]: value.trim() || null });
       }
-      done(`${name} is changed`);
+      done(`Updated ${name}`);
     } finally {
       await client.invalidateQueries({ queryKey: ['node-settings'] });
     }
@@ -29,16 +29,18 @@ export function ChangeSetting(props: { row: SettingRow; nodes: number[]; onClose
       onClose={onClose}
       title={`Change ${name}`}
       submit="Change"
-      failed="The setting was not changed"
+      failed="Could not change the setting"
       onSubmit={save}
     >
       <Text size="sm">
-        {nodes.length === 1 ? `On node ${nodes[0]}` : `On the nodes ${nodes.join(', ')}`},{' '}
-        {name === 'log' ? 'for 10 minutes' : 'until a restart'}.
+        {nodes.length === 1
+          ? `Applies to node ${nodes[0]}`
+          : `Applies to nodes ${nodes.join(', ')}`}
+        , {name === 'log' ? 'for 10 minutes' : 'until the next restart'}.
       </Text>
       <TextInput
         label="Value"
-        description={`${common.unit ? `In ${common.unit}. ` : ''}Empty: as at the start.`}
+        description={`${common.unit ? `In ${common.unit}. ` : ''}Leave empty to restore the startup value.`}
         value={value}
         onChange={(event) => setValue(event.currentTarget.value)}
         data-autofocus

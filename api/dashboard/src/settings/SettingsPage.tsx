@@ -62,11 +62,11 @@ export function SettingsPage() {
           onChange={set('node')}
           clearable
         />
-        <FilterInput label="Text" value={text} onChange={set('text')} placeholder="Any" />
+        <FilterInput label="Search" value={text} onChange={set('text')} placeholder="Any" />
         <Checkbox
           size="xs"
           mb={6}
-          label="Only what differs"
+          label="Show only differences"
           checked={show === DIFFERENCES}
           onChange={(event) => set('show')(event.currentTarget.checked ? DIFFERENCES : null)}
         />
@@ -78,14 +78,16 @@ export function SettingsPage() {
         ) : null,
       )}
       {found.length > 0 && rows.length === 0 && (
-        <Empty title="No setting is found">
-          {show === DIFFERENCES ? 'These nodes have the same settings.' : 'Try another word.'}
+        <Empty title="No settings found">
+          {show === DIFFERENCES
+            ? 'These nodes have the same settings.'
+            : 'Try a different search term.'}
         </Empty>
       )}
       {rows.length > 0 && <Settings rows={rows} nodes={nodes} onChange={setChanged} />}
       <Text size="xs" c="dimmed">
-        What is changed here holds until the node restarts. Flags, the environment and the
-        configuration file keep a value for good.
+        Changes made here last until the node restarts. To make them permanent, use flags,
+        environment variables or the configuration file.
       </Text>
       {changed && <ChangeSetting row={changed} nodes={nodes} onClose={() => setChanged(null)} />}
     </Stack>
@@ -142,7 +144,7 @@ function Settings(props: {
                     </Button>
                   ) : (
                     <Text size="xs" c="dimmed">
-                      at a restart
+                      requires restart
                     </Text>
                   )}
                 </Table.Td>
@@ -156,7 +158,7 @@ function Settings(props: {
 }
 
 function Value({ setting }: { setting: NodeSetting | undefined }) {
-  if (!setting) return <Text size="xs">an older version lacks it</Text>;
+  if (!setting) return <Text size="xs">not in this version</Text>;
   return (
     <>
       <Text size="sm" style={{ overflowWrap: 'anywhere' }}>
@@ -166,7 +168,7 @@ function Value({ setting }: { setting: NodeSetting | undefined }) {
         <Text size="xs" c="dimmed">
           {origin(setting)}
           {setting.source === 'changed' &&
-            (setting.until_ms == null ? ' until it restarts' : ` until ${time(setting.until_ms)}`)}
+            (setting.until_ms == null ? ' until restart' : ` until ${time(setting.until_ms)}`)}
         </Text>
       )}
     </>

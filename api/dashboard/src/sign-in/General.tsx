@@ -32,7 +32,7 @@ export function General({ settings, editable }: { settings: Settings; editable: 
       if (Object.keys(change).length > 0) await changeSettings(change);
       await client.invalidateQueries({ queryKey: settingsQuery.queryKey });
     };
-    if (await attempt(work, 'Saved', 'Not saved'))
+    if (await attempt(work, 'Saved', 'Could not save'))
       draft.settle(draft.value, (newer) => newer && { ...newer, base: typed });
   }
 
@@ -41,28 +41,28 @@ export function General({ settings, editable }: { settings: Settings; editable: 
       <DraftNotice draft={draft} />
       <TextInput
         label="Site URL"
-        description="The address of your app, where links in mails end"
+        description="The URL of your app, where email links redirect to"
         value={typed.site_url}
         onChange={(event) => set({ site_url: event.currentTarget.value })}
         disabled={!editable}
       />
       <TagsInput
         label="Redirect URLs"
-        description="Other addresses where a sign-in may end; * stands for a part of a name, ** for anything"
+        description="Other allowed redirect targets after sign-in. * matches part of a name, and ** matches anything."
         value={typed.redirect_urls}
         onChange={(redirect_urls) => set({ redirect_urls })}
         disabled={!editable}
       />
       <TextInput
         label="Public URL of this cluster"
-        description="Where clients reach it; links in mails begin with it"
+        description="The URL that clients use to reach the cluster. Email links start with it."
         placeholder="https://db.example"
         value={typed.public_url}
         onChange={(event) => set({ public_url: event.currentTarget.value })}
         disabled={!editable}
       />
       <Switch
-        label="Sign-ups are open"
+        label="Allow sign-ups"
         checked={typed.signup}
         onChange={(event) => set({ signup: event.currentTarget.checked })}
         disabled={!editable}
@@ -74,9 +74,9 @@ export function General({ settings, editable }: { settings: Settings; editable: 
         disabled={!editable}
       />
       <Switch
-        label="Confirm e-mail addresses automatically"
+        label="Confirm email addresses automatically"
         description={
-          settings.sends_mail ? undefined : 'Always so as long as there is no mail server'
+          settings.sends_mail ? undefined : 'Always on until an SMTP server is configured'
         }
         checked={typed.autoconfirm || !settings.sends_mail}
         onChange={(event) => set({ autoconfirm: event.currentTarget.checked })}
@@ -84,8 +84,8 @@ export function General({ settings, editable }: { settings: Settings; editable: 
       />
       {hasSecureChange && (
         <Switch
-          label="Confirm a new e-mail address from the old one, too"
-          description="A stolen session then cannot move the account to another address."
+          label="Require confirmation of email changes from the old address too"
+          description="Prevents an attacker with a stolen session from changing the email address."
           checked={typed.secure_email_change ?? false}
           onChange={(event) => set({ secure_email_change: event.currentTarget.checked })}
           disabled={!editable}
@@ -93,8 +93,8 @@ export function General({ settings, editable }: { settings: Settings; editable: 
       )}
       {hasFactorRule && (
         <Switch
-          label="Require a second factor (MFA) of admins"
-          description="Admins without one add it before they see any page."
+          label="Require multi-factor authentication (MFA) for admins"
+          description="Admins without a factor must add one before they can use the dashboard."
           checked={typed.operators_need_factor ?? false}
           onChange={(event) => set({ operators_need_factor: event.currentTarget.checked })}
           disabled={!editable}
@@ -116,7 +116,7 @@ export function General({ settings, editable }: { settings: Settings; editable: 
           disabled={!editable}
         />
         <NumberInput
-          label="Unused sessions end after"
+          label="Session inactivity timeout"
           suffix=" days"
           min={1}
           value={typed.session_idle_days}

@@ -12,8 +12,8 @@ export function KeptMails() {
   if (error) return <Failure error={error} />;
   if (data?.length === 0)
     return (
-      <Empty title="No mails yet">
-        “Keep mails here” under “Mails” shows them here instead of sending them.
+      <Empty title="No captured emails">
+        Turn on “Capture emails” on the “Email” tab to view emails here instead of sending them.
       </Empty>
     );
   return data?.map((mail) => (

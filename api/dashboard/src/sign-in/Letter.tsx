@@ -8,7 +8,7 @@ export function Letter({ content, isHtml }: { content: string; isHtml: boolean }
     );
   return (
     <iframe
-      title="The mail"
+      title="Email content"
       sandbox=""
       srcDoc={content}
       className="card"

@@ -33,18 +33,18 @@ import type { Edit, Settings } from './settings';
 const ENCRYPTIONS: { value: Encryption; label: string }[] = [
   { value: 'tls', label: 'TLS' },
   { value: 'starttls', label: 'STARTTLS' },
-  { value: 'none', label: 'None, in your own network only' },
+  { value: 'none', label: 'None (private networks only)' },
 ];
 
 /** What is missing before mails are sent; nothing if they are. */
 function missing({ sends_mail, mail_sender, public_url, mail_server }: Settings): string {
-  if (sends_mail) return 'Mails are sent. What cannot be delivered is tried again for two days.';
+  if (sends_mail) return 'Email delivery is enabled. Failed deliveries are retried for two days.';
   const parts = [
-    mail_server ? '' : 'the server',
-    mail_sender ? '' : 'the sender',
-    public_url ? '' : 'the address of this cluster, under “General”',
+    mail_server ? '' : 'SMTP server',
+    mail_sender ? '' : 'sender',
+    public_url ? '' : 'public URL (on the “General” tab)',
   ].filter(Boolean);
-  return `No mails are sent yet. Missing: ${parts.join(', ')}.`;
+  return `Email delivery is not configured. Missing: ${parts.join(', ')}.`;
 }
 
 /** What a draft keeps of the form: all but the password. */
@@ -92,11 +92,11 @@ export function MailServerForm(props: {
 
   return (
     <Stack className="card" p="sm" gap="sm" component="section">
-      <Title order={2}>Mail server</Title>
+      <Title order={2}>SMTP server</Title>
       <Text size="sm">{missing(settings)}</Text>
       <DraftNotice draft={draft} />
       <Switch
-        label="Keep mails here instead of sending them, for development"
+        label="Capture emails instead of sending them (for development)"
         checked={server.isKept}
         onChange={(event) => set({ isKept: event.currentTarget.checked })}
         disabled={!editable}
@@ -127,7 +127,7 @@ export function MailServerForm(props: {
             disabled={!editable}
           />
           <TextInput
-            label="User"
+            label="Username"
             value={server.user}
             onChange={(event) => set({ user: event.currentTarget.value })}
             autoComplete="off"
@@ -192,7 +192,7 @@ function TrialForm({ url, sender }: { url: string; sender: string }) {
     <>
       <Group align="flex-end" gap="xs">
         <TextInput
-          label="Try it with a mail to"
+          label="Test recipient"
           type="email"
           placeholder="you@example.com"
           value={to}
@@ -205,19 +205,19 @@ function TrialForm({ url, sender }: { url: string; sender: string }) {
           loading={busy}
           disabled={!to.trim() || !url || !sender}
         >
-          Send a trial mail
+          Send test email
         </Button>
       </Group>
       {trial && (
         <Alert
           color={trial.accepted ? 'green' : 'red'}
-          title={trial.accepted ? 'The mail is on its way' : 'The mail was not sent'}
+          title={trial.accepted ? 'Test email submitted' : 'Could not send the email'}
           role="status"
         >
           {trial.answer}
         </Alert>
       )}
-      {error !== null && <Failure error={error} title="The mail was not sent" />}
+      {error !== null && <Failure error={error} title="Could not send the email" />}
     </>
   );
 }

@@ -30,9 +30,9 @@ export function MailTemplates(props: { settings: Settings; editable: boolean; on
     onSave({ templates: { [kind]: template && { ...template } } }, message);
   return (
     <Stack className="card" p="sm" gap="sm" component="section">
-      <Title order={2}>What mails say</Title>
+      <Title order={2}>Email templates</Title>
       <Select
-        aria-label="Mail"
+        aria-label="Template"
         data={LETTERS.map(({ kind: value, label }) => ({ value, label }))}
         value={kind}
         onChange={(to) => setKind(to ?? 'signup')}
@@ -41,13 +41,13 @@ export function MailTemplates(props: { settings: Settings; editable: boolean; on
       />
       {kind === WELCOME && (
         <Switch
-          label="Every new user gets this mail"
-          description="Once the address is confirmed, however the account was made"
+          label="Send a welcome email to new users"
+          description="Sent after the email address is confirmed, regardless of how the account was created"
           checked={stored !== undefined}
           onChange={({ currentTarget: { checked } }) =>
             save(
               checked ? starter(letter) : null,
-              checked ? 'New users are welcomed' : 'New users get no welcome mail',
+              checked ? 'Welcome email enabled' : 'Welcome email disabled',
             )
           }
           disabled={!editable}
@@ -73,10 +73,10 @@ function Editor(props: {
   if (!value)
     return (
       <Group>
-        <Text size="sm">This mail has the text that AeroDB brings.</Text>
+        <Text size="sm">This email uses the default template.</Text>
         {editable && (
           <Button size="xs" variant="default" onClick={() => change(starter(letter))}>
-            Write another one
+            Customize
           </Button>
         )}
       </Group>
@@ -126,7 +126,7 @@ function Editor(props: {
               variant="default"
               onClick={async () => (!stored || (await onSave(null))) && draft.discard()}
             >
-              Back to the text that AeroDB brings
+              Reset to default
             </Button>
           )}
         </Group>

@@ -16,7 +16,7 @@ export function Mails({ settings, editable }: { settings: Settings; editable: bo
         await client.invalidateQueries({ queryKey: settingsQuery.queryKey });
       },
       message,
-      'Not saved',
+      'Could not save',
     );
   return (
     <Stack>

@@ -20,7 +20,7 @@ export function PasswordRules(props: {
         Passwords
       </Title>
       <NumberInput
-        label="Characters, at least"
+        label="Minimum length"
         min={1}
         max={128}
         w={180}
@@ -29,7 +29,7 @@ export function PasswordRules(props: {
         disabled={!editable}
       />
       <Checkbox.Group
-        label="A password needs one of each"
+        label="Required characters"
         value={required}
         onChange={(to) => set({ required_characters: to })}
       >
@@ -45,14 +45,14 @@ export function PasswordRules(props: {
       {hasRefused && (
         <>
           <Switch
-            label="Refuse passwords that many people use, such as “password1”"
+            label="Reject common passwords, such as “password1”"
             checked={refusesCommon}
             onChange={(event) => set({ refused: refusedSetting(event.currentTarget.checked, own) })}
             disabled={!editable}
           />
           <TagsInput
-            label="Refuse these, too"
-            description="Such as the name of your company; press Enter after each"
+            label="Additional blocked passwords"
+            description="For example, your company name. Press Enter after each one."
             value={own}
             onChange={(to) => set({ refused: refusedSetting(refusesCommon, to) })}
             disabled={!editable}
@@ -60,7 +60,7 @@ export function PasswordRules(props: {
         </>
       )}
       <Text size="sm" c="dimmed">
-        Users read: “{inWords(policy)}”
+        Users see: “{inWords(policy)}”
       </Text>
     </Stack>
   );

@@ -26,10 +26,10 @@ export function Providers({ settings, editable }: { settings: Settings; editable
 
   const remove = (name: string) =>
     confirm({
-      title: `No longer sign in with ${name}?`,
-      text: 'Users who have no other way to sign in cannot come back until it is there again.',
+      title: `Remove the provider ${name}?`,
+      text: 'Users who have no other sign-in method are locked out until you add it again.',
       action: 'Remove',
-      message: `${name} is removed`,
+      message: `Removed ${name}`,
       work: async () => {
         await changeSettings({ providers: { [name]: null } });
         await reload();
@@ -39,7 +39,8 @@ export function Providers({ settings, editable }: { settings: Settings; editable
   return (
     <Stack>
       <Text size="sm">
-        GitHub, and every provider that speaks OpenID Connect. Register this callback URL there:
+        GitHub and any OpenID Connect (OIDC) provider are supported. Register this callback URL with
+        the provider:
       </Text>
       <Code text={`${base.replace(/\/$/, '')}/auth/v1/callback`} label="Callback URL" />
       {names.map((name) => (
@@ -99,7 +100,7 @@ function Provider(props: {
     const provider: JsonObject = { client_id: id.trim(), issuer: issuer.trim() };
     if (secret) provider.client_secret = secret;
     await changeSettings({ providers: { [name.trim()]: provider } });
-    done(`Users can sign in with ${name.trim()}`);
+    done(`Users can now sign in with ${name.trim()}`);
     await props.onSaved();
   }
 
@@ -109,12 +110,12 @@ function Provider(props: {
       onClose={props.onClose}
       title={props.name || 'New provider'}
       submit="Save"
-      failed="Not saved"
+      failed="Could not save"
       onSubmit={submit}
     >
       <Autocomplete
         label="Name"
-        description="Your app names it: signInWithOAuth({ provider: NAME })"
+        description="Used in your app as signInWithOAuth({ provider: NAME })"
         data={Object.keys(ISSUERS)}
         value={name}
         onChange={(to) => {
@@ -135,14 +136,14 @@ function Provider(props: {
         />
       )}
       <TextInput
-        label="Client id"
+        label="Client ID"
         value={id}
         onChange={(event) => setId(event.currentTarget.value)}
         required
       />
       <PasswordInput
         label="Client secret"
-        description={known ? 'Empty: it stays' : undefined}
+        description={known ? 'Unchanged' : undefined}
         value={secret}
         onChange={(event) => setSecret(event.currentTarget.value)}
         autoComplete="off"

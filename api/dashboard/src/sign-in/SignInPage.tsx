@@ -21,7 +21,7 @@ export function SignInPage() {
   const { data, error } = useQuery(settings);
   return (
     <Stack maw={900}>
-      <Title order={1}>Sign-in of your app</Title>
+      <Title order={1}>Authentication</Title>
       {error && <Failure error={error} />}
       {!data && !error && <Loader size="sm" />}
       {data && (
@@ -33,8 +33,8 @@ export function SignInPage() {
           <Tabs.List mb="md">
             <Tabs.Tab value="general">General</Tabs.Tab>
             <Tabs.Tab value="providers">Providers</Tabs.Tab>
-            <Tabs.Tab value="mails">Mails</Tabs.Tab>
-            {keeps && <Tabs.Tab value="kept">Sent mails</Tabs.Tab>}
+            <Tabs.Tab value="mails">Email</Tabs.Tab>
+            {keeps && <Tabs.Tab value="kept">Captured emails</Tabs.Tab>}
           </Tabs.List>
           <Tabs.Panel value="general">
             <General settings={data} editable={editable} />

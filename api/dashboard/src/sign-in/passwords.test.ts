@@ -4,7 +4,7 @@ import { inWords, refusals, refusedSetting } from './passwords';
 test('rules of passwords are told in words', () => {
   expect(inWords({ min_length: 8, required_characters: [] })).toBe('At least 8 characters.');
   expect(inWords({ min_length: 10, required_characters: ['0123456789', '!?'] })).toBe(
-    'At least 10 characters, with a digit, one of !?.',
+    'At least 10 characters, including a digit, one of !?.',
   );
 });
 

@@ -7,8 +7,16 @@ export type PasswordPolicy = Schemas['PasswordPolicy'];
 
 /** What a password may need a character of, with the name of each group in a sentence. */
 export const GROUPS: { name: string; label: string; characters: string }[] = [
-  { name: 'a small letter', label: 'Small letter', characters: 'abcdefghijklmnopqrstuvwxyz' },
-  { name: 'a capital letter', label: 'Capital letter', characters: 'ABCDEFGHIJKLMNOPQRSTUVWXYZ' },
+  {
+    name: 'a lowercase letter',
+    label: 'Lowercase letter',
+    characters: 'abcdefghijklmnopqrstuvwxyz',
+  },
+  {
+    name: 'an uppercase letter',
+    label: 'Uppercase letter',
+    characters: 'ABCDEFGHIJKLMNOPQRSTUVWXYZ',
+  },
   { name: 'a digit', label: 'Digit', characters: '0123456789' },
   { name: 'a symbol', label: 'Symbol', characters: '!@#$%^&*()_+-=[]{};\'\\:"|<>?,./`~' },
 ];
@@ -21,7 +29,7 @@ export function inWords(policy: Pick<PasswordPolicy, 'min_length' | 'required_ch
   const needs = policy.required_characters.map(
     (group) => GROUPS.find(({ characters }) => characters === group)?.name ?? `one of ${group}`,
   );
-  const rest = needs.length > 0 ? `, with ${needs.join(', ')}` : '';
+  const rest = needs.length > 0 ? `, including ${needs.join(', ')}` : '';
   return `At least ${policy.min_length} characters${rest}.`;
 }
 

@@ -15,9 +15,9 @@ export function DiskUse() {
   const { data } = useQuery(diskUse);
   if (!data || data.items.length === 0) return null;
   return (
-    <Stack className="card" gap={0} component="section" aria-label="Disk use">
+    <Stack className="card" gap={0} component="section" aria-label="Disk usage">
       <Title order={2} p="sm">
-        Disk use
+        Disk usage
       </Title>
       <Table.ScrollContainer minWidth={640}>
         <Table>
@@ -28,7 +28,7 @@ export function DiskUse() {
               <Table.Th className="number">Data</Table.Th>
               <Table.Th className="number">History</Table.Th>
               <Table.Th className="number">Indexes</Table.Th>
-              <Table.Th>Indexes unused since the nodes started</Table.Th>
+              <Table.Th>Indexes unused since startup</Table.Th>
             </Table.Tr>
           </Table.Thead>
           <Table.Tbody>

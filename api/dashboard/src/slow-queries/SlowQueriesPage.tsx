@@ -26,14 +26,14 @@ export function SlowQueriesPage() {
       <Title order={1}>Slow queries</Title>
       {error && <Failure error={error} />}
       {data?.items.length === 0 && (
-        <Empty title="No query was slow">
-          Queries that take two milliseconds or more appear here, on all nodes together.
+        <Empty title="No slow queries">
+          Queries that take 2 ms or longer on any node appear here.
         </Empty>
       )}
       {data && data.items.length > 0 && <Queries items={data.items} />}
       {data && data.unanswered.length > 0 && (
         <Text size="sm" className="warning">
-          Node {data.unanswered.join(', ')} does not answer: its queries are missing.
+          Node {data.unanswered.join(', ')} is not responding, so its queries are not shown.
         </Text>
       )}
       <DiskUse />
@@ -79,8 +79,8 @@ function Row({ query }: { query: SlowQuery }) {
           {collection}
         </PageLink>{' '}
         <Code>{JSON.stringify(filter)}</Code>
-        {order && <Text size="xs">in the order of {order}</Text>}
-        {group_by.length > 0 && <Text size="xs">groups by {group_by.join(', ')}</Text>}
+        {order && <Text size="xs">ordered by {order}</Text>}
+        {group_by.length > 0 && <Text size="xs">grouped by {group_by.join(', ')}</Text>}
       </Table.Td>
       <Table.Td className="number">{count(query.calls)}</Table.Td>
       <Table.Td className="number">{duration(query.mean_ms)}</Table.Td>
@@ -88,7 +88,7 @@ function Row({ query }: { query: SlowQuery }) {
       <Table.Td className="number">{count(query.examined / query.calls)}</Table.Td>
       <Table.Td className="number">{count(query.returned / query.calls)}</Table.Td>
       <Table.Td>
-        {query.plan === 'scan' ? 'reading every document' : query.plan}
+        {query.plan === 'scan' ? 'full scan' : query.plan}
         {before && (
           <Text size="xs" c="dimmed">
             {faster >= 2 && `${count(faster)} times faster: `}
@@ -120,16 +120,16 @@ function CreateIndex({ collection, fields }: { collection: string; fields: strin
         setIsCreated(true);
         await client.invalidateQueries();
       },
-      `The index on ${fields.join(', ')} is built: see what the next queries take`,
-      'The index was not made',
+      `Building an index on ${fields.join(', ')}. Later queries will show its effect.`,
+      'Could not create the index',
     );
-  if (isCreated) return <Text size="xs">The next query uses the new index once it is built.</Text>;
+  if (isCreated) return <Text size="xs">Queries will use the new index once it is built.</Text>;
   return (
     <div>
-      <Text size="xs">An index on {fields.join(', ')} is missing.</Text>
+      <Text size="xs">Missing index on {fields.join(', ')}.</Text>
       {editable && (
         <Button size="compact-xs" mt={4} onClick={create}>
-          Create the index
+          Create index
         </Button>
       )}
     </div>

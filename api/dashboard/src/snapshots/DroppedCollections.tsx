@@ -21,10 +21,10 @@ export function DroppedCollections({ snapshots }: { snapshots: Snapshot[] }) {
 
   const ask = ({ collection, snapshot }: Dropped) =>
     confirm({
-      title: `Bring ${collection} back?`,
-      text: `It comes back with its documents, indexes and policies, as at ${time(snapshot.created_at)}.`,
-      action: 'Bring it back',
-      message: `${collection} is back`,
+      title: `Recover ${collection}?`,
+      text: `Its documents, indexes and policies are restored as of ${time(snapshot.created_at)}.`,
+      action: 'Recover',
+      message: `Recovered ${collection}`,
       harmless: true,
       work: async () => {
         await restore(snapshot.name, [collection]);
@@ -44,13 +44,13 @@ export function DroppedCollections({ snapshots }: { snapshots: Snapshot[] }) {
               {one.collection}
             </Text>
             <Text size="sm" c="dimmed">
-              as at {time(one.snapshot.created_at)}
-              {one.snapshot.until && `, can come back until ${time(one.snapshot.until)}`}
+              as of {time(one.snapshot.created_at)}
+              {one.snapshot.until && `, recoverable until ${time(one.snapshot.until)}`}
             </Text>
           </div>
           {editable && (
-            <Button size="xs" onClick={() => ask(one)} aria-label={`Bring ${one.collection} back`}>
-              Bring it back
+            <Button size="xs" onClick={() => ask(one)} aria-label={`Recover ${one.collection}`}>
+              Recover
             </Button>
           )}
         </Group>

@@ -16,8 +16,8 @@ export function SnapshotsPage() {
     <Stack>
       <Title order={1}>Snapshots</Title>
       <Text size="sm">
-        A snapshot is a moment with a name: it copies nothing. The cluster makes one by itself
-        before a collection is dropped or much is changed, and keeps it for a day.
+        A snapshot is a named point in time and copies no data. The cluster creates one
+        automatically before a collection is dropped or changed in bulk, and retains it for a day.
       </Text>
       {data && <DroppedCollections snapshots={data} />}
       <Create />
@@ -28,10 +28,10 @@ export function SnapshotsPage() {
             <Table.Thead>
               <Table.Tr>
                 <Table.Th>Name</Table.Th>
-                <Table.Th>Made</Table.Th>
-                <Table.Th>Until</Table.Th>
+                <Table.Th>Created</Table.Th>
+                <Table.Th>Expires</Table.Th>
                 <Table.Th>Collections</Table.Th>
-                <Table.Th className="number">Keeps</Table.Th>
+                <Table.Th className="number">Retained data</Table.Th>
                 <Table.Th>Actions</Table.Th>
               </Table.Tr>
             </Table.Thead>
@@ -58,7 +58,7 @@ function Create() {
   const [name, setName] = useState('');
   async function submit(event: FormEvent) {
     event.preventDefault();
-    if (await attempt(() => create(name), `${name} is made`, 'No snapshot was made')) {
+    if (await attempt(() => create(name), `Created ${name}`, 'Could not create the snapshot')) {
       setName('');
       await client.invalidateQueries({ queryKey: snapshots.queryKey });
     }
@@ -88,9 +88,9 @@ function Row({ snapshot, onCompare }: { snapshot: Snapshot; onCompare: () => voi
   const ask = () =>
     confirm({
       title: `Restore ${name}`,
-      text: `${collections.join(', ')} will be as at ${time(snapshot.created_at)}. Until that is done they take no writes. A snapshot from before takes it back.`,
+      text: `This restores ${collections.join(', ')} to the state at ${time(snapshot.created_at)}. Writes to them are blocked until the restore finishes. To undo it, restore the snapshot that is taken beforehand.`,
       action: 'Restore',
-      message: `${collections.join(', ')} came back`,
+      message: `Restored ${collections.join(', ')}`,
       work: async () => {
         await restore(name, []);
         await client.invalidateQueries();
@@ -99,9 +99,9 @@ function Row({ snapshot, onCompare }: { snapshot: Snapshot; onCompare: () => voi
   const discard = () =>
     confirm({
       title: `Delete ${name}`,
-      text: 'What only this snapshot keeps is gone then.',
+      text: 'Data that only this snapshot retains is permanently deleted.',
       action: 'Delete',
-      message: `${name} is deleted`,
+      message: `Deleted ${name}`,
       work: async () => {
         await remove(name);
         await client.invalidateQueries({ queryKey: snapshots.queryKey });
@@ -119,7 +119,7 @@ function Row({ snapshot, onCompare }: { snapshot: Snapshot; onCompare: () => voi
       </Table.Td>
       <Table.Td style={{ whiteSpace: 'nowrap' }}>{time(snapshot.created_at)}</Table.Td>
       <Table.Td style={{ whiteSpace: 'nowrap' }}>
-        {snapshot.until ? time(snapshot.until) : 'you delete it'}
+        {snapshot.until ? time(snapshot.until) : 'never'}
       </Table.Td>
       <Table.Td>{collections.join(', ')}</Table.Td>
       <Table.Td className="number">{bytes(snapshot.bytes)}</Table.Td>
@@ -129,9 +129,9 @@ function Row({ snapshot, onCompare }: { snapshot: Snapshot; onCompare: () => voi
             size="compact-xs"
             variant="default"
             onClick={onCompare}
-            aria-label={`Differences from ${name}`}
+            aria-label={`Changes since ${name}`}
           >
-            Differences
+            Compare
           </Button>
           {editable && (
             <>
@@ -158,7 +158,7 @@ function Differences({ name }: { name: string }) {
   const { data, error } = useQuery(differences(name));
   return (
     <Stack component="section">
-      <Title order={2}>Since {name}</Title>
+      <Title order={2}>Changes since {name}</Title>
       {error && <Failure error={error} />}
       {!data && !error && <Loader size="sm" role="status" aria-label="Loading" />}
       {data && (

@@ -14,7 +14,7 @@ test('a restore is followed while no node leads, and says what cannot come back'
     .mockRejectedValueOnce(new ApiError(503, 'no_leader', 'No leader', ''))
     .mockResolvedValue({ ...job, state: 'refused', problems: [problem], problem_count: 1 });
   const told = expect(restore('before', [])).rejects.toThrow(
-    '1 document cannot come back, such as notes a: no title',
+    '1 document cannot be restored, for example notes a: no title',
   );
   await vi.runAllTimersAsync();
   await told;

@@ -68,7 +68,7 @@ export async function restore(name: string, collections: string[]): Promise<void
   if (job.state === 'refused') {
     const [first] = job.problems;
     const place = first && [first.collection, first.id].filter(Boolean).join(' ');
-    const example = first ? `, such as ${place}: ${first.message}` : '';
-    throw new Error(`${plural(job.problem_count, 'document')} cannot come back${example}`);
+    const example = first ? `, for example ${place}: ${first.message}` : '';
+    throw new Error(`${plural(job.problem_count, 'document')} cannot be restored${example}`);
   }
 }

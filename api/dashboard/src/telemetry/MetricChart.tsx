@@ -49,7 +49,7 @@ export function MetricChart(props: {
         <Title order={2}>{title}</Title>
         {silent.length > 0 && (
           <Text size="xs" className="warning">
-            without node {silent.join(', ')}, which does not answer
+            excludes node {silent.join(', ')}, which is not responding
           </Text>
         )}
       </Group>
@@ -58,7 +58,7 @@ export function MetricChart(props: {
         <Chart times={times(longest)} series={series} unit={unit} label={title} />
       ) : failed ? null : (
         <Text size="sm" c="dimmed">
-          {answers.some(({ isPending }) => isPending) ? 'Loading …' : 'Nothing in this time.'}
+          {answers.some(({ isPending }) => isPending) ? 'Loading …' : 'No data for this period.'}
         </Text>
       )}
     </Stack>

@@ -29,7 +29,7 @@ export function PeriodPicker() {
     ...(chosen
       ? [{ value: period.key, label: `${time(chosen.from)} – ${time(chosen.to)}`.slice(0, 60) }]
       : []),
-    { value: OTHER, label: 'Other time …' },
+    { value: OTHER, label: 'Custom range …' },
   ];
   const isValid = new Date(to) > new Date(from);
 
@@ -74,7 +74,7 @@ export function PeriodPicker() {
             <TextInput
               size="xs"
               type="datetime-local"
-              label="Until"
+              label="To"
               value={to}
               onChange={(event) => setTo(event.currentTarget.value)}
             />
@@ -87,7 +87,7 @@ export function PeriodPicker() {
               popover.close();
             }}
           >
-            Show this time
+            Apply
           </Button>
         </Stack>
       </Popover.Dropdown>

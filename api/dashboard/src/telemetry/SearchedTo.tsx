@@ -11,12 +11,12 @@ export function SearchedTo({ pages }: { pages: LogPage[] | undefined }) {
     <>
       {silent && (
         <Text size="sm" className="warning">
-          Node {silent} does not answer: its records are missing.
+          Node {silent} is not responding, so its logs are not shown.
         </Text>
       )}
       {last.searched_to && (
         <Text size="sm" c="dimmed">
-          Looked back to {time(last.searched_to)}.
+          Searched back to {time(last.searched_to)}.
         </Text>
       )}
     </>

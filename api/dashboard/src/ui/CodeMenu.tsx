@@ -16,7 +16,7 @@ export function CodeMenu({ call }: { call: Call }) {
       <Modal
         opened={opened}
         onClose={modal.close}
-        title="The same as code"
+        title="Equivalent code"
         size="lg"
         closeButtonProps={{ 'aria-label': 'Close' }}
       >

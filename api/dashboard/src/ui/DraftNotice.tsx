@@ -13,7 +13,7 @@ export function DraftNotice({ draft }: { draft: Shown }) {
       {restoredAt !== undefined && (
         <>
           <Text size="sm" c="dimmed">
-            Restored what you typed {moment(restoredAt)}
+            Restored your draft, saved {moment(restoredAt)}
           </Text>
           <Anchor component="button" type="button" size="sm" onClick={discard}>
             Discard
@@ -23,16 +23,17 @@ export function DraftNotice({ draft }: { draft: Shown }) {
       {other && (
         <>
           <Text size="sm" className="warning">
-            Another tab has other text, typed {moment(other.at)}
+            Another tab has a different draft, saved {moment(other.at)}
           </Text>
           <Anchor component="button" type="button" size="sm" onClick={takeOther}>
-            Show it here
+            Use that draft
           </Anchor>
         </>
       )}
       {isUnkept && (
         <Text size="sm" className="warning">
-          The browser has no room for this draft: save it before you close the page.
+          Browser storage is full, so this draft cannot be stored. Save your changes before you
+          close the page.
         </Text>
       )}
     </Group>

@@ -19,7 +19,7 @@ export function confirm(question: {
     children: <Text size="sm">{text}</Text>,
     labels: { confirm: action, cancel: 'Cancel' },
     confirmProps: harmless ? {} : { color: 'red.9' },
-    onConfirm: () => attempt(work, message, `Not done: ${action.toLowerCase()}`),
+    onConfirm: () => attempt(work, message, `Action failed: ${action.toLowerCase()}`),
   });
 }
 

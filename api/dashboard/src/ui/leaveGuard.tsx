@@ -8,7 +8,7 @@ export function askToLeave(): Promise<boolean> {
   return new Promise((resolve) => {
     modals.openConfirmModal({
       title: 'Leave without saving?',
-      children: <Text size="sm">What you typed here is not saved, and would be lost.</Text>,
+      children: <Text size="sm">Your unsaved changes will be lost.</Text>,
       labels: { confirm: 'Leave', cancel: 'Stay' },
       confirmProps: { color: 'red.9' },
       onConfirm: () => resolve(true),

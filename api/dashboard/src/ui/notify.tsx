@@ -52,9 +52,9 @@ export function done(message: string, undo?: () => Promise<unknown>): void {
               notifications.hide(id);
               try {
                 await undo();
-                done('Undone');
+                done('Change undone');
               } catch (error) {
-                failed(error, 'Not undone');
+                failed(error, 'Undo failed');
               }
             }}
           >

@@ -59,7 +59,7 @@ export const theme = createTheme({
     ModalHeader: { defaultProps: { role: 'presentation' } },
     FileButton: FileButton.extend({ defaultProps: { inputProps: fileChoice } }),
     Notification: Notification.extend({
-      defaultProps: { closeButtonProps: { 'aria-label': 'Close this message' } },
+      defaultProps: { closeButtonProps: { 'aria-label': 'Close this notification' } },
     }),
     // Choices that are too wide for a phone go on in a second row.
     SegmentedControl: SegmentedControl.extend({ styles: { root: { flexWrap: 'wrap' } } }),

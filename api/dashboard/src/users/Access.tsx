@@ -15,7 +15,7 @@ const BANS = [
   ['1 hour', '1h'],
   ['1 day', '24h'],
   ['30 days', '720h'],
-  ['For good', '876000h'],
+  ['Permanently', '876000h'],
 ] as const;
 
 /** Password, ban and the end of a user. */
@@ -32,15 +32,15 @@ export function Access(props: { user: User; editable: boolean; onDeleted: () => 
         await reload();
       },
       message,
-      'Not changed',
+      'Could not update',
     );
 
   const remove = (soft: boolean) =>
     confirm({
       title: `Delete ${nameOf(user)}?`,
       text: soft
-        ? 'Address, password and metadata go. An empty account stays, so that documents can still refer to it.'
-        : 'The user is signed out everywhere and cannot come back. Documents that refer to the user follow the rules of their references.',
+        ? 'The email address, password and metadata are erased. An empty account remains so that document references stay valid.'
+        : 'The user is signed out everywhere and permanently deleted. Documents that reference the user follow their on-delete rules.',
       action: 'Delete',
       message: `Deleted ${nameOf(user)}`,
       work: async () => {
@@ -58,14 +58,14 @@ export function Access(props: { user: User; editable: boolean; onDeleted: () => 
       <Part title="Ban">
         <Text size="sm">
           {banned
-            ? `Banned until ${time(user.banned_until)}. No node answers the user until then.`
+            ? `Banned until ${time(user.banned_until)}. All requests from this user are rejected until then.`
             : 'The user is not banned.'}
         </Text>
         {editable && (
           <Group>
             {banned ? (
-              <Button size="xs" variant="default" onClick={() => ban('none', 'The ban is over')}>
-                End the ban
+              <Button size="xs" variant="default" onClick={() => ban('none', 'Ban lifted')}>
+                Lift ban
               </Button>
             ) : (
               <Menu position="bottom-start">
@@ -96,7 +96,7 @@ export function Access(props: { user: User; editable: boolean; onDeleted: () => 
               Delete …
             </Button>
             <Button size="xs" variant="default" onClick={() => remove(true)}>
-              Delete, but keep the id …
+              Soft delete (keep ID) …
             </Button>
           </Group>
         </Part>
@@ -134,7 +134,7 @@ function Password({ user, editable }: { user: User; editable: boolean }) {
     run(async () => {
       await changeUser(user.id, { password });
       setPassword('');
-      done('The password is set, and all sessions are over');
+      done('Password set and all sessions revoked');
     });
   const make = () =>
     run(async () => {
@@ -151,7 +151,7 @@ function Password({ user, editable }: { user: User; editable: boolean }) {
   const mail = () =>
     run(async () => {
       await write('POST', '/auth/v1/recover', { email: user.email });
-      done(`A mail to ${user.email} is on its way`);
+      done(`Password reset email queued for ${user.email}`);
     });
 
   return (
@@ -170,22 +170,22 @@ function Password({ user, editable }: { user: User; editable: boolean }) {
       {user.email && (
         <Group gap="xs">
           <Button size="xs" variant="default" onClick={mail}>
-            Mail a link to set one
+            Send reset email
           </Button>
           <Button size="xs" variant="default" onClick={make}>
-            Make a link
+            Create reset link
           </Button>
         </Group>
       )}
       {link && (
         <>
           <Text size="sm">
-            Who opens this link is signed in as this user and can set one. Once.
+            Anyone who opens this single-use link is signed in as this user and can set a password.
           </Text>
           <Code text={link} label="Link" />
         </>
       )}
-      {error !== null && <Failure error={error} title="Not done" />}
+      {error !== null && <Failure error={error} title="Action failed" />}
     </Stack>
   );
 }

@@ -54,7 +54,7 @@ export function NewUser() {
         onClose={modal.close}
         title="New user"
         submit={invited ? 'Invite' : 'Create'}
-        failed={invited ? 'Not invited' : 'Not created'}
+        failed={invited ? 'Could not send the invitation' : 'Could not create'}
         onSubmit={submit}
       >
         <SegmentedControl
@@ -62,11 +62,11 @@ export function NewUser() {
           onChange={(to) => setInvited(to === 'invite')}
           data={[
             { value: 'create', label: 'With a password' },
-            { value: 'invite', label: 'Invite by mail' },
+            { value: 'invite', label: 'Invite by email' },
           ]}
         />
         <TextInput
-          label="E-mail"
+          label="Email"
           type="email"
           value={email}
           onChange={(event) => setEmail(event.currentTarget.value)}
@@ -76,8 +76,8 @@ export function NewUser() {
         />
         {invited ? (
           <Text size="sm" c="dimmed">
-            The user follows the link in the mail and sets a password in your app. Mails need a mail
-            server in the settings of sign-in.
+            The user follows the link in the email and sets a password in your app. This requires an
+            SMTP server in the authentication settings.
           </Text>
         ) : (
           <>
@@ -88,14 +88,14 @@ export function NewUser() {
               required
             />
             <Roles
-              description="Policies refer to it. Admins sign in here, too."
+              description="Used in policies. Admins can also sign in to the dashboard."
               role={role}
               onRole={setRole}
               operator={operator}
               onOperator={setOperator}
             />
             <Checkbox
-              label="The address is confirmed"
+              label="Email address is confirmed"
               checked={confirmed}
               onChange={(event) => setConfirmed(event.currentTarget.checked)}
             />

@@ -14,7 +14,7 @@ import { changeUser, metadataChange, nameOf, roleChange, type User } from './use
 
 function object(text: string, name: string): JsonObject {
   const value = parse(text.trim() || '{}');
-  if (!isObject(value)) throw new Error(`${name} is an object, such as {"plan":"free"}`);
+  if (!isObject(value)) throw new Error(`${name} must be a JSON object, such as {"plan":"free"}`);
   return value;
 }
 
@@ -89,20 +89,20 @@ export function Profile({ user, editable }: { user: User; editable: boolean }) {
         <code>{user.id}</code> · created {time(user.created_at)}
       </Text>
       <TextInput
-        label="E-mail"
+        label="Email"
         type="email"
         value={email}
         onChange={(event) => set({ email: event.currentTarget.value })}
         disabled={!editable}
       />
       <Switch
-        label="The address is confirmed"
+        label="Email address is confirmed"
         checked={confirmed}
         onChange={(event) => set({ confirmed: event.currentTarget.checked })}
         disabled={!editable}
       />
       <Roles
-        description="authenticated, admin, or one that your policies name"
+        description="authenticated, admin, or a custom role used in your policies"
         role={role}
         onRole={(to) => set({ role: to })}
         operator={operator}
@@ -111,19 +111,19 @@ export function Profile({ user, editable }: { user: User; editable: boolean }) {
       />
       <Metadata
         label="Profile"
-        about="user_metadata: the user can change it"
+        about="user_metadata: editable by the user"
         value={own}
         onChange={(to) => set({ own: to })}
         editable={editable}
       />
       <Metadata
-        label="Metadata of the app"
-        about="app_metadata: only operators change it, so policies can rely on it"
+        label="App metadata"
+        about="app_metadata: editable only by operators, so policies can rely on it"
         value={app}
         onChange={(to) => set({ app: to })}
         editable={editable}
       />
-      {error !== null && <Failure error={error} title="Not saved" />}
+      {error !== null && <Failure error={error} title="Could not save" />}
       {editable && (
         <Group>
           <Button onClick={save}>Save</Button>

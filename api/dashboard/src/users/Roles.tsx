@@ -5,10 +5,10 @@ import { OPERATOR_ROLES, type OperatorRole } from '../api/rights';
 
 /** What the roles of admins cover, in words. */
 export const OPERATOR_ROLE_TEXTS: Record<OperatorRole, string> = {
-  owner: 'Owner: everything',
+  owner: 'Owner: full access',
   developer: 'Developer: data, policies, functions, files and realtime',
-  support: 'Support: users, reading documents, and the audit log',
-  viewer: 'Viewer: the cluster, the audit log, and logs of functions',
+  support: 'Support: users, read-only documents and the audit log',
+  viewer: 'Viewer: cluster status, the audit log and function logs',
 };
 
 /** The role of a user, and for an admin what the role covers. */
@@ -35,7 +35,7 @@ export function Roles(props: {
       />
       {hasOperators && role === 'admin' && (
         <Select
-          label="Rights of this admin"
+          label="Admin permissions"
           data={OPERATOR_ROLES.map((value) => ({ value, label: OPERATOR_ROLE_TEXTS[value] }))}
           value={operator}
           onChange={(to) => onOperator((to as OperatorRole | null) ?? operator)}

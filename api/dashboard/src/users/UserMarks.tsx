@@ -8,9 +8,9 @@ export function UserMarks({ user }: { user: User }) {
   if (isBanned(user)) marks.push(['banned', 'red']);
   if (user.is_anonymous) marks.push(['anonymous', 'gray']);
   else if (user.email && !user.email_confirmed_at)
-    marks.push([user.invited_at ? 'invited' : 'not confirmed', 'orange']);
-  if (hasFactor(user)) marks.push(['second factor', 'green']);
-  else if (user.role === 'admin') marks.push(['no second factor', 'orange']);
+    marks.push([user.invited_at ? 'invited' : 'unconfirmed', 'orange']);
+  if (hasFactor(user)) marks.push(['MFA', 'green']);
+  else if (user.role === 'admin') marks.push(['no MFA', 'orange']);
   return (
     <Group gap={4}>
       {marks.map(([name, color]) => (

@@ -36,7 +36,7 @@ export function UserPanel(props: { id: string; editable: boolean; onClose: () =>
             <UserMarks user={data} />
             {readsAudit && (
               <PageLink size="sm" to="/audit" search={{ target: data.id }}>
-                What happened to this user
+                View audit log
               </PageLink>
             )}
           </Group>
@@ -44,7 +44,7 @@ export function UserPanel(props: { id: string; editable: boolean; onClose: () =>
             <Tabs.List mb="md">
               <Tabs.Tab value="profile">Profile</Tabs.Tab>
               <Tabs.Tab value="access">Access</Tabs.Tab>
-              <Tabs.Tab value="sessions">Sessions and factors</Tabs.Tab>
+              <Tabs.Tab value="sessions">Sessions and MFA</Tabs.Tab>
             </Tabs.List>
             <Tabs.Panel value="profile">
               <Profile key={data.id} user={data} editable={editable} />
@@ -71,10 +71,10 @@ function Sessions({ user, editable }: { user: User; editable: boolean }) {
   const reload = () => client.invalidateQueries({ queryKey: ['users', user.id] });
   const end = (session?: SignInSession) =>
     confirm({
-      title: session ? 'End this session?' : `Sign ${nameOf(user)} out everywhere?`,
-      text: 'It counts at once on every node. The user can sign in again.',
-      action: session ? 'End it' : 'Sign out',
-      message: session ? 'The session is over' : 'No session is left',
+      title: session ? 'Revoke this session?' : `Sign ${nameOf(user)} out everywhere?`,
+      text: 'This takes effect immediately on all nodes. The user can sign in again.',
+      action: session ? 'Revoke' : 'Sign out',
+      message: session ? 'Session revoked' : 'All sessions revoked',
       work: async () => {
         const path = `${userPath(user.id)}/sessions${session ? `/${session.id}` : ''}`;
         await write('DELETE', path);
@@ -84,16 +84,16 @@ function Sessions({ user, editable }: { user: User; editable: boolean }) {
   return (
     <Stack gap="xs" mb="lg">
       {error && <Failure error={error} />}
-      {data?.length === 0 && <Text size="sm">The user is signed in nowhere.</Text>}
+      {data?.length === 0 && <Text size="sm">The user has no active sessions.</Text>}
       {data && data.length > 0 && (
         <>
           <Table.ScrollContainer minWidth={420} className="card">
             <Table>
               <Table.Thead>
                 <Table.Tr>
-                  <Table.Th>Signed in with</Table.Th>
-                  <Table.Th>Since</Table.Th>
-                  <Table.Th>Last renewed</Table.Th>
+                  <Table.Th>Sign-in method</Table.Th>
+                  <Table.Th>Started</Table.Th>
+                  <Table.Th>Last refreshed</Table.Th>
                   <Table.Td />
                 </Table.Tr>
               </Table.Thead>
@@ -109,7 +109,7 @@ function Sessions({ user, editable }: { user: User; editable: boolean }) {
                     <Table.Td className="number">
                       {editable && (
                         <Button size="compact-xs" variant="default" onClick={() => end(session)}>
-                          End
+                          Revoke
                         </Button>
                       )}
                     </Table.Td>
@@ -138,13 +138,13 @@ function Factors({ user, editable }: { user: User; editable: boolean }) {
   if (factors.length === 0)
     return (
       <Text size="sm" c="dimmed">
-        The user has no second factor.
+        The user has no MFA factors.
       </Text>
     );
   return factors.map((factor) => (
     <Group key={factor.id} className="card" p="sm" justify="space-between" mb="xs">
       <Text size="sm">
-        {factor.friendly_name || 'Second factor'} ({factor.factor_type}, {factor.status}), since{' '}
+        {factor.friendly_name || 'Unnamed factor'} ({factor.factor_type}, {factor.status}), added{' '}
         {time(factor.created_at)}
       </Text>
       {editable && there && (
@@ -154,9 +154,9 @@ function Factors({ user, editable }: { user: User; editable: boolean }) {
           onClick={() =>
             confirm({
               title: 'Remove this factor?',
-              text: 'The user signs in without it from now on, and can add another one.',
+              text: 'The user no longer needs this factor to sign in, and can add a new one.',
               action: 'Remove',
-              message: 'The factor is removed',
+              message: 'Factor removed',
               work: async () => {
                 await write('DELETE', `${userPath(user.id)}/factors/${factor.id}`);
                 await client.invalidateQueries({ queryKey: ['users'] });

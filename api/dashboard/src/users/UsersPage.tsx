@@ -51,7 +51,7 @@ export function UsersPage() {
         <Group gap="sm">
           {configures && (
             <PageLink size="sm" to="/sign-in">
-              Sign-in of your app
+              Authentication settings
             </PageLink>
           )}
           {editable && <NewUser />}
@@ -70,7 +70,7 @@ export function UsersPage() {
         {hasRoles && (
           <SegmentedControl
             size="xs"
-            aria-label="Users shown"
+            aria-label="User filter"
             value={role}
             onChange={(to) =>
               navigate({ search: { search: search || undefined, role: to || undefined } })
@@ -84,10 +84,10 @@ export function UsersPage() {
       </Group>
       {error && <Failure error={error} />}
       {data?.total === 0 && (
-        <Empty title={search || role ? 'Nobody is found' : 'No users yet'}>
+        <Empty title={search || role ? 'No users found' : 'No users yet'}>
           {search || role
-            ? 'The search takes a part of the address, or a whole id.'
-            : 'Users sign up through your app with supabase-js and its siblings, or you create them here.'}
+            ? 'Search by part of an email address or by a full user ID.'
+            : 'Users sign up through your app with a Supabase client library. You can also create them here.'}
         </Empty>
       )}
       {data && data.users.length > 0 && <List users={data.users} />}
@@ -118,7 +118,7 @@ function Search({ value, onChange }: { value: string; onChange: (to: string) => 
   return (
     <TextInput
       aria-label="Search users"
-      placeholder="Part of an address, or an id"
+      placeholder="Email address or ID"
       leftSection={<IconSearch size={16} />}
       value={text}
       onChange={(event) => type(event.currentTarget.value)}
@@ -134,9 +134,9 @@ function List({ users }: { users: User[] }) {
       <Table highlightOnHover style={{ whiteSpace: 'nowrap' }}>
         <Table.Thead>
           <Table.Tr>
-            <Table.Th>E-mail</Table.Th>
+            <Table.Th>Email</Table.Th>
             <Table.Th>Role</Table.Th>
-            <Table.Th>Signs in with</Table.Th>
+            <Table.Th>Providers</Table.Th>
             <Table.Th>Last sign-in</Table.Th>
             <Table.Th>Created</Table.Th>
             <Table.Td />

@@ -63,6 +63,9 @@ test('reasons name the field, and no option of the command line', () => {
   );
   const unknown = { path: '/0/owner', message: 'there is no document "a@b.c" in "_users"' };
   expect(reasonOf({ errors: [unknown] })).toBe('owner: user "a@b.c" does not exist');
+  expect(faultText('/owner document "u1" does not exist in collection "_users"')).toBe(
+    'owner: user "u1" does not exist',
+  );
   expect(faultText('/due "31.02.2026" is not a "date"')).toBe(
     'due: "31.02.2026" is not a date such as 2026-03-01',
   );

@@ -166,12 +166,15 @@ export function unreadDates(faults: Rejected[]): UnreadDates | undefined {
   };
 }
 
+/** A reference to a missing user, in the server's current wording or that of older nodes. */
+const MISSING_USER =
+  /^(?:there is no )?document (".*") (?:does not exist in collection|in) "_users"$/;
+
 /** A field and what is wrong with it, in words that need no JSON. */
 function faultAt(path: string, message: string): string {
   const told = message
     .replace(/ is not a "date"$/, ' is not a date such as 2026-03-01')
-    .replace(/^there is no document (".*@.*") in "_users"$/, 'user $1 does not exist')
-    .replace(/^there is no document (".*") in "_users"$/, 'no user has the ID $1');
+    .replace(MISSING_USER, 'user $1 does not exist');
   return `${fieldAt(path)}: ${told}`;
 }
 

@@ -177,8 +177,8 @@ impl CredentialError {
     /// The refusal in words.
     pub fn detail(self) -> &'static str {
         match self {
-            Self::Key => "the API key is not, or no longer, valid",
-            Self::Session => "the session has ended: sign in again",
+            Self::Key => "the API key is invalid, expired or revoked",
+            Self::Session => "the session has expired or was revoked: sign in again",
             Self::Banned => "the user is banned",
         }
     }
@@ -386,7 +386,7 @@ fn has_second_factor(user: &Value) -> bool {
 }
 
 fn read(document: &[u8], members: &MemberNames) -> Result<Value, Error> {
-    body::read(document, members).map_err(|error| Error::malformed("a document of a caller", error))
+    body::read(document, members).map_err(|error| Error::malformed("a caller record", error))
 }
 
 /// The texts of an array; `None` where there is no array.

@@ -11,12 +11,13 @@ pub enum Error {
     Storage(#[from] kv::Error),
     /// The log holds an operation of a newer version (A9).
     #[error(
-        "the log holds an operation that this version does not know ({0}): run the newer version on this node"
+        "the log contains an operation that this version does not support ({0}): upgrade this node"
     )]
     UnknownOperation(String),
     /// The data was written by a newer version (A9).
     #[error(
-        "the data is at feature level {level}, and this program supports up to {known}: run the newer version on this node"
+        "the data is at feature level {level}, but this binary supports only up to level {known}: \
+         upgrade this node"
     )]
     NewerData {
         /// The level of the data.
@@ -25,7 +26,7 @@ pub enum Error {
         known: u32,
     },
     /// The log and the state contradict each other: a bug, or damage that checksums did not show.
-    #[error("the log does not fit the state: {0}")]
+    #[error("the log is inconsistent with the state: {0}")]
     Inconsistent(String),
     /// Files around the storage could not be moved or read.
     #[error("{what}: {detail}")]

@@ -116,7 +116,7 @@ fn trim(
             bytes += value.len();
             let event = ChangeRecord::decode(value)?;
             let (revision, _) = keys::change_parts(key)
-                .ok_or_else(|| Error::malformed("an event", "its key is damaged"))?;
+                .ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
             let mut is_needed = false;
             if event.previous != 0 {
                 let version = keys::history(collection, &event.id, event.previous);
@@ -168,8 +168,8 @@ fn first_event(
     );
     let mut scan = snapshot.scan(CHANGE, &from, &to, false);
     let Some((key, _)) = scan.next()? else { return Ok(None) };
-    let (revision, _) = keys::change_parts(key)
-        .ok_or_else(|| Error::malformed("an event", "its key is damaged"))?;
+    let (revision, _) =
+        keys::change_parts(key).ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
     Ok(Some(revision))
 }
 
@@ -179,7 +179,7 @@ fn drop_one(store: &dyn KvStore, snapshot: &dyn KvSnapshot) -> Result<bool, Erro
     let mut scan = snapshot.scan(META, &from, &to, false);
     let Some((key, _)) = scan.next()? else { return Ok(false) };
     let Some(id) = keys::dropped_id(key) else {
-        return Err(Error::malformed("a dropped collection", "its key is damaged"));
+        return Err(Error::malformed("a dropped collection", "corrupt key"));
     };
     let mut batch = WriteBatch::new();
     for cf in [DOC, HISTORY, CHANGE, INDEX, INDEX_HISTORY] {

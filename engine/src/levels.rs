@@ -13,7 +13,7 @@ pub fn check(in_force: u32, needed: u32, what: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{what} needs feature level {needed}, and the cluster is at {in_force}: some node still runs an older version. \
-         Upgrade it (GET /cluster names it), then try again"
+        "{what} requires feature level {needed}, but the cluster is at level {in_force} because a \
+         node still runs an older version. Upgrade that node (see GET /cluster), then retry"
     ))
 }

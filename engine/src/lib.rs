@@ -1,9 +1,9 @@
-//! The document engine: one replicated state on RocksDB. Deterministic and synchronous; it knows no
-//! network, no clock and no randomness: time, ids and keys are handed in.
+//! The document engine: a replicated state machine on RocksDB. It is deterministic and synchronous,
+//! and never uses the network, a clock or randomness. Callers supply timestamps, IDs and keys.
 //!
-//! A write passes through [`prepare`] (any node, in parallel), [`decide`] (the leader, one after
-//! the other), the log, and [`Engine::apply`] (every node alike). A read is a [`StateView`]: one
-//! consistent snapshot.
+//! A write passes through [`prepare`] (on any node, in parallel), [`decide`] (on the leader,
+//! serially), the Raft log, and [`Engine::apply`] (identically on every node). Reads use a
+//! [`StateView`], which is a consistent snapshot.
 
 pub mod apply;
 pub mod audit_chain;

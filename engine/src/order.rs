@@ -47,7 +47,10 @@ pub enum SortDirection {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A key without a field.
-    #[error("`{0}` names no field to order by; a field of that name is `{0}.asc` or `{0}.desc`")]
+    #[error(
+        "`{0}` does not specify a field to order by; for a field with that name, use `{0}.asc` or \
+         `{0}.desc`"
+    )]
     NoField(String),
     /// A field that no document can have.
     #[error("cannot order by `{path}`: {error}")]
@@ -58,21 +61,22 @@ pub enum Error {
         error: PathError,
     },
     /// A field that comes twice.
-    #[error("`{0}` comes twice in the order")]
+    #[error("duplicate sort key `{0}`")]
     Duplicate(String),
     /// More than [`ORDER_KEYS_MAX`].
-    #[error("an order has at most {ORDER_KEYS_MAX} keys")]
+    #[error("an order can have at most {ORDER_KEYS_MAX} keys")]
     TooManyKeys,
     /// Other keys beside [`RELEVANCE`] or [`DISTANCE`].
     #[error(
-        "no other key stands beside `{RELEVANCE}` and `{DISTANCE}`: equal documents come by id"
+        "`{RELEVANCE}` and `{DISTANCE}` cannot be combined with other sort keys: ties are ordered \
+         by ID"
     )]
     BesideRank,
     /// [`DISTANCE`] the other way round.
-    #[error("`{DISTANCE}` has the nearest first: the farthest cannot come first")]
+    #[error("`{DISTANCE}` supports only ascending order (nearest first)")]
     FarthestFirst,
     /// A document for which the path has no single value.
-    #[error("cannot order by `{0}`: it leads through an array of objects")]
+    #[error("cannot order by `{0}`: the path traverses an array of objects")]
     ArrayOfObjects(String),
 }
 

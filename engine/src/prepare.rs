@@ -178,7 +178,7 @@ pub fn check_document_count(bytes: &[u8], max: usize) -> Result<(), Error> {
     if !json::has_more_items(bytes, None, max) {
         return Ok(());
     }
-    let message = format!("more than {max} documents; one insert takes at most {max}");
+    let message = format!("too many documents: an insert accepts at most {max}");
     Err(Error::new(InputErrorKind::TooLarge, "too_many_documents", "", message))
 }
 
@@ -218,11 +218,7 @@ fn change(value: Value, id: Option<&str>) -> Result<Bytes, Error> {
     match id {
         Some(_) => check_body_id(named, id)?,
         None if named.is_some() => {
-            return Err(Error::invalid(
-                "id_mismatch",
-                "/id",
-                "a change of many documents names no id",
-            ));
+            return Err(Error::invalid("id_mismatch", "/id", "a bulk update cannot set `id`"));
         }
         None => None,
     };
@@ -237,11 +233,11 @@ fn check_update(update: &DocumentUpdate) -> Result<(), Error> {
         let place = format!("/{}", escape(&path.to_string()));
         let top = path.segments().first().map_or("", |segment| segment.name());
         if top.starts_with('_') {
-            let message = format!("{top:?}: names that begin with `_` belong to the system");
+            let message = format!("{top:?}: names that start with `_` are reserved");
             return Err(Error::invalid("reserved_field", place, message));
         }
         if top == "id" {
-            return Err(Error::invalid("id_mismatch", place, "a document's id never changes"));
+            return Err(Error::invalid("id_mismatch", place, "a document's ID cannot be changed"));
         }
         for value in values {
             check_nested(value).map_err(|misnamed| {
@@ -272,8 +268,11 @@ fn document(
     check_fields(&fields)?;
     let fields = Value::Object(fields).to_bytes();
     if fields.len() > limits.document_bytes_max {
-        let message =
-            format!("{} bytes; a document has at most {}", fields.len(), limits.document_bytes_max);
+        let message = format!(
+            "the document is {} bytes, which exceeds the limit of {}",
+            fields.len(),
+            limits.document_bytes_max
+        );
         return Err(Error::new(InputErrorKind::TooLarge, "document_too_large", "", message));
     }
     Ok(NewDocument { id, fields: fields.into() })
@@ -286,7 +285,7 @@ fn object(value: Value) -> Result<Vec<(String, Value)>, Error> {
             InputErrorKind::Malformed,
             "not_an_object",
             "",
-            "a document is a JSON object",
+            "a document must be a JSON object",
         )),
     }
 }
@@ -304,11 +303,12 @@ fn check_body_id(found: Option<Value>, path: Option<&str>) -> Result<Option<Stri
         (Some(Value::String(id)), Some(wanted)) if id == wanted => Ok(Some(id)),
         (Some(Value::String(_)), Some(wanted)) => {
             let message = format!(
-                "the body's id is not the {wanted:?} of the path: leave it out, or send the same"
+                "the ID in the body does not match {wanted:?} in the path: omit it, or send the \
+                 same ID"
             );
             Err(Error::invalid("id_mismatch", "/id", message))
         }
-        (Some(_), _) => Err(Error::invalid("invalid_id", "/id", "an id is a string")),
+        (Some(_), _) => Err(Error::invalid("invalid_id", "/id", "an ID must be a string")),
     }
 }
 
@@ -318,15 +318,15 @@ fn check_body_id(found: Option<Value>, path: Option<&str>) -> Result<Option<Stri
 /// Says which rule it breaks.
 pub fn check_id(id: &str) -> Result<(), Error> {
     let problem = if id.is_empty() {
-        "an id has at least one byte"
+        "an ID must not be empty"
     } else if id.len() > ID_BYTES_MAX {
-        "an id has at most 128 bytes"
+        "an ID can be at most 128 bytes"
     } else if id.chars().any(char::is_control) {
-        "an id has no control characters"
+        "an ID must not contain control characters"
     } else if id == "." || id == ".." {
-        "an id is not `.` or `..`"
+        "an ID must not be `.` or `..`"
     } else if id.starts_with('_') {
-        "an id does not begin with `_`: such names belong to the system"
+        "an ID must not start with `_`: such IDs are reserved"
     } else {
         return Ok(());
     };
@@ -344,8 +344,8 @@ pub fn check_collection_name(name: &str) -> Result<(), Error> {
     if fits {
         return Ok(());
     }
-    let message =
-        "a collection's name has 1 to 64 of a-z, A-Z, 0-9, `_` and `-`, and begins with a letter";
+    let message = "a collection name must start with a letter and have 1 to 64 characters from a-z, A-Z, \
+         0-9, `_` and `-`";
     Err(Error::new(InputErrorKind::Malformed, "invalid_collection_name", "/name", message))
 }
 
@@ -353,7 +353,7 @@ pub fn check_collection_name(name: &str) -> Result<(), Error> {
 fn check_fields(fields: &[(String, Value)]) -> Result<(), Error> {
     for (name, value) in fields {
         if name.starts_with('_') {
-            let message = format!("{name:?}: names that begin with `_` belong to the system");
+            let message = format!("{name:?}: names that start with `_` are reserved");
             return Err(Error::invalid("reserved_field", format!("/{}", escape(name)), message));
         }
         let checked = check_names(name, value);
@@ -381,8 +381,7 @@ fn check_names(name: &str, value: &Value) -> Result<(), FieldNameError> {
     let checked = match fine {
         true => check_nested(value),
         false => {
-            let message =
-                format!("{name:?}: a field's name has no `.` and does not begin with `$`");
+            let message = format!("{name:?}: a field name must not contain `.` or start with `$`");
             Err(FieldNameError { path: String::new(), message })
         }
     };

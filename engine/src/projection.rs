@@ -27,13 +27,13 @@ pub enum Error {
         error: PathError,
     },
     /// Something else than an array of strings.
-    #[error("a selection is an array of strings, not {}", .0.name())]
+    #[error("`select` must be an array of strings, not {}", .0.name())]
     WrongType(JsonType),
     /// No path at all.
-    #[error("a selection names at least one field")]
+    #[error("`select` must have at least one field")]
     Empty,
     /// More than [`SELECT_PATHS_MAX`].
-    #[error("a selection has at most {SELECT_PATHS_MAX} fields")]
+    #[error("`select` can have at most {SELECT_PATHS_MAX} fields")]
     TooManyPaths,
 }
 

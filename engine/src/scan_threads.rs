@@ -68,7 +68,7 @@ pub fn is_helper_thread() -> bool {
 pub(crate) fn repeat_panic(panic: &(dyn Any + Send)) -> ! {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    panic!("{}", text.unwrap_or("a thread that helped with a query has panicked"))
+    panic!("{}", text.unwrap_or("a query worker thread panicked"))
 }
 
 #[cfg(test)]

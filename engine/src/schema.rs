@@ -118,7 +118,9 @@ fn compile(json: &[u8], unknown: UnknownFormat) -> Result<BoundedValidator, Sche
     {
         return Err(at(
             "/$schema",
-            format!("schemas are JSON Schema 2020-12: leave `$schema` out, or write {DIALECT}"),
+            format!(
+                "only JSON Schema 2020-12 is supported: omit `$schema`, or set it to {DIALECT}"
+            ),
         ));
     }
     let options = || -> ValidatorOptions {
@@ -147,23 +149,21 @@ fn unknown_type(error: &ValidationError<'_>) -> Option<String> {
         return None;
     }
     let field = place.rsplit_once("/properties/").and_then(|(_, rest)| rest.split('/').next());
-    let whose = field.map(|field| format!(" of the field {field:?}")).unwrap_or_default();
+    let whose = field.map(|field| format!(" for field {field:?}")).unwrap_or_default();
     let named = cut(&error.instance().to_string());
-    Some(format!("the type{whose} is {named}, which is none: use one of {}", TYPES.join(", ")))
+    Some(format!("unknown type {named}{whose}; expected one of {}", TYPES.join(", ")))
 }
 
 fn message(error: &ValidationError<'_>) -> String {
     let text = error.to_string();
     // The crate's own words are about how it was built.
     if text.contains("retrieving it failed") {
-        return "a `$ref` stays within the schema: nothing is fetched from anywhere".to_owned();
+        return "`$ref` must point within the schema: external references are not fetched"
+            .to_owned();
     }
     if text.starts_with("Unknown format: ") {
         let named = cut(&error.instance().to_string());
-        return format!(
-            "{named} is no format that is known here: use one of {}, or none",
-            FORMATS.join(", ")
-        );
+        return format!("unknown format {named}; omit it, or use one of {}", FORMATS.join(", "));
     }
     cut(&text)
 }

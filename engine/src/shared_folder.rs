@@ -36,7 +36,7 @@ impl Drop for SharedFolder {
             return;
         }
         if let Err(error) = fs::remove_dir_all(&self.path) {
-            tracing::warn!(%error, path = %self.path.display(), "a folder that nobody needs could not be removed; the next start will");
+            tracing::warn!(%error, path = %self.path.display(), "failed to remove an unused directory; it will be removed at the next start");
         }
     }
 }

@@ -265,7 +265,8 @@ pub fn check_name(name: &str) -> Result<(), prepare::Error> {
     if fits {
         return Ok(());
     }
-    let message = "a snapshot's name has 1 to 64 of a-z, A-Z, 0-9, `_`, `-` and `.`, and begins with a letter";
+    let message = "a snapshot name must start with a letter and have 1 to 64 characters from a-z, A-Z, 0-9, \
+         `_`, `-` and `.`";
     Err(prepare::Error {
         kind: InputErrorKind::Malformed,
         code: "invalid_snapshot_name",

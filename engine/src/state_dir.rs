@@ -33,7 +33,7 @@ impl StateDir {
     /// Opens the folder, creating it when missing.
     pub(crate) fn open(dir: &Path) -> Result<Self, Error> {
         let new = !dir.exists();
-        fs::create_dir_all(dir).map_err(Error::files("creating the folder of the state"))?;
+        fs::create_dir_all(dir).map_err(Error::files("creating the state directory"))?;
         if let Some(parent) = dir.parent().filter(|_| new) {
             sync_dir(if parent.as_os_str().is_empty() { Path::new(".") } else { parent })?;
         }
@@ -46,7 +46,8 @@ impl StateDir {
         let current = self.current()?;
         for generation in self.generations()? {
             if generation != current {
-                fs::remove_dir_all(generation).map_err(Error::files("removing a former state"))?;
+                fs::remove_dir_all(generation)
+                    .map_err(Error::files("removing a previous state"))?;
             }
         }
         Ok(())
@@ -54,10 +55,8 @@ impl StateDir {
 
     fn generations(&self) -> Result<Vec<PathBuf>, Error> {
         let mut found = Vec::new();
-        for entry in
-            fs::read_dir(&self.dir).map_err(Error::files("listing the folder of the state"))?
-        {
-            let entry = entry.map_err(Error::files("listing the folder of the state"))?;
+        for entry in fs::read_dir(&self.dir).map_err(Error::files("listing the state directory"))? {
+            let entry = entry.map_err(Error::files("listing the state directory"))?;
             if entry.file_name().to_str().is_some_and(|name| number(name).is_some()) {
                 found.push(entry.path());
             }
@@ -70,12 +69,12 @@ impl StateDir {
         match fs::read_to_string(self.dir.join(POINTER)) {
             Ok(name) => match number(name.trim()) {
                 Some(number) => Ok(Some(number)),
-                None => {
-                    Err(unsure(format!("{POINTER} holds {name:?}, which is no name of a state")))
-                }
+                None => Err(unsure(format!(
+                    "{POINTER} contains {name:?}, which is not a valid state name"
+                ))),
             },
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(Error::files("reading which state is in force")(error)),
+            Err(error) => Err(Error::files("reading the current state pointer")(error)),
         }
     }
 
@@ -83,7 +82,7 @@ impl StateDir {
     /// misread it.
     pub(crate) fn advise_older_programs(&self, feature_level: u32) -> Result<(), Error> {
         let text = fs::read_to_string(self.dir.join(POINTER))
-            .map_err(Error::files("reading which state is in force"))?;
+            .map_err(Error::files("reading the current state pointer"))?;
         match feature_level < FEATURE_LEVEL_7 || text.ends_with(ADVICE) {
             true => Ok(()),
             false => self.activate(&self.current()?, feature_level),
@@ -104,7 +103,7 @@ impl StateDir {
         match generation.is_dir() {
             true => Ok(generation),
             false => {
-                Err(unsure(format!("{} is in force and does not exist", generation.display())))
+                Err(unsure(format!("the current state {} does not exist", generation.display())))
             }
         }
     }
@@ -116,7 +115,7 @@ impl StateDir {
             let empty =
                 fs::read_dir(&other).map_err(Error::files("listing a state"))?.next().is_none();
             if other != first || !empty {
-                return Err(unsure(format!("{} exists, and {POINTER} does not", other.display())));
+                return Err(unsure(format!("{} exists, but {POINTER} does not", other.display())));
             }
         }
         fs::create_dir_all(&first).map_err(Error::files("creating the first state"))?;
@@ -129,7 +128,7 @@ impl StateDir {
     pub(crate) fn next(&self) -> Result<PathBuf, Error> {
         let next = self.generation(self.pointer()?.unwrap_or(0) + 1);
         if next.exists() {
-            fs::remove_dir_all(&next).map_err(Error::files("removing a half-made state"))?;
+            fs::remove_dir_all(&next).map_err(Error::files("removing an incomplete state"))?;
         }
         Ok(next)
     }
@@ -141,7 +140,7 @@ impl StateDir {
         sync_dir(generation)?;
         let new = self.dir.join(POINTER_NEW);
         fs::write(&new, format!("{name}{advice}"))
-            .map_err(Error::files("writing which state is in force"))?;
+            .map_err(Error::files("writing the current state pointer"))?;
         sync_file(&new)?;
         fs::rename(&new, self.dir.join(POINTER))
             .map_err(Error::files("switching to the new state"))?;
@@ -152,14 +151,14 @@ impl StateDir {
 /// Copies the store in `from` to the new folder `to`: its immutable files by hard link, the others
 /// by content.
 pub(crate) fn copy_store(from: &Path, to: &Path) -> Result<(), Error> {
-    fs::create_dir_all(to).map_err(Error::files("creating a state's folder"))?;
+    fs::create_dir_all(to).map_err(Error::files("creating a directory for a new state"))?;
     for entry in fs::read_dir(from).map_err(Error::files("listing a snapshot"))? {
         let path = entry.map_err(Error::files("listing a snapshot"))?.path();
         let Some(name) = path.file_name() else { continue };
         let target = to.join(name);
         let immutable = path.extension().is_some_and(|extension| extension == "sst");
         if !(immutable && fs::hard_link(&path, &target).is_ok()) {
-            fs::copy(&path, &target).map_err(Error::files("copying a snapshot's file"))?;
+            fs::copy(&path, &target).map_err(Error::files("copying a snapshot file"))?;
             sync_file(&target)?;
         }
     }
@@ -171,13 +170,17 @@ fn number(name: &str) -> Option<u64> {
 }
 
 fn unsure(detail: String) -> Error {
-    Error::Files { what: "finding which state is in force", detail }
+    Error::Files { what: "locating the current state", detail }
 }
 
 fn sync_file(path: &Path) -> Result<(), Error> {
-    File::open(path).and_then(|file| file.sync_all()).map_err(Error::files("making a file durable"))
+    File::open(path)
+        .and_then(|file| file.sync_all())
+        .map_err(Error::files("syncing a file to disk"))
 }
 
 fn sync_dir(path: &Path) -> Result<(), Error> {
-    File::open(path).and_then(|dir| dir.sync_all()).map_err(Error::files("making a folder durable"))
+    File::open(path)
+        .and_then(|dir| dir.sync_all())
+        .map_err(Error::files("syncing a directory to disk"))
 }

@@ -102,12 +102,13 @@ impl DocumentUpdate {
                         ..invalid(
                             operator,
                             None,
-                            format!("`{shown}` is no update operator; there are {known}"),
+                            format!("unknown update operator `{shown}`; expected one of {known}"),
                         )
                     },
                     false => {
                         let message = format!(
-                            "`{shown}` stands beside update operators: send a merge patch, or `$set` it"
+                            "field `{shown}` cannot be mixed with update operators: send a merge \
+                             patch, or use `$set`"
                         );
                         invalid(operator, None, message)
                     }
@@ -117,12 +118,12 @@ impl DocumentUpdate {
                 return Err(invalid(
                     operator,
                     None,
-                    format!("{operator} takes an object of paths"),
+                    format!("{operator} expects an object that maps paths to values"),
                 ));
             };
             for (path, operand) in operands {
                 if edits.len() == UPDATE_EDITS_MAX {
-                    let message = format!("an update has at most {UPDATE_EDITS_MAX} edits");
+                    let message = format!("an update can modify at most {UPDATE_EDITS_MAX} paths");
                     return Err(invalid(operator, Some(path), message));
                 }
                 edits.push(FieldEdit {
@@ -197,7 +198,7 @@ fn check_apart(edits: &[FieldEdit]) -> Result<(), Error> {
         None => Ok(()),
         Some(pair) => {
             let message = format!(
-                "`{}` and `{}` touch the same place: the order would matter",
+                "conflicting update paths `{}` and `{}`: they modify the same field",
                 pair[0], pair[1]
             );
             Err(Error { code: "invalid_update", path: String::new(), message })
@@ -215,24 +216,25 @@ impl UpdateOperator {
                 Value::Int(_) | Value::UInt(_) | Value::Float(_) => {
                     UpdateOperator::Inc(operand.clone())
                 }
-                _ => return Err(wrong("takes a number")),
+                _ => return Err(wrong("expects a number")),
             },
             "$min" => UpdateOperator::Min(operand.clone()),
             "$max" => UpdateOperator::Max(operand.clone()),
-            "$push" => UpdateOperator::Push(
-                each(operand).ok_or_else(|| wrong("takes `$each` alone, with an array"))?,
-            ),
-            "$addToSet" => UpdateOperator::AddToSet(
-                each(operand).ok_or_else(|| wrong("takes `$each` alone, with an array"))?,
-            ),
+            "$push" => UpdateOperator::Push(each(operand).ok_or_else(|| {
+                wrong("expects `$each` to be the only key and to contain an array")
+            })?),
+            "$addToSet" => UpdateOperator::AddToSet(each(operand).ok_or_else(|| {
+                wrong("expects `$each` to be the only key and to contain an array")
+            })?),
             _ => UpdateOperator::Pull(match operand {
                 Value::Object(_) => {
                     let wanted = ElemMatch::parse(operand)
                         .map_err(|error| filter_error(operator, path, error))?;
                     if let Some(bound) = wanted.too_slow_reason() {
                         let message = format!(
-                            "$pull takes {bound}: it is decided while all other writes wait. Read the document, and `$set` what \
-                             stays, with its revision in `If-Match`"
+                            "$pull blocks other writes while it is evaluated, so it {bound}. Read \
+                             the document, then `$set` the remaining elements with its revision \
+                             in `If-Match`"
                         );
                         return Err(invalid(operator, Some(path), message));
                     }
@@ -276,7 +278,9 @@ impl FieldEdit {
                     items.retain(|item| !unwanted.matches(item));
                     Ok(())
                 }
-                Some(other) => Err(format!("$pull works on an array, and this is {}", a(other))),
+                Some(other) => {
+                    Err(format!("$pull requires an array, but the field is {}", a(other)))
+                }
             },
             UpdateOperator::Set(value) => place(segments, document, &mut |found| {
                 *found = Some(value.clone());
@@ -338,7 +342,7 @@ fn replace_if(found: &mut Option<Value>, value: &Value, wanted: Ordering) {
 fn array<'v>(found: &'v mut Option<Value>, operator: &str) -> Result<&'v mut Vec<Value>, String> {
     match found.get_or_insert_with(|| Value::Array(Vec::new())) {
         Value::Array(items) => Ok(items),
-        other => Err(format!("{operator} works on an array, and this is {}", a(other))),
+        other => Err(format!("{operator} requires an array, but the field is {}", a(other))),
     }
 }
 
@@ -350,14 +354,14 @@ fn add(number: &Value, by: &Value) -> Result<Value, String> {
         return match (i64::try_from(sum), u64::try_from(sum)) {
             (Ok(int), _) => Ok(Value::Int(int)),
             (_, Ok(int)) => Ok(Value::UInt(int)),
-            _ => Err(format!("{sum} does not fit 64 bits")),
+            _ => Err(format!("{sum} is out of range for a 64-bit integer")),
         };
     }
     let sum = float(number)? + float(by)?;
     if sum.is_finite() {
         Ok(Value::Float(sum))
     } else {
-        Err("the sum is beyond what a 64-bit float holds".into())
+        Err("the sum is out of range for a 64-bit float".into())
     }
 }
 
@@ -373,8 +377,8 @@ fn float(value: &Value) -> Result<f64, String> {
     match (value, whole(value)) {
         (Value::Float(float), _) => Ok(*float),
         (_, Some(int)) if int.abs() <= EXACT_FLOAT_MAX => Ok(int as f64),
-        (_, Some(int)) => Err(format!("{int} cannot be added to a float without rounding it")),
-        (other, None) => Err(format!("$inc works on a number, and this is {}", a(other))),
+        (_, Some(int)) => Err(format!("{int} cannot be added to a float without losing precision")),
+        (other, None) => Err(format!("$inc requires a number, but the field is {}", a(other))),
     }
 }
 
@@ -415,12 +419,13 @@ fn place(
                 items.push(make(rest, change)?);
                 Ok(())
             }
-            Some(index) => {
-                Err(format!("the array has {} elements: there is no place {index}", items.len()))
-            }
-            None => Err(format!("`{}` names no place in an array: give a number", first.name())),
+            Some(index) => Err(format!(
+                "the array has {} elements: index {index} is out of bounds",
+                items.len()
+            )),
+            None => Err(format!("`{}` is not an array index: expected a number", first.name())),
         },
-        other => Err(format!("`{}` would lie within {}", first.name(), a(other))),
+        other => Err(format!("cannot create field `{}` inside {}", first.name(), a(other))),
     }
 }
 
@@ -492,14 +497,18 @@ mod tests {
         check(
             r#"{"a":[1,2]}"#,
             r#"{"$set":{"a.3":9}}"#,
-            "! a.3: the array has 2 elements: there is no place 3",
+            "! a.3: the array has 2 elements: index 3 is out of bounds",
         );
         check(
             r#"{"a":[1,2]}"#,
             r#"{"$set":{"a.x":9}}"#,
-            "! a.x: `x` names no place in an array: give a number",
+            "! a.x: `x` is not an array index: expected a number",
         );
-        check(r#"{"a":1}"#, r#"{"$set":{"a.x":9}}"#, "! a.x: `x` would lie within a number");
+        check(
+            r#"{"a":1}"#,
+            r#"{"$set":{"a.x":9}}"#,
+            "! a.x: cannot create field `x` inside a number",
+        );
         check(r#"{"a":{"0":1}}"#, r#"{"$set":{"a.0":2,"b.0":3}}"#, r#"{"a":{"0":2},"b":{"0":3}}"#);
         check(
             r#"{"a":1,"b":{"c":2,"d":3}}"#,
@@ -521,27 +530,27 @@ mod tests {
         check(
             r#"{"n":18446744073709551615}"#,
             r#"{"$inc":{"n":1}}"#,
-            "! n: 18446744073709551616 does not fit 64 bits",
+            "! n: 18446744073709551616 is out of range for a 64-bit integer",
         );
         check(
             r#"{"n":9007199254740993}"#,
             r#"{"$inc":{"n":0.5}}"#,
-            "! n: 9007199254740993 cannot be added to a float without rounding it",
+            "! n: 9007199254740993 cannot be added to a float without losing precision",
         );
         check(
             r#"{"n":1e308}"#,
             r#"{"$inc":{"n":1e308}}"#,
-            "! n: the sum is beyond what a 64-bit float holds",
+            "! n: the sum is out of range for a 64-bit float",
         );
         check(
             r#"{"n":null}"#,
             r#"{"$inc":{"n":1}}"#,
-            "! n: $inc works on a number, and this is a null",
+            "! n: $inc requires a number, but the field is a null",
         );
         check(
             r#"{"n":"1"}"#,
             r#"{"$inc":{"n":1}}"#,
-            "! n: $inc works on a number, and this is a string",
+            "! n: $inc requires a number, but the field is a string",
         );
     }
 
@@ -571,12 +580,12 @@ mod tests {
         check(
             r#"{"a":1}"#,
             r#"{"$push":{"a":1}}"#,
-            "! a: $push works on an array, and this is a number",
+            "! a: $push requires an array, but the field is a number",
         );
         check(
             r#"{"a":{}}"#,
             r#"{"$pull":{"a":1}}"#,
-            "! a: $pull works on an array, and this is an object",
+            "! a: $pull requires an array, but the field is an object",
         );
     }
 

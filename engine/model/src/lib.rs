@@ -1,6 +1,7 @@
-//! A naive model of AeroDB: documents in maps, and every filter, index and schema checked by
-//! reading all documents. With it come random sequences of operations that shrink. The model uses
-//! neither the engine nor HTTP; tests of both compare their results with it.
+//! A simple reference implementation of AeroDB for property-based tests. It stores documents in
+//! maps and evaluates every filter, index and schema with a full scan. The crate also generates
+//! random, shrinkable sequences of operations. It depends on neither the engine nor HTTP; the
+//! tests of both compare their results with it.
 
 mod filter;
 mod generate;

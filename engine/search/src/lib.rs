@@ -1,6 +1,6 @@
-//! What searches compare, without documents: words of texts, places on earth, and vectors. Index
-//! entries follow from all of it, so the same input gives the same result in every version and on
-//! every machine.
+//! Primitives for full-text, geospatial and vector search, independent of documents. Index entries
+//! are derived from their output, so the same input must produce the same result in every version
+//! and on every machine.
 
 pub mod places;
 pub mod text;

@@ -109,7 +109,7 @@ impl<'a> EffectWriter<'a> {
         };
         if batch.revision < self.meta.revision || batch.time_ms < self.meta.time_ms {
             return Err(Error::Inconsistent(
-                "an entry would turn the revision or the time back".into(),
+                "an entry would move the revision or the timestamp backwards".into(),
             ));
         }
         self.meta.seq += 1;
@@ -134,7 +134,7 @@ impl<'a> EffectWriter<'a> {
         }
         if self.meta.revision != batch.revision {
             return Err(Error::Inconsistent(format!(
-                "an entry says that it ends at revision {} and ends at {}",
+                "an entry declares final revision {} but ends at {}",
                 batch.revision, self.meta.revision
             )));
         }
@@ -177,9 +177,8 @@ impl<'a> EffectWriter<'a> {
         }
         let outcome = effects.outcome.take().unwrap_or_default();
         for (position, effect) in effects.effects.into_iter().enumerate() {
-            let kind = effect
-                .kind
-                .ok_or_else(|| Error::UnknownOperation("an effect without a known kind".into()))?;
+            let kind =
+                effect.kind.ok_or_else(|| Error::UnknownOperation("unknown effect kind".into()))?;
             if effects.revision == 0 && takes_revision(&kind) {
                 return Err(Error::Inconsistent(
                     "a document or the catalog changes without a revision".into(),
@@ -270,7 +269,7 @@ impl<'a> EffectWriter<'a> {
         let (collection, revision, previous) =
             (delete.collection_id, self.meta.revision, delete.previous_revision);
         if previous == 0 {
-            return Err(Error::Inconsistent("a delete of nothing".into()));
+            return Err(Error::Inconsistent("delete of a document that does not exist".into()));
         }
         let key = keys::doc(collection, &delete.id);
         let retired = self.retire(collection, &delete.id, &key, previous)?;
@@ -343,8 +342,10 @@ impl<'a> EffectWriter<'a> {
         };
         let found = old.as_ref().map_or(0, |document| document.revision);
         if found != previous || found == self.meta.revision {
-            let problem =
-                format!("revision {} replaces {previous}, and {found} is here", self.meta.revision);
+            let problem = format!(
+                "revision {} replaces revision {previous}, but the stored revision is {found}",
+                self.meta.revision
+            );
             return Err(Error::Inconsistent(problem));
         }
         let Some(document) = old else { return Ok(None) };
@@ -358,10 +359,7 @@ impl<'a> EffectWriter<'a> {
 
     fn create_collection(&mut self, collection: &proto::Collection) -> Result<(), Error> {
         if collection.id < self.meta.next_collection_id.max(catalog::API_KEYS) {
-            return Err(Error::Inconsistent(format!(
-                "the collection id {} is used again",
-                collection.id
-            )));
+            return Err(Error::Inconsistent(format!("collection ID {} is reused", collection.id)));
         }
         self.put_meta(keys::collection(collection.id), collection.encode_to_vec());
         self.meta.next_collection_id = collection.id + 1;
@@ -374,7 +372,7 @@ impl<'a> EffectWriter<'a> {
         let key = keys::collection(collection.id);
         if self.get_meta(&key)?.is_none() {
             return Err(Error::Inconsistent(format!(
-                "the collection {} changes and is not there",
+                "change to collection {}, which does not exist",
                 collection.id
             )));
         }
@@ -452,7 +450,7 @@ impl<'a> EffectWriter<'a> {
             self.get_meta(&key)?.map(|bytes| record::number(&bytes)).transpose()?.unwrap_or(0);
         if mark.revision < former || mark.revision > self.meta.revision {
             let problem = format!(
-                "a watermark goes from {former} to {} at {}",
+                "a watermark moves from {former} to {} at {}",
                 mark.revision, self.meta.revision
             );
             return Err(Error::Inconsistent(problem));
@@ -465,7 +463,7 @@ impl<'a> EffectWriter<'a> {
         let key = keys::idempotency(digest);
         let Some(bytes) = self.get_meta(&key)? else { return Ok(()) };
         let record = IdempotencyRecord::decode(&*bytes)
-            .map_err(|e| Error::malformed("a remembered key", e))?;
+            .map_err(|e| Error::malformed("an idempotency record", e))?;
         self.meta.idempotency_bytes =
             self.meta.idempotency_bytes.saturating_sub(bytes.len() as u64);
         self.batch.delete(META, keys::idempotency_time(record.time_ms, digest));
@@ -477,7 +475,7 @@ impl<'a> EffectWriter<'a> {
         let key = keys::idempotency(digest);
         let Some(bytes) = self.get_meta(&key)? else { return Ok(()) };
         let mut record = IdempotencyRecord::decode(&*bytes)
-            .map_err(|e| Error::malformed("a remembered key", e))?;
+            .map_err(|e| Error::malformed("an idempotency record", e))?;
         self.batch.delete(META, keys::idempotency_time(record.time_ms, digest));
         record.time_ms = time_ms;
         self.batch.put(META, keys::idempotency_time(time_ms, digest), Vec::new());

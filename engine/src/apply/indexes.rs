@@ -130,7 +130,7 @@ impl IndexWrites {
                         continue;
                     }
                     return Err(Error::Inconsistent(format!(
-                        "index {index} of collection {collection} lacks an entry"
+                        "index {index} of collection {collection} is missing an entry"
                     )));
                 };
                 let past = keys::index_past(&key, entry.revision);
@@ -260,7 +260,7 @@ fn twice(key: &[u8]) -> Error {
         key.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u32::from_be_bytes(*bytes))
     };
     Error::Inconsistent(format!(
-        "index {} of collection {} has an entry twice",
+        "index {} of collection {} has a duplicate entry",
         number(4),
         number(0)
     ))
@@ -270,5 +270,5 @@ fn twice(key: &[u8]) -> Error {
 fn split(entry: &[u8]) -> Result<(EntryRole, &[u8]), Error> {
     let parts =
         entry.split_first().and_then(|(role, values)| Some((EntryRole::from_byte(*role)?, values)));
-    parts.ok_or_else(|| Error::UnknownOperation("an index entry of an unknown role".into()))
+    parts.ok_or_else(|| Error::UnknownOperation("an index entry with an unknown role".into()))
 }

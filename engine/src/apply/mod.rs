@@ -96,11 +96,10 @@ pub(crate) fn plan(
 }
 
 fn batch(writer: &mut EffectWriter<'_>, term: u64, bytes: Bytes) -> Result<ApplyResult, Error> {
-    let batch =
-        proto::Batch::decode(bytes).map_err(|e| Error::malformed("an entry of the log", e))?;
+    let batch = proto::Batch::decode(bytes).map_err(|e| Error::malformed("a log entry", e))?;
     if batch.feature_level > proto::FEATURE_LEVEL {
         let problem = format!(
-            "feature level {}, known are up to {}",
+            "feature level {}; the highest supported level is {}",
             batch.feature_level,
             proto::FEATURE_LEVEL
         );

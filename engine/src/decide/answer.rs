@@ -20,7 +20,7 @@ pub(super) fn check_answer_size(
     let advice = match result {
         outcome::Result::Documents(_) if command.minimal => return Ok(decision),
         outcome::Result::Documents(_) => {
-            "ask for none of them with `Prefer: return=minimal`, or write fewer at once"
+            "omit them with `Prefer: return=minimal`, or write fewer documents per request"
         }
         _ => "split the request",
     };
@@ -29,7 +29,8 @@ pub(super) fn check_answer_size(
         return Ok(decision);
     }
     let detail = format!(
-        "the answer would repeat documents up to {bytes} bytes, and has at most {bytes_max}: {advice}. Nothing was written"
+        "the response would contain up to {bytes} bytes of documents, which exceeds the limit of \
+         {bytes_max}: {advice}. Nothing was written"
     );
     Err(refusal("too_large", detail).into())
 }

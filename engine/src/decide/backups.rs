@@ -23,7 +23,7 @@ pub(super) fn record_backup(
     overlay: &Overlay,
     backup: &proto::BackupNote,
 ) -> Result<OperationDecision, DecideError> {
-    overlay.require_level(FEATURE_LEVEL_6, "Noting a backup")?;
+    overlay.require_level(FEATURE_LEVEL_6, "Recording a backup")?;
     Ok(OperationDecision::Internal {
         effects: vec![Effect { kind: Some(Kind::Backup(backup.clone())) }],
         result: DONE,

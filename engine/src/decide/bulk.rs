@@ -24,12 +24,20 @@ pub(super) fn write(
     let to = TargetCollection::of(writer.overlay, &bulk.collection, CREATE_IT)?;
     if to.id != bulk.collection_id {
         // Dropped and made again since.
-        return Err(refusal("prepared_too_early", "the collection is another one").into());
+        return Err(refusal(
+            "prepared_too_early",
+            "the collection was dropped and recreated after the request was prepared",
+        )
+        .into());
     }
     let collection = writer.overlay.catalog().by_id(to.id);
     let date_times = collection.and_then(|collection| collection.date_times.as_ref());
     if date_times.is_some_and(|fields| fields.revision > bulk.read_revision) {
-        return Err(refusal("prepared_too_early", "its fields are compared otherwise now").into());
+        return Err(refusal(
+            "prepared_too_early",
+            "the collection's date-time fields changed after the request was prepared",
+        )
+        .into());
     }
     let operation = match &bulk.action {
         Some(Action::Delete(_)) => AccessOperation::Delete,
@@ -37,7 +45,11 @@ pub(super) fn write(
     };
     let filter = writer.filter(&to, &bulk.filter)?;
     if collection.is_some_and(|it| filter.search_indexes(it) != bulk.search_indexes) {
-        return Err(refusal("prepared_too_early", "searches go by other indexes now").into());
+        return Err(refusal(
+            "prepared_too_early",
+            "the collection's search indexes changed after the request was prepared",
+        )
+        .into());
     }
     let filter = writer.with_policies(&to, filter, operation)?;
     let MatchingIds { ids: matching, more } = matching::matching_ids(writer, &to, bulk, &filter)?;
@@ -54,15 +66,19 @@ pub(super) fn write(
     }
     if more {
         // Some found documents match no more, and others may match that were not looked at.
-        return Err(refusal("prepared_too_early", "more matched than were looked at").into());
+        return Err(
+            refusal("prepared_too_early", "more documents may match than were examined").into()
+        );
     }
     let change = match &bulk.action {
         Some(Action::Patch(patch)) => Some(DocumentPatch::parse(patch, writer.limits)?),
         Some(Action::Delete(_)) => None,
         None => {
-            return Err(
-                refusal("unknown_operation", "this version does not know the operation").into()
-            );
+            return Err(refusal(
+                "unknown_operation",
+                "this server version does not support the operation",
+            )
+            .into());
         }
     };
     let ids: Vec<&str> = matching.iter().map(String::as_str).collect();
@@ -77,9 +93,8 @@ pub(super) fn write(
             }
             let max = writer.limits.transaction_bytes_max;
             if bytes > max || writer.overlay.staged_bytes() > 2 * max {
-                let detail = format!(
-                    "the changed documents would take more than {max} bytes: narrow the filter"
-                );
+                let detail =
+                    format!("the updated documents would exceed {max} bytes: narrow the filter");
                 return Err(refusal("too_large", detail).into());
             }
         }

@@ -61,10 +61,14 @@ pub(super) fn check(
         Ok(who) if !who.is_bound_by_policies() && is_allowed(&who, caller, command) => {
             Ok(Some(who))
         }
-        Ok(Principal::Anonymous) => {
-            Err(refusal("unauthorized", "this needs a key or an access token"))
-        }
-        Ok(_) => Err(refusal("forbidden", "this key or user may not do that")),
+        Ok(Principal::Anonymous) => Err(refusal(
+            "unauthorized",
+            "authentication required: send an API key or an access token",
+        )),
+        Ok(_) => Err(refusal(
+            "forbidden",
+            "this API key or user does not have permission for this operation",
+        )),
     })
 }
 

@@ -20,7 +20,7 @@ pub(super) fn create(
     limits: &Limits,
 ) -> Result<OperationDecision, DecideError> {
     if overlay.catalog().get(&create.name).is_some() {
-        let detail = format!("there is a collection called {:?} already", create.name);
+        let detail = format!("collection {:?} already exists", create.name);
         return Err(refusal("collection_exists", detail).into());
     }
     // The name of a collection that is about to come back.
@@ -34,7 +34,7 @@ pub(super) fn create(
     check_room(overlay, limits)?;
     let mut effects = Vec::new();
     if create.integer_ids {
-        overlay.require_level(proto::FEATURE_LEVEL_6, "A collection with integer ids")?;
+        overlay.require_level(proto::FEATURE_LEVEL_6, "A collection with integer IDs")?;
         effects.extend(system::ensure(overlay, &numbers::sequences(), place)?);
     }
     if !create.defaults.is_empty() {
@@ -44,7 +44,7 @@ pub(super) fn create(
         overlay.require_level(proto::FEATURE_LEVEL_7, "Auditing documents")?;
     }
     if !create.id_name.is_empty() {
-        overlay.require_level(proto::FEATURE_LEVEL_7, "An id under another name")?;
+        overlay.require_level(proto::FEATURE_LEVEL_7, "A custom ID field")?;
     }
     if create.quota_bytes != 0 {
         overlay.require_level(proto::FEATURE_LEVEL_8, "A size quota")?;
@@ -89,9 +89,11 @@ pub(super) fn check_room(overlay: &Overlay, limits: &Limits) -> Result<(), proto
     let (max, catalog) = (limits.collections_max, overlay.catalog());
     let dropped = catalog.iter().filter(|found| found.dropped().is_some()).count();
     let detail = if catalog.len() - dropped >= max {
-        format!("a cluster has at most {max} collections: drop one first")
+        format!("the cluster has reached the limit of {max} collections: drop one first")
     } else if dropped >= max {
-        format!("snapshots keep {dropped} dropped collections: delete some of the snapshots first")
+        format!(
+            "snapshots retain {dropped} dropped collections: delete some of the snapshots first"
+        )
     } else {
         return Ok(());
     };
@@ -125,7 +127,9 @@ pub(super) fn droppable(
     let mut referrers = catalog.referrers(collection.id).iter();
     if let Some((by, index)) = referrers.find(|(by, _)| *by != collection.id && stays(*by)) {
         let (by, path) = (references::name(catalog, *by), index.path());
-        let detail = format!("{by:?} refers to {name:?} at {path:?}: drop that reference first");
+        let detail = format!(
+            "collection {by:?} references {name:?} in field {path:?}: drop that reference first"
+        );
         return Err(refusal("collection_referenced", detail).into());
     }
     if collection.restore().is_some() {

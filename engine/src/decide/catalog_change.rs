@@ -31,10 +31,13 @@ pub(super) fn change(
     writer: &mut OverlayWriter<'_>,
     command: &ChangeCatalog,
 ) -> Result<OperationDecision, DecideError> {
-    writer.overlay.require_level(proto::FEATURE_LEVEL_7, "Changing collections together")?;
+    writer
+        .overlay
+        .require_level(proto::FEATURE_LEVEL_7, "An atomic change to multiple collections")?;
     let (count, max) = (command.changes.len(), writer.limits.catalog_changes_max);
     if count > max {
-        let detail = format!("{count} changes; at most {max} are made together: split them");
+        let detail =
+            format!("{count} changes exceed the limit of {max} per request: split the request");
         return Err(refusal("too_large", detail).into());
     }
     let is_careful = writer.snapshot_first;
@@ -113,7 +116,8 @@ fn change_after_snapshot(
     let max = writer.limits.catalog_change_bytes_max;
     if bytes > max {
         let detail = format!(
-            "the collections that it changes, their snapshot and the documents take {bytes} bytes; at most {max} are changed together: split the changes"
+            "the changed collections, their snapshot and the documents total {bytes} bytes, which \
+             exceeds the limit of {max}: split the changes"
         );
         return Err(refusal("too_large", detail).into());
     }

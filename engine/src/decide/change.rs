@@ -65,7 +65,9 @@ impl DocumentPatch {
                     .map_err(|unfit| refusal("update_not_applicable", unfit.to_string()))?;
                 let depth_max = prepare::json_limits(limits).depth_max;
                 if fields.depth() > depth_max {
-                    let detail = format!("arrays and objects would lie more than {depth_max} deep");
+                    let detail = format!(
+                        "arrays and objects would be nested more than {depth_max} levels deep"
+                    );
                     return Err(refusal("nesting_too_deep", detail));
                 }
             }

@@ -181,7 +181,8 @@ impl OverlayWriter<'_> {
         // First, so that a caller who may not insert does not learn which ids are taken.
         self.check_after(to, &document.id, &body, AccessOperation::Insert)?;
         if is_there {
-            let detail = format!("there is a document {:?} in {:?} already", document.id, to.name);
+            let detail =
+                format!("document {:?} already exists in collection {:?}", document.id, to.name);
             return Err(Refusal {
                 document_id: document.id.clone(),
                 ..refusal("already_exists", detail)
@@ -344,7 +345,8 @@ impl OverlayWriter<'_> {
         if body.len() > self.limits.document_bytes_max {
             let (bytes, max) = (body.len(), self.limits.document_bytes_max);
             let detail = format!(
-                "the document would be {bytes} bytes with its system fields; at most {max} are stored"
+                "the document would be {bytes} bytes including system fields, which exceeds the \
+                 limit of {max}"
             );
             return Err(Refusal {
                 document_id: document.id.clone(),
@@ -432,13 +434,13 @@ fn precondition_failed(
 ) -> Refusal {
     let detail = match (&condition.kind, base, existing) {
         (Some(Condition::IfMatches(_)), _, Some(_)) => {
-            format!("the document {id:?} does not match the filter")
+            format!("document {id:?} does not match the filter")
         }
         (_, Some(revision), _) => {
-            format!("the document {id:?} is at revision {revision}: read it again, then retry")
+            format!("document {id:?} is at revision {revision}: read it again, then retry")
         }
-        (_, None, Some(_)) => format!("the document {id:?} is there already"),
-        (_, None, None) => format!("there is no document {id:?}"),
+        (_, None, Some(_)) => format!("document {id:?} already exists"),
+        (_, None, None) => format!("document {id:?} does not exist"),
     };
     Refusal { document_id: id.to_owned(), ..refusal("precondition_failed", detail) }
 }
@@ -629,7 +631,7 @@ pub(super) fn result(
 pub(super) const CREATE_IT: &str = "create it first";
 
 pub(super) fn no_collection(name: &str, so: &str) -> Refusal {
-    refusal("collection_not_found", format!("there is no collection called {name:?}: {so}"))
+    refusal("collection_not_found", format!("collection {name:?} does not exist: {so}"))
 }
 
 pub(super) fn no_document(collection: &str, id: &str) -> Refusal {

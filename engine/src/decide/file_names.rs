@@ -70,8 +70,10 @@ impl PolicyGuard<'_> {
                 names.retain(|name| !former.contains(name));
             }
             if names.len() > ADDED_MAX {
-                let detail =
-                    format!("{:?} names more than {ADDED_MAX} new files at once", field.name);
+                let detail = format!(
+                    "field {:?} adds more than {ADDED_MAX} file references in one write",
+                    field.name
+                );
                 return Err(
                     DecideError::from(refusal("query_too_expensive", detail)).of_document(id)
                 );
@@ -81,8 +83,8 @@ impl PolicyGuard<'_> {
                     && !self.reads_file_name(overlay, to, field, &name)?
                 {
                     let detail = format!(
-                        "{:?} names the file {name:?}, which is missing or belongs to somebody else: \
-                         upload a file first, then name it",
+                        "field {:?} references file {name:?}, which does not exist or belongs to \
+                         another user: upload the file before you reference it",
                         field.name
                     );
                     return Err(DecideError::from(refusal("forbidden", detail)).of_document(id));
@@ -142,8 +144,8 @@ impl PolicyGuard<'_> {
         let looked_at = self.file_names.looked_at.get() + ids.len();
         if looked_at > LOOKED_AT_MAX {
             let detail = format!(
-                "too many files of others are named at once: name fewer, or create an index on \
-                 {:?}",
+                "too many references to other users' files in one write: reference fewer files, \
+                 or create an index on {:?}",
                 field.name
             );
             return Err(refusal("query_too_expensive", detail).into());

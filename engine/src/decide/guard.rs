@@ -132,8 +132,11 @@ impl<'w> PolicyGuard<'w> {
     }
 
     fn closed(&self, to: &TargetCollection, operation: AccessOperation) -> DecideError {
-        let detail =
-            format!("no policy of {:?} lets this caller {} documents", to.name, operation.name());
+        let detail = format!(
+            "no row-level security policy on {:?} allows this caller to {} documents",
+            to.name,
+            operation.name()
+        );
         let code = if *self.who == Principal::Anonymous { "unauthorized" } else { "forbidden" };
         DecideError::Refused(refusal(code, detail))
     }
@@ -156,7 +159,8 @@ impl<'w> PolicyGuard<'w> {
         if is_own && !names_others {
             return DecideError::Refused(found);
         }
-        let detail = "documents that refer to what would be deleted stand against it".to_owned();
+        let detail =
+            "the delete is blocked by documents that reference the deleted documents".to_owned();
         let document_id = if is_own { found.document_id } else { String::new() };
         DecideError::Refused(Refusal {
             code: found.code,
@@ -227,7 +231,7 @@ impl OverlayWriter<'_> {
             TrialOutcome::Refused | TrialOutcome::Closed => {}
         }
         let detail = format!(
-            "the policies of {:?} do not let this caller {} {id:?}",
+            "row-level security policies on {:?} do not allow this caller to {} document {id:?}",
             to.name,
             operation.name()
         );
@@ -277,8 +281,10 @@ impl OverlayWriter<'_> {
             return guard.check_file_names(self.overlay, to, id, body);
         }
         let what = if operation == AccessOperation::Insert { "insert" } else { "leave" };
-        let detail =
-            format!("the policies of {:?} do not let this caller {what} {id:?} like this", to.name);
+        let detail = format!(
+            "{what} of document {id:?} violates a row-level security policy on {:?}",
+            to.name
+        );
         Err(DecideError::from(refusal("forbidden", detail)).of_document(id))
     }
 

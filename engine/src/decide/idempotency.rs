@@ -68,13 +68,14 @@ pub(super) fn look_up(overlay: &Overlay, command: &Command) -> Result<Idempotenc
         Some(record) if record.body_digest != key.body_digest => {
             Ok(IdempotencyState::Refused(refusal(
                 "idempotency_key_reused",
-                "this Idempotency-Key was used with another body: use a new key for a new request",
+                "this Idempotency-Key was already used with a different request body: use a new \
+                 key for each new request",
             )))
         }
         Some(record) => Ok(IdempotencyState::Answered(record.outcome.unwrap_or_default())),
         None if !overlay.idempotency_has_room() => Ok(IdempotencyState::Refused(refusal(
             "idempotency_full",
-            "no more idempotency keys can be remembered: try again later, or send no key",
+            "the idempotency key store is full: retry later, or send the request without a key",
         ))),
         None => Ok(IdempotencyState::New(IdempotencyDigest::new(digest, key))),
     }

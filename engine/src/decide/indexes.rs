@@ -198,8 +198,7 @@ pub(super) fn claim(
         for (key, index) in &changes.claimed {
             if overlay.owner(key)?.is_some_and(|owner| owner != *id) && !planted!("unique-ignored")
             {
-                let detail =
-                    format!("another document has the same values in the unique index {index:?}");
+                let detail = format!("duplicate value violates unique index {index:?}");
                 return Err(Refusal {
                     document_id: id.clone(),
                     ..refusal("unique_violation", detail)
@@ -235,17 +234,20 @@ pub(super) fn create(
     let mut collection = writable(overlay, &create.collection, "create it first")?;
     let new = create.index.clone().unwrap_or_default();
     if collection.indexes.iter().any(|index| index.name == new.name) {
-        let detail = format!("{:?} has an index called {:?} already", collection.name, new.name);
+        let detail =
+            format!("collection {:?} already has an index named {:?}", collection.name, new.name);
         return Err(refusal("index_exists", detail).into());
     }
     let others = collection.indexes.iter().filter(|index| index.replaces == 0);
     if others.count() >= limits.indexes_max {
-        let detail =
-            format!("a collection has at most {} indexes: drop one first", limits.indexes_max);
+        let detail = format!(
+            "the collection has reached the limit of {} indexes: drop one first",
+            limits.indexes_max
+        );
         return Err(refusal("too_many_indexes", detail).into());
     }
     if new.text.is_some() || new.place.is_some() || new.vector.is_some() {
-        overlay.require_level(proto::FEATURE_LEVEL_7, "An index for searches")?;
+        overlay.require_level(proto::FEATURE_LEVEL_7, "A search index")?;
     }
     let date_time_fields = date_times::read_by(&new, collection.date_time_fields())?;
     collection.next_index_id += 1;
@@ -273,12 +275,13 @@ pub(super) fn drop(
 ) -> Result<OperationDecision, DecideError> {
     let mut collection = writable(overlay, &drop.collection, "nothing was dropped")?;
     let Some(at) = collection.indexes.iter().position(|index| index.name == drop.name) else {
-        let detail = format!("{:?} has no index called {:?}", collection.name, drop.name);
+        let detail = format!("collection {:?} has no index named {:?}", collection.name, drop.name);
         return Err(refusal("index_not_found", detail).into());
     };
     if collection.indexes.get(at).is_some_and(|index| index.reference.is_some()) {
         let detail = format!(
-            "{:?} belongs to a reference: it goes once `references` of the collection have it no more",
+            "index {:?} belongs to a reference: to drop it, remove the reference from the \
+             collection's `references`",
             drop.name
         );
         return Err(refusal("index_of_reference", detail).into());
@@ -399,7 +402,7 @@ impl IndexBuildStep {
                 match overlay.owner(&key)? {
                     Some(owner) if owner != read.id => {
                         return Ok(Err(format!(
-                            "the documents {owner:?} and {:?} have the same values",
+                            "documents {owner:?} and {:?} have duplicate values",
                             read.id
                         )));
                     }
@@ -466,7 +469,8 @@ pub(super) fn replace_collection(
 pub(super) fn writable(overlay: &Overlay, name: &str, so: &str) -> Result<Collection, DecideError> {
     let id = TargetCollection::of(overlay, name, so)?.id;
     let found = overlay.catalog().by_id(id).map(Arc::clone);
-    let found = found
-        .ok_or_else(|| Error::Inconsistent(format!("the catalog lost the collection {id}")))?;
+    let found = found.ok_or_else(|| {
+        Error::Inconsistent(format!("collection {id} is missing from the catalog"))
+    })?;
     Ok(Collection::clone(&found))
 }

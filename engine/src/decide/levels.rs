@@ -27,8 +27,9 @@ pub(super) fn raise(
 ) -> Result<OperationDecision, DecideError> {
     let (level, known) = (raise.feature_level, proto::FEATURE_LEVEL);
     if level > known {
-        let detail =
-            format!("feature level {level} is unknown to the leader, which supports up to {known}");
+        let detail = format!(
+            "the leader does not support feature level {level}; its highest level is {known}"
+        );
         return Err(refusal("unknown_operation", detail).into());
     }
     let result = outcome::Result::Done(proto::Done::default());

@@ -228,9 +228,11 @@ impl Decider {
         let place = documents::CommitStamp { revision: self.revision + 1, time_ms };
         let (overlay, limits) = (&mut self.overlay, self.engine.limits());
         let Some(op) = &command.op else {
-            return Err(
-                refusal("unknown_operation", "this version does not know the operation").into()
-            );
+            return Err(refusal(
+                "unknown_operation",
+                "this server version does not support the operation",
+            )
+            .into());
         };
         let mut writer = documents::OverlayWriter {
             overlay,

@@ -97,9 +97,11 @@ impl OverlayWriter<'_> {
         }
         let next = self.last_number(to)? + 1;
         if next > NUMBER_MAX {
-            return Err(
-                refusal("too_large", format!("{:?} has no more integer ids", to.name)).into()
-            );
+            return Err(refusal(
+                "too_large",
+                format!("collection {:?} has run out of integer IDs", to.name),
+            )
+            .into());
         }
         self.note_number(to, next)?;
         Ok(Some(NewDocument { id: number_text(next), fields: document.fields.clone() }))
@@ -131,7 +133,8 @@ impl OverlayWriter<'_> {
         }
         let Some(number) = number(id) else {
             let detail = format!(
-                "{id:?} is no id of {:?}, whose ids are integers: write {DIGITS} digits, such as {:0DIGITS$}, or leave it out",
+                "invalid ID {id:?} for collection {:?}, which uses integer IDs: send {DIGITS} \
+                 digits, such as {:0DIGITS$}, or omit the ID",
                 to.name, 7
             );
             return Err(DecideError::from(refusal("invalid_id", detail)).of_document(id));
@@ -141,7 +144,10 @@ impl OverlayWriter<'_> {
         }
         // Counting goes on behind it: with one insert a stranger could use up all numbers.
         if self.guard.is_some() {
-            let detail = format!("{id:?} is not given out yet in {:?}: leave the id out", to.name);
+            let detail = format!(
+                "ID {id:?} has not been assigned yet in collection {:?}: omit the ID",
+                to.name
+            );
             return Err(DecideError::from(refusal("invalid_id", detail)).of_document(id));
         }
         self.note_number(to, number)
@@ -161,7 +167,9 @@ impl OverlayWriter<'_> {
         let Some(sequences) =
             self.overlay.catalog().get(SEQUENCES).map(|found| TargetCollection::from(&**found))
         else {
-            return Err(refusal("internal", "the collection of integer ids is missing").into());
+            return Err(
+                refusal("internal", "the system collection for integer IDs is missing").into()
+            );
         };
         let id = to.id.to_string();
         let existing = self.overlay.document(sequences.id, &id)?;

@@ -462,13 +462,15 @@ impl Overlay {
             entries += indexes.iter().map(indexes::weight).sum::<usize>();
             if entries > entries_max {
                 let detail = format!(
-                    "its documents have more than {entries_max} entries in indexes: write fewer at once"
+                    "the write produces more than {entries_max} index entries: write fewer \
+                     documents per request"
                 );
                 return Err(DecideError::from(refusal("too_large", detail)).of_document(id));
             }
             if bytes > bytes_max {
                 let detail = format!(
-                    "the index entries of its documents take more than {bytes_max} bytes: write fewer at once"
+                    "the write produces more than {bytes_max} bytes of index entries: write fewer \
+                     documents per request"
                 );
                 return Err(DecideError::from(refusal("too_large", detail)).of_document(id));
             }
@@ -624,7 +626,7 @@ impl Overlay {
         }
         let bytes = self.get_meta(&keys::idempotency(digest))?;
         let record = bytes.map(|bytes| IdempotencyRecord::decode(&*bytes)).transpose();
-        record.map_err(|e| Error::malformed("a remembered key", e))
+        record.map_err(|e| Error::malformed("an idempotency record", e))
     }
 
     pub(super) fn idempotency_has_room(&self) -> bool {
@@ -651,7 +653,7 @@ impl Overlay {
     pub(super) fn outcome(&self, number: CommandNumber) -> Result<Option<Outcome>, Error> {
         let bytes = self.outcomes.get(&(number.session, number.number));
         let outcome = bytes.map(|bytes| Outcome::decode(&**bytes)).transpose();
-        outcome.map_err(|e| Error::malformed("a remembered outcome", e))
+        outcome.map_err(|e| Error::malformed("a stored idempotent result", e))
     }
 
     /// Notes the watermark; false when it does not rise.

@@ -23,15 +23,20 @@ pub(super) fn change(
     let mut after = before.clone();
     let known = |name: &str| before.policies.iter().position(|policy| policy.name == name);
     let unknown = |name: &str| {
-        refusal("policy_not_found", format!("{:?} has no policy called {name:?}", before.name))
+        refusal(
+            "policy_not_found",
+            format!("collection {:?} has no policy named {name:?}", before.name),
+        )
     };
     let (name, wanted) = match &change.change {
         Some(Change::Create(policy) | Change::Put(policy)) => (&policy.name, Some(policy)),
         Some(Change::Drop(name)) => (name, None),
         None => {
-            return Err(
-                refusal("unknown_operation", "this version does not know the operation").into()
-            );
+            return Err(refusal(
+                "unknown_operation",
+                "this server version does not support the operation",
+            )
+            .into());
         }
     };
     let at = known(name);
@@ -40,19 +45,21 @@ pub(super) fn change(
     {
         return Err(refusal(
             "conflict",
-            format!("the policy {name:?} has changed meanwhile: read it again"),
+            format!("policy {name:?} was modified concurrently: read it again, then retry"),
         )
         .into());
     }
     match (wanted, at) {
         (Some(_), Some(_)) if matches!(change.change, Some(Change::Create(_))) => {
-            let detail = format!("{:?} has a policy called {name:?} already", before.name);
+            let detail =
+                format!("collection {:?} already has a policy named {name:?}", before.name);
             return Err(refusal("policy_exists", detail).into());
         }
         (Some(policy), Some(at)) => after.policies[at] = policy.clone(),
         (Some(_), None) if before.policies.len() >= POLICIES_MAX => {
-            let detail =
-                format!("a collection has at most {POLICIES_MAX} policies: drop one first");
+            let detail = format!(
+                "the collection has reached the limit of {POLICIES_MAX} policies: drop one first"
+            );
             return Err(refusal("too_many_policies", detail).into());
         }
         (Some(policy), None) => after.policies.push(policy.clone()),
@@ -66,7 +73,7 @@ pub(super) fn change(
         let name = &*membership.collection;
         let found = overlay.catalog().get(name);
         if !found.map_or_else(|| comes(name), |found| !is_system(&found.name)) {
-            let so = "a policy cannot list its documents";
+            let so = "a policy cannot use it in `$from`";
             return Err(no_collection(name, so).into());
         }
     }

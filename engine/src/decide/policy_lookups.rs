@@ -179,7 +179,8 @@ fn too_expensive(of: &MembershipQuery) -> DecideError {
         }
     });
     let detail = format!(
-        "a policy looks for documents of {:?} by {}, and no index leads to at most {SCANNED_MAX}: create one for that",
+        "a policy looks up documents in {:?} by {}, and no index narrows the lookup to \
+         {SCANNED_MAX} documents or fewer: create an index for this lookup",
         of.collection,
         fields.join(", ")
     );

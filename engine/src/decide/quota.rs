@@ -65,7 +65,8 @@ pub(super) fn check_staged_writes(overlay: &mut Overlay, op: &Op) -> Result<(), 
             && (decided_bytes(overlay, id)? + added).saturating_sub(removed) > quota_bytes
         {
             let detail = format!(
-                "the write would grow {name:?} beyond its quota of {quota_bytes} bytes: delete documents, or raise `quota_bytes`"
+                "the write would exceed the quota of collection {name:?} ({quota_bytes} bytes): \
+                 delete documents, or raise `quota_bytes`"
             );
             return Err(refusal("quota_exceeded", detail).into());
         }

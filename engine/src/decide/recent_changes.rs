@@ -30,7 +30,11 @@ pub(super) fn changed_since(
     while let Some((_, value)) = scan.next().map_err(Error::from)? {
         events += 1;
         if events > events_max {
-            return Err(refusal("prepared_too_early", "too much has changed since").into());
+            return Err(refusal(
+                "prepared_too_early",
+                "too many changes since the request was prepared",
+            )
+            .into());
         }
         let id =
             String::from_utf8(record::ChangeRecord::decode(value).map_err(Error::from)?.id.into());
@@ -43,9 +47,11 @@ pub(super) fn changed_since(
 
 fn check_kept(overlay: &Overlay, collection: u32, revision: u64) -> Result<(), DecideError> {
     if revision < state::watermark(&*overlay.snapshot(), collection)? {
-        return Err(
-            refusal("prepared_too_early", "what has changed since is no longer kept").into()
-        );
+        return Err(refusal(
+            "prepared_too_early",
+            "the changes since the request was prepared have been compacted",
+        )
+        .into());
     }
     Ok(())
 }

@@ -81,7 +81,8 @@ impl ReferenceChecks {
             return Ok(());
         }
         let detail = format!(
-            "its references take more than {max} look-ups: write or delete fewer documents at once"
+            "the write requires more than {max} reference lookups: write or delete fewer \
+             documents per request"
         );
         Err(refusal("too_large", detail))
     }
@@ -93,15 +94,14 @@ impl ReferenceChecks {
                 let Some(reference) = index.reference() else { continue };
                 let found = index.ids(&read(now, &index.members)?);
                 if let Some(kind) = found.invalid_type {
-                    let message = format!(
-                        "a {} is neither an id, nor an array of ids, nor null",
-                        kind.name()
-                    );
+                    let message =
+                        format!("expected an ID, an array of IDs or null, found {}", kind.name());
                     return Err(violation(writer, *collection, id, index, message).into());
                 }
                 if found.ids.len() > INDEX_ENTRIES_MAX {
                     let detail = format!(
-                        "the document would refer to more than {INDEX_ENTRIES_MAX} others at {:?}",
+                        "the document would reference more than {INDEX_ENTRIES_MAX} documents in \
+                         field {:?}",
                         index.path()
                     );
                     return Err(
@@ -189,12 +189,12 @@ pub(super) fn reference_violation(
     let Some(document) = overlay.document(collection, id)? else { return Ok(None) };
     let found = index.ids(&read(&document, &index.members)?);
     if let Some(kind) = found.invalid_type {
-        let what = format!("an id, an array of ids or null, and holds a {}", kind.name());
-        return Ok(Some(format!("{:?} of the document {id:?} is {what}", index.path())));
+        let what = format!("an ID, an array of IDs or null, found {}", kind.name());
+        return Ok(Some(format!("field {:?} of document {id:?} must be {what}", index.path())));
     }
     if found.ids.len() > INDEX_ENTRIES_MAX {
         return Ok(Some(format!(
-            "the document {id:?} refers to more than {INDEX_ENTRIES_MAX} others at {:?}",
+            "document {id:?} references more than {INDEX_ENTRIES_MAX} documents in field {:?}",
             index.path()
         )));
     }
@@ -204,7 +204,7 @@ pub(super) fn reference_violation(
         if !exists(overlay, reference.collection_id, missing)? {
             let why = no_target(missing, reference);
             return Ok(Some(format!(
-                "the document {id:?} has {missing:?} at {:?}, and {why}",
+                "document {id:?} has {missing:?} in field {:?}, but {why}",
                 index.path()
             )));
         }
@@ -226,6 +226,7 @@ fn exists(overlay: &Overlay, collection: u32, id: &str) -> Result<bool, Error> {
 
 fn no_target(id: &str, reference: &proto::Reference) -> String {
     let id: String = id.chars().take(ID_BYTES_MAX).collect();
+    // The dashboard's import page matches this text.
     format!("there is no document {id:?} in {:?}", reference.collection)
 }
 
@@ -238,7 +239,7 @@ fn violation(
 ) -> Refusal {
     let name = name(writer.overlay.catalog(), collection);
     let detail = format!(
-        "the document {id:?} of {name:?} refers to nothing at {:?}: {message}",
+        "document {id:?} in {name:?} has an invalid reference in field {:?}: {message}",
         index.path()
     );
     let path = pointer_to(index.path());

@@ -52,11 +52,14 @@ pub(super) fn begin(
 ) -> Result<OperationDecision, DecideError> {
     writer.overlay.require_level(proto::FEATURE_LEVEL_7, "A restore")?;
     if writer.overlay.catalog().iter().any(|found| found.restore().is_some()) {
-        let detail = "another restore is under way: begin this one when that is done";
+        let detail = "another restore is in progress: retry when it has finished";
         return Err(refusal("restoring", detail).into());
     }
     let snapshot = find(writer.overlay, &begin.snapshot)?.ok_or_else(|| {
-        let detail = format!("there is no snapshot called {:?}: list them", begin.snapshot);
+        let detail = format!(
+            "snapshot {:?} does not exist: list the snapshots to see their names",
+            begin.snapshot
+        );
         refusal("snapshot_not_found", detail)
     })?;
     let mut wanted = Vec::new();
@@ -67,7 +70,8 @@ pub(super) fn begin(
         wanted.extend(&snapshot.collections);
     }
     if !begin.new_name.is_empty() && wanted.len() != 1 {
-        let detail = "only one collection can come back under another name: name it";
+        let detail =
+            "restoring under a new name requires exactly one collection: specify which one";
         return Err(refusal("invalid_parameter", detail).into());
     }
     let younger = younger_file_collections(writer.overlay.catalog(), &snapshot);
@@ -84,7 +88,8 @@ pub(super) fn begin(
         plans.extend(plan(writer, begin, &snapshot, collection)?);
     }
     if plans.is_empty() {
-        let detail = "there is nothing to restore: what the snapshot lacks is not there now either";
+        let detail =
+            "nothing to restore: the collections exist neither in the snapshot nor in the cluster";
         return Err(refusal("collection_not_found", detail).into());
     }
     let mut job = RestoreJob {
@@ -101,7 +106,7 @@ pub(super) fn begin(
     let (to, created) = declared(writer, &RESTORES)?;
     effects.extend(created);
     if writer.overlay.document(to.id, &begin.job)?.is_some() {
-        return Err(refusal("already_exists", "there is a restore of this id already").into());
+        return Err(refusal("already_exists", "a restore with this ID already exists").into());
     }
     // From here on its snapshot is in use, and does not make room for the next one.
     note(writer, &to, &begin.job, &job)?;
@@ -126,7 +131,7 @@ fn younger_file_collections(
 fn lacks(snapshot: &NamedSnapshot, name: &str) -> proto::Refusal {
     let names: Vec<&str> = snapshot.collections.iter().map(|found| &*found.name).collect();
     let detail = format!(
-        "the snapshot {:?} has no collection called {name:?}: it has {}",
+        "snapshot {:?} has no collection named {name:?}; it contains {}",
         snapshot.name,
         names.join(", ")
     );
@@ -164,7 +169,10 @@ fn plan(
         return Ok(Some(RestorePlan { target, undo, effect }));
     }
     let Some(source) = writer.overlay.catalog().by_id(wanted.id).cloned() else {
-        let detail = format!("{:?} of this snapshot is gone: choose a later one", wanted.name);
+        let detail = format!(
+            "collection {:?} of this snapshot is no longer available: choose a later snapshot",
+            wanted.name
+        );
         return Err(refusal("collection_not_found", detail).into());
     };
     let source_at = (source.id, snapshot.revision);
@@ -180,7 +188,8 @@ fn plan(
     }
     if current.is_some_and(|current| current.id != source.id) {
         let detail = format!(
-            "{:?} is another collection now: drop it first, or restore under another name",
+            "collection {:?} has been replaced by another with the same name: drop it first, or \
+             restore under a new name",
             wanted.name
         );
         return Err(refusal("collection_exists", detail).into());
@@ -212,11 +221,12 @@ fn new_collection(
     name: &str,
 ) -> Result<Collection, DecideError> {
     if is_system(&wanted.name) {
-        let detail = format!("{:?} belongs to the system and comes back in its place", wanted.name);
+        let detail =
+            format!("{:?} is a system collection and can only be restored in place", wanted.name);
         return Err(refusal("invalid_collection_name", detail).into());
     }
     if writer.overlay.catalog().get(name).is_some() {
-        let detail = format!("there is a collection called {name:?} already: choose another name");
+        let detail = format!("collection {name:?} already exists: choose another name");
         return Err(refusal("collection_exists", detail).into());
     }
     check_room(writer.overlay, writer.limits)?;
@@ -330,7 +340,11 @@ pub(super) fn end(
         |target: &RestoreTarget| writer.overlay.pending_since(target.id, 0).next().is_some();
     if job.collections.iter().any(is_pending) {
         // The owners of unique values are looked up in the state.
-        return Err(refusal("prepared_too_early", "its last step is not applied yet").into());
+        return Err(refusal(
+            "prepared_too_early",
+            "the last step of the restore has not been applied yet",
+        )
+        .into());
     }
     if !end.problems.is_empty() {
         let obstacle = |problem: &proto::RestoreProblem| RestoreObstacle {

@@ -43,10 +43,10 @@ pub(super) fn check(
         let refusal = match schema.violations(&document.fields, meter) {
             Ok(violations) if violations.is_empty() => continue,
             Ok(violations) => {
-                let which =
-                    if new { "the new schema, which is being checked," } else { "the schema" };
+                let which = if new { "the pending schema" } else { "the schema" };
                 let first = violations.first().map_or("", |violation| &violation.message);
-                let detail = format!("the document does not fit {which} of {:?}: {first}", to.name);
+                let detail =
+                    format!("the document does not match {which} of {:?}: {first}", to.name);
                 Refusal { violations, ..refusal("schema_violation", detail) }
             }
             Err(ValidationFailure::TooExpensive) => {
@@ -54,7 +54,7 @@ pub(super) fn check(
             }
             Err(ValidationFailure::Unusable(problem)) => refusal(
                 "schema_unusable",
-                format!("the schema of {:?} cannot be used: {problem}", to.name),
+                format!("the schema of {:?} is invalid: {problem}", to.name),
             ),
         };
         return Err(DecideError::from(refusal).of_document(&document.id));
@@ -170,7 +170,7 @@ fn wanted(
                 Some(schema) => schema.json.clone(),
                 None => {
                     let detail = format!(
-                        "{:?} has no schema: `validation` says what to do with one",
+                        "collection {:?} has no schema: `validation` requires one",
                         before.name
                     );
                     return Err(refusal("schema_not_found", detail));

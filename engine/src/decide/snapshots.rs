@@ -44,16 +44,15 @@ pub(super) fn create(
     writer.overlay.require_level(proto::FEATURE_LEVEL_7, "A snapshot")?;
     let (to, created) = declared(writer, &SNAPSHOTS)?;
     if writer.overlay.document(to.id, &create.name)?.is_some() {
-        let detail = format!(
-            "there is a snapshot called {:?} already: delete it, or choose another name",
-            create.name
-        );
+        let detail =
+            format!("snapshot {:?} already exists: delete it, or choose another name", create.name);
         return Err(refusal("snapshot_exists", detail).into());
     }
     let named = stored(writer.overlay)?.iter().filter(|found| found.before.is_none()).count();
     let max = writer.limits.snapshots_max;
     if named >= max {
-        let detail = format!("a cluster has at most {max} snapshots: delete one first");
+        let detail =
+            format!("the cluster has reached the limit of {max} snapshots: delete one first");
         return Err(refusal("too_many_snapshots", detail).into());
     }
     let catalog = writer.overlay.catalog();
@@ -63,7 +62,7 @@ pub(super) fn create(
     }
     for name in &create.collections {
         let found = catalog.get(name).filter(|found| is_covered(found));
-        covered.push(found.ok_or_else(|| no_collection(name, "no snapshot was made"))?);
+        covered.push(found.ok_or_else(|| no_collection(name, "no snapshot was created"))?);
     }
     add_file_collections(catalog, &mut covered);
     if let Some(restoring) = covered.iter().find(|found| found.restore().is_some()) {
@@ -94,7 +93,9 @@ fn add_file_collections<'c>(catalog: &'c Catalog, covered: &mut Vec<&'c Collecti
 
 /// The refusal of a write to a collection that a restore is writing to.
 pub(super) fn under_restore(name: &str) -> Refusal {
-    let detail = format!("{name:?} is being restored, and takes no writes until that is done");
+    let detail = format!(
+        "collection {name:?} is being restored and rejects writes until the restore has finished"
+    );
     refusal("restoring", detail)
 }
 
@@ -124,7 +125,8 @@ fn store(
         Err(DecideError::Refused(found)) if found.code == "document_too_large" => {
             let count = snapshot.collections.len();
             let detail = format!(
-                "the settings of {count} collections are too large for one snapshot: name fewer"
+                "the settings of {count} collections are too large for one snapshot: include \
+                 fewer collections"
             );
             Err(refusal("too_large", detail).into())
         }

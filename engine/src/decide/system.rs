@@ -55,7 +55,8 @@ fn check_name(name: &str) -> Result<(), Refusal> {
     if is_system(name) {
         return Ok(());
     }
-    let detail = format!("{name:?} is no system collection: the name of one begins with `_`");
+    let detail =
+        format!("{name:?} is not a system collection: system collection names start with `_`");
     Err(refusal("invalid_collection_name", detail))
 }
 

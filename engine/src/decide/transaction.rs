@@ -49,7 +49,7 @@ pub(super) fn stage(
     let (read_revision, max) = (transaction.read_revision, writer.limits.transaction_bytes_max);
     if read_revision >= writer.stamp.revision {
         let detail = format!(
-            "read_revision is {read_revision}, and the cluster is at {}",
+            "read_revision {read_revision} is ahead of the cluster's current revision {}",
             writer.stamp.revision - 1
         );
         return Err(refusal("revision_ahead", detail).into());
@@ -67,7 +67,8 @@ pub(super) fn stage(
         bytes += operated.document.as_ref().map_or(0, |document| document.body.len());
         if bytes > max || writer.overlay.staged_bytes() > 2 * max {
             let detail = format!(
-                "the documents that it reads and writes take more than {max} bytes: split it"
+                "the documents that the transaction reads and writes exceed {max} bytes: split \
+                 the transaction"
             );
             return Err(DecideError::from(refusal("too_large", detail)).with_index(index));
         }
@@ -148,9 +149,11 @@ fn operate(
             return Ok(Operated { collection_id: to.id, document, created: false });
         }
         None => {
-            return Err(
-                refusal("unknown_operation", "this version does not know the operation").into()
-            );
+            return Err(refusal(
+                "unknown_operation",
+                "this server version does not support the operation",
+            )
+            .into());
         }
     };
     Ok(Operated {
@@ -199,7 +202,8 @@ fn check_unchanged(
     // A system collection that this command creates has no past.
     if created > read_revision && created != writer.stamp.revision {
         let detail = format!(
-            "the collection {:?} was made at revision {created}, after {read_revision}: read again",
+            "collection {:?} was created at revision {created}, after read_revision \
+             {read_revision}: read again, then retry",
             to.name
         );
         return Err(refusal("conflict", detail).into());
@@ -215,7 +219,7 @@ fn check_unchanged(
         return Ok(());
     }
     let detail =
-        format!("the document {id:?} of {:?} has changed since revision {read_revision}", to.name);
+        format!("document {id:?} in {:?} has changed since revision {read_revision}", to.name);
     Err(refusal("conflict", detail).into())
 }
 
@@ -229,7 +233,8 @@ fn was_there(
     let snapshot = writer.overlay.snapshot();
     let watermark = state::watermark(&*snapshot, collection)?;
     if revision < watermark {
-        let detail = format!("revisions before {watermark} are no longer kept: read again");
+        let detail =
+            format!("revisions before {watermark} have been compacted: read again, then retry");
         return Err(refusal("compacted", detail).into());
     }
     let (from, to) =

@@ -67,7 +67,7 @@ pub(super) fn collect_garbage(
 /// The record of a key and its size.
 fn remembered(overlay: &Overlay, digest: &[u8]) -> Result<Option<(IdempotencyRecord, u64)>, Error> {
     let Some(bytes) = overlay.get_meta(&keys::idempotency(digest))? else { return Ok(None) };
-    let record =
-        IdempotencyRecord::decode(&*bytes).map_err(|e| Error::malformed("a remembered key", e))?;
+    let record = IdempotencyRecord::decode(&*bytes)
+        .map_err(|e| Error::malformed("an idempotency record", e))?;
     Ok(Some((record, bytes.len() as u64)))
 }

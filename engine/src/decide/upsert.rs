@@ -58,7 +58,8 @@ fn check_bytes(writer: &OverlayWriter<'_>) -> Result<(), DecideError> {
         return Ok(());
     }
     let detail = format!(
-        "the documents and those that they replace take more than {max} bytes: send fewer at once"
+        "the documents and those that they replace exceed {max} bytes: send fewer documents per \
+         request"
     );
     Err(refusal("too_large", detail).into())
 }

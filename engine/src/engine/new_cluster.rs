@@ -39,7 +39,7 @@ impl Engine {
     /// When it cannot be made, or holds a state already.
     pub fn folder_for_files(dir: &Path) -> Result<PathBuf, Error> {
         if dir.exists() {
-            return Err(Error::Inconsistent(format!("{} exists already", dir.display())));
+            return Err(Error::Inconsistent(format!("{} already exists", dir.display())));
         }
         StateDir::open(dir)?.current()
     }
@@ -86,7 +86,7 @@ impl Engine {
         meta.revision += REVISIONS_SKIPPED;
         if meta.revision >= REVISION_MAX {
             return Err(Error::Inconsistent(format!(
-                "revision {} is the last one",
+                "revision {} is the maximum revision",
                 current.meta.revision
             )));
         }

@@ -56,7 +56,7 @@ impl StateLoader {
         let known =
             u8::try_from(family).ok().filter(|known| usize::from(*known) < SPEC.families.len());
         let family = known.ok_or_else(|| {
-            Error::UnknownOperation(format!("pairs of the unknown family {family}"))
+            Error::UnknownOperation(format!("key-value pairs of unknown column family {family}"))
         })?;
         Ok(self.0.load(Cf(family), pairs)?)
     }

@@ -180,10 +180,11 @@ pub enum FieldTest {
 
 fn too_slow_reason(has_pattern: bool, tests: usize) -> Option<String> {
     if has_pattern {
-        return Some("none of $regex, $text, $near and $within".to_owned());
+        return Some("cannot use $regex, $text, $near or $within".to_owned());
     }
-    (tests > DECIDED_TESTS_MAX)
-        .then(|| format!("at most {DECIDED_TESTS_MAX} tests and listed values, not {tests}"))
+    (tests > DECIDED_TESTS_MAX).then(|| {
+        format!("can have at most {DECIDED_TESTS_MAX} comparisons and list values, but has {tests}")
+    })
 }
 
 impl FieldTest {

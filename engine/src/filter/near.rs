@@ -29,10 +29,11 @@ pub struct NearVector {
     pub(crate) is_exact: bool,
 }
 
-const NEAR_SHAPE: &str = "$near takes {\"place\":[longitude,latitude],\"max_distance\":metres}, or {\"vector\":[…],\"max_distance\":0.5}; \
-    a vector may also have \"distance\" (cosine, product or euclidean) and \"exact\"";
-const WITHIN_SHAPE: &str = "$within takes {\"box\":[west,south,east,north]} in degrees, {\"circle\":{\"place\":[longitude,latitude],\
-    \"distance\":metres}}, or a Polygon of GeoJSON";
+const NEAR_SHAPE: &str = "$near expects {\"place\":[longitude,latitude],\"max_distance\":metres} or \
+     {\"vector\":[…],\"max_distance\":0.5}; a vector search also accepts \"distance\" (cosine, \
+     product or euclidean) and \"exact\"";
+const WITHIN_SHAPE: &str = "$within expects {\"box\":[west,south,east,north]} in degrees, \
+     {\"circle\":{\"place\":[longitude,latitude],\"distance\":metres}}, or a GeoJSON Polygon";
 
 impl NearTest {
     /// Reads what stands behind `$near`.
@@ -62,13 +63,15 @@ impl NearTest {
                 let metres = distance_max.unwrap_or(DISTANCE_MAX).min(DISTANCE_MAX);
                 match metres >= 0.0 {
                     true => Ok(Self::Place(place, metres)),
-                    false => Err("a distance is not below 0".to_owned()),
+                    false => Err("a distance must not be negative".to_owned()),
                 }
             }
             (None, Some(numbers)) if numbers.len() <= DIMENSIONS_MAX => {
                 Ok(Self::Vector(NearVector { numbers, distance, distance_max, is_exact }))
             }
-            (None, Some(_)) => Err(format!("a vector has at most {DIMENSIONS_MAX} numbers")),
+            (None, Some(_)) => {
+                Err(format!("a vector can have at most {DIMENSIONS_MAX} dimensions"))
+            }
             _ => Err(NEAR_SHAPE.to_owned()),
         }
     }
@@ -155,7 +158,7 @@ pub(super) fn read_area(value: &Value) -> Result<PlaceArea, String> {
         let (from, to) = (corner(west, south)?, corner(east, north)?);
         return match from.latitude() <= to.latitude() {
             true => Ok(PlaceArea::Box(from, to)),
-            false => Err("the south of a box lies below its north".to_owned()),
+            false => Err("the south edge of a box must not be above its north edge".to_owned()),
         };
     }
     if let Some(circle) = value.get("circle") {
@@ -171,12 +174,12 @@ pub(super) fn read_area(value: &Value) -> Result<PlaceArea, String> {
         let ring = points.iter().map(place).collect::<Result<Vec<Place>, String>>()?;
         match ring.len() >= 3 {
             true => Ok(ring),
-            false => Err("a ring of a polygon has at least three places".to_owned()),
+            false => Err("a polygon ring must have at least three points".to_owned()),
         }
     };
     if rings.iter().filter_map(Value::as_array).map(<[Value]>::len).sum::<usize>() > AREA_POINTS_MAX
     {
-        return Err(format!("a polygon has at most {AREA_POINTS_MAX} places"));
+        return Err(format!("a polygon can have at most {AREA_POINTS_MAX} points"));
     }
     let rings = rings.iter().map(ring).collect::<Result<Vec<_>, String>>()?;
     if rings.is_empty() { Err(WITHIN_SHAPE.to_owned()) } else { Ok(PlaceArea::Polygon(rings)) }
@@ -212,13 +215,14 @@ fn place_to_value(place: Place) -> Value {
 }
 
 fn no_vector(value: &Value) -> String {
-    format!("the vector of $near is an array of numbers: {}", vector_mistake(value))
+    format!("the $near vector must be an array of numbers: {}", vector_mistake(value))
 }
 
 fn no_place(value: &Value) -> String {
     let shown: String = value.to_string().chars().take(64).collect();
     format!(
-        "{shown} is no place: write [longitude, latitude], from -180 to 180 and from -90 to 90 degrees"
+        "invalid geo point {shown}: expected [longitude, latitude], from -180 to 180 and from -90 \
+         to 90 degrees"
     )
 }
 
@@ -251,11 +255,11 @@ mod tests {
             assert_eq!(Filter::parse(&parsed.to_value()).unwrap(), parsed, "{filter}");
         }
         for (filter, part) in [
-            (r#"{"at":{"$near":{"place":[10,200]}}}"#, "no place"),
-            (r#"{"at":{"$near":{"place":[1,2],"vector":[1]}}}"#, "$near takes"),
-            (r#"{"v":{"$near":{"vector":[1,null]}}}"#, "its item [1] is null"),
+            (r#"{"at":{"$near":{"place":[10,200]}}}"#, "invalid geo point"),
+            (r#"{"at":{"$near":{"place":[1,2],"vector":[1]}}}"#, "$near expects"),
+            (r#"{"v":{"$near":{"vector":[1,null]}}}"#, "its element [1] is null"),
             (r#"{"at":{"$within":{"box":[10,61,11,60]}}}"#, "south"),
-            (r#"{"at":{"$within":{"type":"Polygon","coordinates":[[[0,0]]]}}}"#, "three places"),
+            (r#"{"at":{"$within":{"type":"Polygon","coordinates":[[[0,0]]]}}}"#, "three points"),
         ] {
             let error = Filter::parse(&value(filter)).unwrap_err().to_string();
             assert!(error.contains(part), "{error}");

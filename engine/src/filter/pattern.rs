@@ -81,7 +81,10 @@ impl FilterRegex {
             let text = error.to_string();
             text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
         })?;
-        let too_large = || "it is too large: repeat less, or use fewer classes".to_owned();
+        let too_large = || {
+            "the compiled pattern is too large: use fewer repetitions or character classes"
+                .to_owned()
+        };
         let config = thompson::Config::new()
             .nfa_size_limit(Some(COMPILED_BYTES_MAX))
             .which_captures(WhichCaptures::None);

@@ -428,7 +428,7 @@ fn regex_operator_matches_patterns() {
     check(r#"{"a":{"$regex":""}}"#, &[r#"{"a":""}"#, r#"{"a":"x"}"#], &["{}", r#"{"a":5}"#]);
 
     let error = refused(r#"{"a":{"$regex":"a(b"}}"#, "invalid_filter", "/a/$regex");
-    assert_eq!(error.message, "the pattern cannot be used: unclosed group");
+    assert_eq!(error.message, "invalid regular expression: unclosed group");
     refused(r#"{"a":{"$regex":"(a)\\1"}}"#, "invalid_filter", "/a/$regex");
     refused(r#"{"a":{"$regex":7}}"#, "invalid_filter", "/a/$regex");
     let error = refused(r#"{"a":{"$regex":"a","$options":"i"}}"#, "invalid_filter", "/a/$options");
@@ -492,7 +492,7 @@ fn unknown_operators_are_named() {
 #[test]
 fn every_operator_that_an_error_lists_is_read() {
     let message = refused(r#"{"$foo":1}"#, "unknown_operator", "/$foo").message;
-    let listed = message.rsplit_once("there are ").unwrap().1.split(' ');
+    let listed = message.rsplit_once("expected one of ").unwrap().1.split(' ');
     let operands = [
         "1",
         "[1]",

@@ -41,8 +41,9 @@ pub struct TextCondition {
 impl TextTest {
     /// Reads what stands behind `$text`: a search, or an object with it.
     pub(super) fn parse(value: &Value) -> Result<Self, String> {
-        const SHAPE: &str = "$text takes a search such as \"raft -paxos\", or {\"search\":\"raft\",\
-            \"syntax\":\"web\",\"language\":\"english\",\"forgiving\":true}; a syntax is web, plain, phrase or expression";
+        const SHAPE: &str = "$text expects a search query such as \"raft -paxos\", or \
+             {\"search\":\"raft\",\"syntax\":\"web\",\"language\":\"english\",\"forgiving\":true}; \
+             the syntax must be web, plain, phrase or expression";
         let (mut text, mut syntax, mut language) = (None, SearchSyntax::Web, None);
         let mut is_forgiving = false;
         match value {
@@ -116,7 +117,7 @@ pub(crate) fn read_language(name: &str) -> Result<TextLanguage, String> {
     TextLanguage::from_name(name).ok_or_else(|| {
         let known = TextLanguage::ALL.map(TextLanguage::name).join(", ");
         let name: String = name.chars().take(32).collect();
-        format!("there are no rules for texts in `{name}`; there are some for {known}")
+        format!("unsupported text search language `{name}`; expected one of {known}")
     })
 }
 

@@ -86,26 +86,25 @@ type FieldValues = (Vec<Vec<u8>>, Option<Vec<u8>>);
 /// Why a document cannot be indexed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum IndexingError {
-    #[error("the document would have more than {INDEX_ENTRIES_MAX} entries in the index {0:?}")]
+    #[error("the document would have more than {INDEX_ENTRIES_MAX} entries in index {0:?}")]
     TooMany(String),
     #[error(
-        "the document has more than {TEXT_WORDS_MAX} different words in the text index {0:?}: store it in parts"
+        "the document has more than {TEXT_WORDS_MAX} distinct words in text index {0:?}: split it \
+         into smaller documents"
     )]
     TooManyWords(String),
-    #[error(
-        "`{path}` of the document is no vector of {dimensions} numbers, as the index {name:?} has them: {found}"
-    )]
+    #[error("field `{path}` must be a vector of {dimensions} numbers for index {name:?}: {found}")]
     NoVector { name: String, path: String, dimensions: usize, found: String },
     #[error(
-        "`{path}` of the document is no place for the index {name:?}: a place is [longitude, latitude] in degrees, {{\"lat\":59.91,\"lng\":10.75}}, or a Point of GeoJSON"
+        "field `{path}` is not a valid geo point for index {name:?}: expected [longitude, \
+         latitude] in degrees, {{\"lat\":59.91,\"lng\":10.75}}, or a GeoJSON Point"
     )]
     NoPlace { name: String, path: String },
-    #[error(
-        "the document's values in the index {0:?} take more than {INDEX_ENTRY_BYTES_MAX} bytes"
-    )]
+    #[error("the document's values for index {0:?} exceed {INDEX_ENTRY_BYTES_MAX} bytes")]
     TooLarge(String),
     #[error(
-        "the unique index {0:?} cannot compare what the document has: an object, an array in an array, or an array of nulls of more than {INDEX_ENTRY_BYTES_MAX} bytes"
+        "unique index {0:?} cannot index an object, a nested array, or an array of nulls larger \
+         than {INDEX_ENTRY_BYTES_MAX} bytes"
     )]
     NotComparable(String),
 }

@@ -19,7 +19,7 @@ impl PlaceField {
 
     pub(super) fn compile(definition: &proto::PlaceIndex) -> Result<Self, Error> {
         let path = FieldPath::parse(&definition.path);
-        Ok(Self { path: path.map_err(|error| Error::malformed("a place index", error))? })
+        Ok(Self { path: path.map_err(|error| Error::malformed("a geospatial index", error))? })
     }
 
     /// The entries of a document; none if the field is missing or null.

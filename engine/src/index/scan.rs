@@ -71,7 +71,7 @@ impl IndexScan {
         revision: u64,
     ) -> Result<Self, &'static str> {
         if index.search.is_some() {
-            return Err("it is for searches");
+            return Err("the index supports only searches");
         }
         Self::check_served(index, filter, revision)?;
         let mut scan = Self::bounded(index, filter, roles);
@@ -87,16 +87,18 @@ impl IndexScan {
     ) -> Result<(), &'static str> {
         if !index.serves(revision) {
             return Err(match index.definition.state() {
-                _ if index.definition.lacks_entries => "it lacks entries, and is being made again",
-                IndexState::Building => "it is being built",
-                IndexState::Failed => "it failed: a document stands against it",
-                IndexState::Ready => "it was not ready at this revision",
+                _ if index.definition.lacks_entries => {
+                    "the index is missing entries and is being rebuilt"
+                }
+                IndexState::Building => "the index is being built",
+                IndexState::Failed => "the index build failed: a document violates the index",
+                IndexState::Ready => "the index was not ready at this revision",
             });
         }
         if let Some(needed) = &index.filter
             && !filter.is_some_and(|filter| implies(filter, needed))
         {
-            return Err("it is partial, and the filter does not ask for its conditions");
+            return Err("the index is partial, and the filter does not imply its conditions");
         }
         Ok(())
     }
@@ -112,8 +114,10 @@ impl IndexScan {
         match (&index.search, filter) {
             (Some(SearchIndex::Text(text)), Some(filter)) => Self::of_words(index, text, filter),
             (Some(SearchIndex::Place(place)), Some(filter)) => Self::of_areas(index, place, filter),
-            (Some(SearchIndex::Vector(_)), _) => Err("it is for orders by `_distance`"),
-            _ => Err("there is no filter"),
+            (Some(SearchIndex::Vector(_)), _) => {
+                Err("the index supports only ordering by `_distance`")
+            }
+            _ => Err("the query has no filter"),
         }
     }
 
@@ -136,14 +140,18 @@ impl IndexScan {
             let condition =
                 FilterCondition::Field { path: place.path.clone(), tests: vec![test.clone()] };
             let bound = SearchBound {
-                text: format!("places in about the area of `{}`", place.path),
+                text: format!("points in or near the requested area of `{}`", place.path),
                 filter: Filter { conditions: vec![condition] },
             };
             Self::searching(index, entries_of_area(&area), bound)
         };
         let scans: Vec<Self> =
             tests.into_iter().filter_map(|test| Some((test, area(&test)?))).map(scan).collect();
-        if scans.is_empty() { Err("the filter asks for no area of its field") } else { Ok(scans) }
+        if scans.is_empty() {
+            Err("the filter has no area condition on the indexed field")
+        } else {
+            Ok(scans)
+        }
     }
 
     /// A scan of some ranges in an index for searches.
@@ -195,7 +203,7 @@ impl IndexScan {
             }
         }
         match scans.is_empty() {
-            true => Err("the filter asks for no word that documents must have"),
+            true => Err("the filter has no required search term"),
             false => Ok(scans),
         }
     }

@@ -27,7 +27,7 @@ impl TextFields {
     pub(crate) fn compile(definition: &proto::TextIndex) -> Result<Self, Error> {
         if definition.analysis_version != ANALYSIS_VERSION {
             let version = definition.analysis_version;
-            return Err(Error::UnknownOperation(format!("version {version} of text indexes")));
+            return Err(Error::UnknownOperation(format!("text index version {version}")));
         }
         let analysis = Arc::new(analysis(definition)?);
         let field = |field: &proto::TextField| {
@@ -111,7 +111,7 @@ impl TextFields {
 pub(crate) fn analysis(definition: &proto::TextIndex) -> Result<TextAnalysis, Error> {
     let language = TextLanguage::from_name(&definition.language);
     let language = language.ok_or_else(|| {
-        Error::UnknownOperation(format!("texts in the language {:?}", definition.language))
+        Error::UnknownOperation(format!("text search language {:?}", definition.language))
     })?;
     Ok(TextAnalysis::with_stop_words(language, definition.stop_words.iter().cloned()))
 }

@@ -26,10 +26,10 @@ impl VectorField {
             .map_err(|error| Error::malformed("a vector index", error))?;
         let dimensions = definition.dimensions as usize;
         let distance = VectorDistance::from_name(&definition.distance).ok_or_else(|| {
-            Error::UnknownOperation(format!("the distance {:?}", definition.distance))
+            Error::UnknownOperation(format!("distance metric {:?}", definition.distance))
         })?;
         let centers = VectorCenters::from_bytes(dimensions, &definition.centers)
-            .ok_or_else(|| Error::malformed("a vector index", "its centres are damaged"))?;
+            .ok_or_else(|| Error::malformed("a vector index", "corrupt centroids"))?;
         Ok(Self { path, dimensions, distance, centers })
     }
 
@@ -53,7 +53,7 @@ impl VectorField {
                     key.extend(PackedVector::pack(&vector));
                     entries.insert(key, EntryRole::Member);
                 }
-                (Some(vector), _) => wrong = Some(format!("it has {}", vector.len())),
+                (Some(vector), _) => wrong = Some(format!("its length is {}", vector.len())),
                 _ => wrong = Some(vector_mistake(value)),
             }
             wrong.is_some()
@@ -96,7 +96,7 @@ pub(crate) fn read_vector(value: &Value) -> Option<Vec<f32>> {
 pub(crate) fn vector_mistake(value: &Value) -> String {
     let Value::Array(items) = value else { return format!("it is {}", value.kind().name()) };
     match items.iter().enumerate().find(|(_, item)| number(item).is_none()) {
-        Some((at, item)) => format!("its item [{at}] is {}", item.kind().name()),
+        Some((at, item)) => format!("its element [{at}] is {}", item.kind().name()),
         None if items.is_empty() => "it is empty".to_owned(),
         None => "its numbers are too large".to_owned(),
     }
@@ -129,10 +129,10 @@ mod tests {
         assert_eq!(count(r#"{"v":"[1, 0.5]"}"#), Ok(1));
         assert_eq!(count(r#"{"v":null}"#), Ok(0));
         for (text, part) in [
-            (r#"{"v":[1]}"#, "it has 1"),
+            (r#"{"v":[1]}"#, "its length is 1"),
             (r#"{"v":7}"#, "it is number"),
             (r#"{"v":[1e30,1]}"#, "its numbers are too large"),
-            (r#"{"v":[1,"2"]}"#, "its item [1] is string"),
+            (r#"{"v":[1,"2"]}"#, "its element [1] is string"),
             (r#"{"v":[]}"#, "it is empty"),
         ] {
             let error = count(text).unwrap_err().to_string();

@@ -245,7 +245,8 @@ impl<'j> JsonParser<'j> {
         if self.open.len() < self.depth_max {
             return Ok(());
         }
-        let message = format!("arrays and objects lie more than {} deep", self.depth_max);
+        let message =
+            format!("arrays and objects are nested more than {} levels deep", self.depth_max);
         Err(Error::new(
             JsonErrorKind::NestingTooDeep,
             self.bytes,
@@ -262,7 +263,7 @@ impl<'j> JsonParser<'j> {
         let text = self.jiter.slice_to_current(start);
         let text = std::str::from_utf8(text).expect("a number is made of ASCII");
         number(text).ok_or_else(|| {
-            let message = "a number that a 64-bit integer or float cannot hold";
+            let message = "number out of range for a 64-bit integer or float";
             Error::new(JsonErrorKind::NumberOutOfRange, self.bytes, start, message)
         })
     }
@@ -275,7 +276,7 @@ impl<'j> JsonParser<'j> {
             JsonErrorKind::DuplicateKey,
             self.bytes,
             from + blanks,
-            format!("the key {shown:?} comes twice"),
+            format!("duplicate key {shown:?}"),
         )
     }
 
@@ -291,7 +292,7 @@ impl<'j> JsonParser<'j> {
                 JsonErrorKind::InvalidUtf8,
                 self.bytes,
                 utf8.valid_up_to(),
-                "bytes that are not UTF-8",
+                "invalid UTF-8",
             );
         }
         let kind = match &error.error_type {

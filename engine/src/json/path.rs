@@ -38,16 +38,16 @@ pub struct PathSegment {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
     /// Nothing between two dots, or nothing at all.
-    #[error("a path has no empty segments")]
+    #[error("a path must not have empty segments")]
     EmptySegment,
     /// No field can be called so.
-    #[error("a segment of a path does not begin with `$`")]
+    #[error("a path segment must not start with `$`")]
     Dollar,
     /// More than [`PATH_SEGMENTS_MAX`].
-    #[error("a path has at most {PATH_SEGMENTS_MAX} segments")]
+    #[error("a path can have at most {PATH_SEGMENTS_MAX} segments")]
     TooManySegments,
     /// More than [`PATH_BYTES_MAX`].
-    #[error("a path has at most {PATH_BYTES_MAX} bytes")]
+    #[error("a path can be at most {PATH_BYTES_MAX} bytes")]
     TooLong,
 }
 

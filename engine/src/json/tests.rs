@@ -254,7 +254,7 @@ fn json_parser_refuses_duplicate_keys() {
 fn json_parser_reports_line_and_column() {
     let error = parse(b"{\n  \"a\": 1,\n  \"a\": 2\n}", &Limits::default()).unwrap_err();
     assert_eq!((error.line, error.column, error.offset), (3, 3, 14));
-    assert_eq!(error.to_string(), "the key \"a\" comes twice at line 3, column 3");
+    assert_eq!(error.to_string(), "duplicate key \"a\" at line 3, column 3");
 }
 
 #[test]

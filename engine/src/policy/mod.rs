@@ -50,7 +50,7 @@ pub const AUTHENTICATED: &str = "authenticated";
 /// Policies of a collection at most.
 pub const POLICIES_MAX: usize = 64;
 /// What [`has_nested_lists`] finds, as a refusal of it begins.
-pub const NESTED_LISTS: &str = "A list of another collection within one";
+pub const NESTED_LISTS: &str = "A nested `$from` lookup";
 
 /// The system collections whose policies an operator may set, for the services that ask them.
 pub const SYSTEM_COLLECTIONS: [&str; 2] = ["_objects", "_messages"];
@@ -163,7 +163,7 @@ impl fmt::Display for PolicyFailure {
         match self {
             Self::Variable(name) => write!(f, "`{name}` has no value for this caller"),
             Self::Unusable(reason) => {
-                write!(f, "with the caller's values it is no filter: {reason}")
+                write!(f, "the filter is invalid with this caller's values: {reason}")
             }
         }
     }
@@ -397,7 +397,8 @@ pub(crate) fn check_values(of: &MembershipQuery, values: &[Value]) -> Result<(),
         return Ok(());
     }
     Err(format!(
-        "a policy lists `{}` of {:?}, and more than {FILTER_LIST_LEN_MAX} values match for this caller",
+        "a policy looks up `{}` in {:?}, and more than {FILTER_LIST_LEN_MAX} values match for \
+         this caller",
         of.field, of.collection
     ))
 }

@@ -90,27 +90,27 @@ impl fmt::Display for TrialVerdict {
         match self.outcome {
             TrialOutcome::Allowed => {
                 return match deciding.first() {
-                    Some(finding) => write!(f, "{:?} allows it", finding.policy),
+                    Some(finding) => write!(f, "allowed by policy {:?}", finding.policy),
                     None => f.write_str("policies do not apply to this caller"),
                 };
             }
             TrialOutcome::Closed => {
-                return f.write_str("no policy opens the operation to this caller");
+                return f.write_str("no policy allows this operation for this caller");
             }
             TrialOutcome::Hidden if deciding.is_empty() => {
-                return f.write_str("no policy lets this caller read documents");
+                return f.write_str("no policy allows this caller to read documents");
             }
             TrialOutcome::Hidden => f.write_str("the caller cannot read the document: ")?,
             TrialOutcome::Refused if self.side == PolicySide::After => {
-                f.write_str("the document may not be written like this: ")?
+                f.write_str("the new document violates a policy: ")?
             }
-            TrialOutcome::Refused => f.write_str("the document may not be changed: ")?,
+            TrialOutcome::Refused => f.write_str("the caller cannot modify the document: ")?,
         }
         for (at, finding) in deciding.iter().enumerate() {
             let comma = if at == 0 { "" } else { "; " };
             match (&finding.clause, &finding.unmet) {
                 (_, Some(unmet)) => write!(f, "{comma}{:?}: {unmet}", finding.policy)?,
-                (Some(clause), None) => write!(f, "{comma}{:?} wants {clause}", finding.policy)?,
+                (Some(clause), None) => write!(f, "{comma}{:?} requires {clause}", finding.policy)?,
                 (None, None) => write!(f, "{comma}{:?}", finding.policy)?,
             }
         }
@@ -202,7 +202,7 @@ pub fn principal_from_claims(claims: &Value) -> Result<Principal, String> {
         Value::Object(claims) => claims,
         _ => {
             return Err(
-                r#"a caller is `"anon"`, or claims such as `{"sub":"ann","role":"editor"}`"#
+                r#"the caller must be `"anon"` or an object of claims, such as `{"sub":"ann","role":"editor"}`"#
                     .to_owned(),
             );
         }
@@ -221,10 +221,17 @@ pub fn principal_from_claims(claims: &Value) -> Result<Principal, String> {
     let mut session = vec![("aal".to_owned(), Value::from("aal1"))];
     for (name, value) in claims {
         known_variable(&format!("$auth.claims.{name}")).map_err(|_| {
-            format!("{name:?} is no claim; there are sub, role, email, aal, app_metadata, user_metadata and others")
+            format!(
+                "unknown claim {name:?}; valid claims include sub, role, email, aal, app_metadata \
+                 and user_metadata"
+            )
         })?;
-        let text =
-            || value.as_str().map(str::to_owned).ok_or_else(|| format!("{name:?} is a string"));
+        let text = || {
+            value
+                .as_str()
+                .map(str::to_owned)
+                .ok_or_else(|| format!("claim {name:?} must be a string"))
+        };
         match name.as_str() {
             "sub" => user.id = text()?,
             "role" => user.role = text()?,
@@ -237,7 +244,7 @@ pub fn principal_from_claims(claims: &Value) -> Result<Principal, String> {
         }
     }
     if user.id.is_empty() {
-        return Err("a user has an id, in `sub`".to_owned());
+        return Err("the `sub` claim (the user ID) is required".to_owned());
     }
     user.operator = (user.role == ADMIN).then_some(OperatorRole::Owner);
     user.user = Value::Object(account).to_bytes().into();
@@ -288,20 +295,20 @@ mod tests {
         use TrialOutcome::{Allowed, Closed, Hidden, Refused};
         let (ann, bob) = (r#"{"sub":"ann"}"#, r#"{"sub":"bob"}"#);
         let (mine, shared) = (r#"{"owner":"ann"}"#, r#"{"open":true,"team":"red"}"#);
-        let hidden = r#"the caller cannot read the document: "own" wants {"owner":{"$eq":"bob"}}; "open" wants {"open":{"$eq":true}}"#;
-        let wrong =
-            r#"the document may not be written like this: "own" wants {"owner":{"$eq":"bob"}}"#;
-        let untitled = format!(r#"{wrong}; "team" wants {{"title":{{"$exists":true}}}}"#);
-        let locked = r#"the document may not be changed: "unlocked" wants {"locked":{"$ne":true}}"#;
-        let closed = "no policy opens the operation to this caller";
+        let hidden = r#"the caller cannot read the document: "own" requires {"owner":{"$eq":"bob"}}; "open" requires {"open":{"$eq":true}}"#;
+        let wrong = r#"the new document violates a policy: "own" requires {"owner":{"$eq":"bob"}}"#;
+        let untitled = format!(r#"{wrong}; "team" requires {{"title":{{"$exists":true}}}}"#);
+        let locked =
+            r#"the caller cannot modify the document: "unlocked" requires {"locked":{"$ne":true}}"#;
+        let closed = "no policy allows this operation for this caller";
         for (who, operation, before, after, outcome, reason) in [
-            (ann, Select, mine, "null", Allowed, r#""own" allows it"#),
+            (ann, Select, mine, "null", Allowed, r#"allowed by policy "own""#),
             (bob, Select, mine, "null", Hidden, hidden),
             ("null", Insert, "null", mine, Closed, closed),
-            (ann, Insert, "null", mine, Allowed, r#""own" allows it"#),
+            (ann, Insert, "null", mine, Allowed, r#"allowed by policy "own""#),
             (bob, Insert, "null", mine, Refused, wrong),
             (bob, Update, mine, mine, Hidden, hidden),
-            (bob, Update, shared, r#"{"title":"x"}"#, Allowed, r#""team" allows it"#),
+            (bob, Update, shared, r#"{"title":"x"}"#, Allowed, r#"allowed by policy "team""#),
             (bob, Update, shared, "{}", Refused, &*untitled),
             (ann, Delete, r#"{"owner":"ann","locked":true}"#, "null", Refused, locked),
             (

@@ -121,12 +121,14 @@ pub(crate) fn check_variable_name(name: &str) -> Result<(), String> {
     let shown: String = name.chars().take(64).collect();
     Err(match shown.strip_prefix("$auth.claims.") {
         Some(claim) => format!(
-            "`{shown}` is not a claim: there are {}. Fields that admins write are `$auth.claims.app_metadata.{claim}`",
+            "unknown claim `{shown}`; expected one of {}. For fields set by admins, use \
+             `$auth.claims.app_metadata.{claim}`",
             CLAIMS.join(", ")
         ),
         None => format!(
-            "`{shown}` is not a variable: there are $auth.uid, $auth.role, $auth.email, $auth.aal, $now, and claims such \
-             as $auth.claims.app_metadata.team. Write `$$` for a text that begins with `$`"
+            "unknown variable `{shown}`; expected $auth.uid, $auth.role, $auth.email, $auth.aal, \
+             $now, or a claim such as $auth.claims.app_metadata.team. Use `$$` for a string that \
+             starts with `$`"
         ),
     })
 }

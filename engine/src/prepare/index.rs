@@ -25,19 +25,17 @@ const TTL_SECONDS_MAX: u64 = 100 * 366 * 86_400;
 /// When the body is not acceptable.
 pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
     let Value::Object(members) = body(bytes, limits)? else {
-        return Err(invalid("", "an index is a JSON object"));
+        return Err(invalid("", "an index definition must be a JSON object"));
     };
     let mut index = proto::Index::default();
     for (name, value) in members {
         let path = format!("/{}", super::escape(&name));
         match name.as_str() {
             "name" => {
-                let text = value.as_str().ok_or_else(|| invalid(&path, "`name` is a string"))?;
+                let text =
+                    value.as_str().ok_or_else(|| invalid(&path, "`name` must be a string"))?;
                 check_collection_name(text).map_err(|error| {
-                    invalid(
-                        "/name",
-                        error.message.replace("a collection's name", "an index's name"),
-                    )
+                    invalid("/name", error.message.replace("a collection name", "an index name"))
                 })?;
                 index.name = text.to_owned();
             }
@@ -51,7 +49,7 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
             "unique" => {
                 index.unique = match value {
                     Value::Bool(unique) => unique,
-                    _ => return Err(invalid(&path, "`unique` is true or false")),
+                    _ => return Err(invalid(&path, "`unique` must be true or false")),
                 };
             }
             "ttl_seconds" if value.is_null() => {}
@@ -60,7 +58,9 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
                 let problem = || {
                     invalid(
                         &path,
-                        format!("`ttl_seconds` is a number of seconds up to {TTL_SECONDS_MAX}"),
+                        format!(
+                            "`ttl_seconds` must be a number of seconds up to {TTL_SECONDS_MAX}"
+                        ),
                     )
                 };
                 index.ttl_seconds = Some(seconds.ok_or_else(problem)?);
@@ -76,12 +76,13 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
                     )
                 })?;
                 if filter.has_search() {
-                    return Err(invalid(&path, "the filter of an index has no searches"));
+                    return Err(invalid(&path, "an index filter cannot contain search operators"));
                 }
                 index.filter = value.to_bytes().into();
             }
             _ => {
-                let message = "an index has `name`, one of `fields`, `text`, `place` and `vector`, and may have `unique`, `filter` and `ttl_seconds`";
+                let message = "unknown field: an index requires `name` and one of `fields`, `text`, `place` \
+                     or `vector`, and accepts `unique`, `filter` and `ttl_seconds`";
                 return Err(Error::new(
                     InputErrorKind::Malformed,
                     "unknown_parameter",
@@ -97,17 +98,19 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
         return Ok(index);
     }
     if index.fields.is_empty() {
-        return Err(invalid("/fields", "an index has at least one field"));
+        return Err(invalid("/fields", "an index must have at least one field"));
     }
     if index.fields[0].path == "id" {
-        let problem = "documents are found and sorted by `id`, either way, without an index: begin with another field";
+        let problem =
+            "lookups and sorting by `id` need no index: start the index with another field";
         return Err(invalid("/fields/0", problem));
     }
     check_name(&index)?;
     if index.ttl_seconds.is_some() && index.fields.len() > 1 {
         return Err(invalid(
             "/fields",
-            "an index with `ttl_seconds` has one field, which holds the time to count from",
+            "an index with `ttl_seconds` must have exactly one field, the timestamp that the TTL \
+             counts from",
         ));
     }
     Ok(index)
@@ -115,22 +118,28 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
 
 fn check_name(index: &proto::Index) -> Result<(), Error> {
     match index.name.is_empty() {
-        true => Err(invalid("/name", "`name` is missing")),
+        true => Err(invalid("/name", "`name` is required")),
         false => Ok(()),
     }
 }
 
 fn fields(value: &Value) -> Result<Vec<proto::IndexField>, Error> {
-    let items = value.as_array().ok_or_else(|| invalid("/fields", "`fields` is an array"))?;
+    let items = value.as_array().ok_or_else(|| invalid("/fields", "`fields` must be an array"))?;
     if items.len() > INDEX_FIELDS_MAX {
-        return Err(invalid("/fields", format!("an index has at most {INDEX_FIELDS_MAX} fields")));
+        return Err(invalid(
+            "/fields",
+            format!("an index can have at most {INDEX_FIELDS_MAX} fields"),
+        ));
     }
     let mut fields: Vec<proto::IndexField> = Vec::new();
     for (at, item) in items.iter().enumerate() {
         let field = field(item)
             .map_err(|error| Error { path: format!("/fields/{at}{}", error.path), ..error })?;
         if fields.iter().any(|other| other.path == field.path) {
-            return Err(invalid(format!("/fields/{at}"), format!("`{}` comes twice", field.path)));
+            return Err(invalid(
+                format!("/fields/{at}"),
+                format!("duplicate field `{}`", field.path),
+            ));
         }
         fields.push(field);
     }
@@ -142,7 +151,8 @@ fn field(value: &Value) -> Result<proto::IndexField, Error> {
     let shape = || {
         invalid(
             "",
-            "a field is `{\"path\":\"age\",\"order\":\"asc\"}` or a text such as `age.desc`",
+            "an index field must be an object such as `{\"path\":\"age\",\"order\":\"asc\"}` or a \
+             string such as `age.desc`",
         )
     };
     if let Some(text) = value.as_str() {
@@ -153,7 +163,8 @@ fn field(value: &Value) -> Result<proto::IndexField, Error> {
         if !key.has_nulls_in_place() {
             return Err(invalid(
                 "",
-                "an index has null below all other values: leave out `nullsfirst` and `nullslast`",
+                "an index always sorts null below all other values: remove `nullsfirst` and \
+                 `nullslast`",
             ));
         }
         return Ok(proto::IndexField {
@@ -171,7 +182,7 @@ fn field(value: &Value) -> Result<proto::IndexField, Error> {
                 field.path = path.to_owned();
             }
             ("order", Some(order @ ("asc" | "desc"))) => field.descending = order == "desc",
-            ("order", _) => return Err(invalid("/order", "`order` is `asc` or `desc`")),
+            ("order", _) => return Err(invalid("/order", "`order` must be `asc` or `desc`")),
             _ => return Err(shape()),
         }
     }

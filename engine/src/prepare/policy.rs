@@ -24,7 +24,7 @@ const ROLES_MAX: usize = 32;
 /// When the body is not acceptable, with the place of the mistake.
 pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
     let Value::Object(members) = body(bytes, limits)? else {
-        return Err(invalid("", "a policy is a JSON object"));
+        return Err(invalid("", "a policy must be a JSON object"));
     };
     let mut policy = proto::Policy::default();
     let (mut using, mut roles) = (None, None);
@@ -32,12 +32,13 @@ pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
         let path = format!("/{}", super::escape(name));
         match name.as_str() {
             "name" => {
-                let text = value.as_str().ok_or_else(|| invalid(&path, "`name` is a string"))?;
+                let text =
+                    value.as_str().ok_or_else(|| invalid(&path, "`name` must be a string"))?;
                 check_name(text)?;
                 text.clone_into(&mut policy.name);
             }
             "operation" => {
-                let shape = "`operation` is `select`, `insert`, `update`, `delete` or `all`";
+                let shape = "`operation` must be `select`, `insert`, `update`, `delete` or `all`";
                 let operation = match value.as_str() {
                     Some("select") => PolicyOperation::Select,
                     Some("insert") => PolicyOperation::Insert,
@@ -63,18 +64,20 @@ pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
                 policy.restrictive = match value.as_str() {
                     Some("permissive") => false,
                     Some("restrictive") => true,
-                    _ => return Err(invalid(&path, "`kind` is `permissive` or `restrictive`")),
+                    _ => {
+                        return Err(invalid(&path, "`kind` must be `permissive` or `restrictive`"));
+                    }
                 };
             }
             "enabled" => {
                 policy.disabled = match value {
                     Value::Bool(enabled) => !enabled,
-                    _ => return Err(invalid(&path, "`enabled` is true or false")),
+                    _ => return Err(invalid(&path, "`enabled` must be true or false")),
                 };
             }
             _ => {
-                let message = "a policy has `name`, `operation`, `using`, and may have `roles`, `check`, `kind` and \
-                               `enabled`";
+                let message = "unknown field: a policy requires `name`, `operation` and `using`, and \
+                     accepts `roles`, `check`, `kind` and `enabled`";
                 return Err(Error::new(
                     InputErrorKind::Malformed,
                     "unknown_parameter",
@@ -85,21 +88,22 @@ pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
         }
     }
     if policy.name.is_empty() {
-        return Err(invalid("/name", "`name` is missing"));
+        return Err(invalid("/name", "`name` is required"));
     }
     let is_for_new = policy.operation() == PolicyOperation::Insert;
     policy.using = match (using, policy.operation()) {
         (_, PolicyOperation::Unknown) => {
             return Err(invalid(
                 "/operation",
-                "`operation` is missing: `select`, `insert`, `update`, `delete` or `all`",
+                "`operation` is required: expected `select`, `insert`, `update`, `delete` or `all`",
             ));
         }
         (Some(using), _) => using.into(),
         // Nothing is there before an insert.
         (None, _) if is_for_new && !policy.check.is_empty() => policy.check.clone(),
         (None, _) => {
-            let message = "`using` is missing: a filter such as `{\"owner\":\"$auth.uid\"}`, or `{}` for all documents";
+            let message = "`using` is required: expected a filter such as `{\"owner\":\"$auth.uid\"}`, or \
+                 `{}` for all documents";
             return Err(invalid(if is_for_new { "/check" } else { "/using" }, message));
         }
     };
@@ -122,18 +126,20 @@ pub fn defaults(bytes: &[u8], limits: &Limits) -> Result<bytes::Bytes, Error> {
         Value::Null => return Ok(bytes::Bytes::new()),
         Value::Object(fields) if fields.is_empty() => return Ok(bytes::Bytes::new()),
         Value::Object(fields) => fields,
-        _ => return Err(at(invalid("", "`defaults` are an object of fields"))),
+        _ => {
+            return Err(at(invalid("", "`defaults` must be an object that maps fields to values")));
+        }
     };
     check_fields(fields).map_err(at)?;
     if fields.iter().any(|(name, _)| name == "id") {
-        return Err(at(invalid(
-            "/id",
-            "an id has no default: a document without one gets a new one",
-        )));
+        return Err(at(invalid("/id", "`id` cannot have a default: it is generated when omitted")));
     }
     let bytes = defaults.to_bytes();
     if bytes.len() > DEFAULTS_BYTES_MAX {
-        return Err(at(invalid("", format!("defaults have at most {DEFAULTS_BYTES_MAX} bytes"))));
+        return Err(at(invalid(
+            "",
+            format!("`defaults` can be at most {DEFAULTS_BYTES_MAX} bytes"),
+        )));
     }
     check_variables("", &defaults).map_err(at)?;
     Ok(bytes.into())
@@ -163,7 +169,8 @@ fn check_name(name: &str) -> Result<(), Error> {
         return Ok(());
     }
     let message = format!(
-        "a policy's name has 1 to {NAME_BYTES_MAX} bytes without control characters and none of / \\ ? # %"
+        "a policy name must be 1 to {NAME_BYTES_MAX} bytes and must not contain control \
+         characters or any of / \\ ? # %"
     );
     Err(invalid("/name", message))
 }
@@ -173,13 +180,15 @@ fn read_roles(value: &Value) -> Result<Vec<String>, Error> {
     let items = items.ok_or_else(|| {
         invalid(
             "/roles",
-            format!("`roles` is an array of 1 to {ROLES_MAX} roles, such as `[\"authenticated\"]`"),
+            format!(
+                "`roles` must be an array of 1 to {ROLES_MAX} roles, such as `[\"authenticated\"]`"
+            ),
         )
     })?;
     let mut roles: Vec<String> = Vec::with_capacity(items.len());
     for (at, item) in items.iter().enumerate() {
         let path = format!("/roles/{at}");
-        let role = item.as_str().ok_or_else(|| invalid(&path, "a role is a string"))?;
+        let role = item.as_str().ok_or_else(|| invalid(&path, "a role must be a string"))?;
         let is_word = role.len() <= NAME_BYTES_MAX
             && role.starts_with(|one: char| one.is_ascii_lowercase())
             && role.bytes().all(|byte| {
@@ -187,14 +196,16 @@ fn read_roles(value: &Value) -> Result<Vec<String>, Error> {
             });
         let problem = match role {
             ADMIN | "service_role" | "service" => {
-                "policies do not apply to admins and keys: they may do everything"
+                "policies do not apply to admins and secret keys, which bypass row-level security"
             }
             "public" | "anonymous" | "user" | "users" | "everyone" | "all"
             | "authenticated_user" => {
-                "there is no such role: `anon` are callers who have not signed in, `authenticated` are all users"
+                "unknown role: use `anon` for unauthenticated callers or `authenticated` for all \
+                 signed-in users"
             }
             _ if !is_word => {
-                "no user can have this role: `anon`, `authenticated`, or a role of users in small letters, digits, `_` and `-`"
+                "invalid role: expected `anon`, `authenticated`, or a user role made of lowercase \
+                 letters, digits, `_` and `-`"
             }
             _ => "",
         };
@@ -221,7 +232,8 @@ fn check_filter(path: &str, value: &Value) -> Result<(), Error> {
     })?;
     let (ResolvedFilter::Filter(filter) | ResolvedFilter::Unset { filter, .. }) = filter;
     if filter.tests() > DECIDED_TESTS_MAX {
-        let message = format!("a policy has at most {DECIDED_TESTS_MAX} tests and listed values");
+        let message =
+            format!("a policy can have at most {DECIDED_TESTS_MAX} comparisons and list values");
         return Err(Error::new(InputErrorKind::Malformed, "filter_too_large", path, message));
     }
     for membership in checked.memberships.into_inner() {

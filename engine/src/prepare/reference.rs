@@ -15,10 +15,10 @@ use crate::limits::Limits;
 pub fn references(bytes: &[u8], limits: &Limits) -> Result<Vec<proto::NewReference>, Error> {
     let list = body(bytes, limits)?;
     let items =
-        list.as_array().ok_or_else(|| invalid("/references", "`references` is an array"))?;
+        list.as_array().ok_or_else(|| invalid("/references", "`references` must be an array"))?;
     if items.len() > limits.references_max {
         let message = format!(
-            "{} references; a collection has at most {}",
+            "{} references exceed the limit of {} per collection",
             items.len(),
             limits.references_max
         );
@@ -35,13 +35,13 @@ pub fn references(bytes: &[u8], limits: &Limits) -> Result<Vec<proto::NewReferen
             |error: Error| Error { path: format!("/references/{at}{}", error.path), ..error };
         let reference = reference(item).map_err(place)?;
         if references.iter().any(|other| other.field == reference.field) {
-            return Err(place(invalid("/field", format!("`{}` comes twice", reference.field))));
+            return Err(place(invalid("/field", format!("duplicate field `{}`", reference.field))));
         }
         // One reference would clear the field that another one protects.
         if let Some(other) = references.iter().find(|other| overlap(&other.field, &reference.field))
         {
             let message =
-                format!("`{}` and `{}` lie within each other", other.field, reference.field);
+                format!("reference fields `{}` and `{}` overlap", other.field, reference.field);
             return Err(place(invalid("/field", message)));
         }
         references.push(reference);
@@ -58,8 +58,7 @@ fn overlap(a: &str, b: &str) -> bool {
 }
 
 fn reference(value: &Value) -> Result<proto::NewReference, Error> {
-    let shape =
-        r#"a reference is `{"field":"author_id","collection":"users","on_delete":"restrict"}`"#;
+    let shape = r#"a reference must have the form `{"field":"author_id","collection":"users","on_delete":"restrict"}`"#;
     let mut reference = proto::NewReference::default();
     for (name, value) in value.as_object().ok_or_else(|| invalid("", shape))? {
         match (name.as_str(), value.as_str()) {
@@ -72,7 +71,7 @@ fn reference(value: &Value) -> Result<proto::NewReference, Error> {
                 if (top == "id" && path != "id") || top.starts_with('_') {
                     return Err(invalid(
                         "/field",
-                        format!("{top:?} is not a field of the caller's own"),
+                        format!("{top:?} is a system field and cannot hold this reference"),
                     ));
                 }
                 path.clone_into(&mut reference.field);
@@ -94,17 +93,18 @@ fn reference(value: &Value) -> Result<proto::NewReference, Error> {
                     _ => {
                         return Err(invalid(
                             "/on_delete",
-                            "`on_delete` is `restrict`, `cascade` or `set_null`",
+                            "`on_delete` must be `restrict`, `cascade` or `set_null`",
                         ));
                     }
                 };
                 reference.set_on_delete(on_delete);
             }
             ("field" | "collection" | "on_delete", None) => {
-                return Err(invalid(format!("/{name}"), format!("`{name}` is a string")));
+                return Err(invalid(format!("/{name}"), format!("`{name}` must be a string")));
             }
             _ => {
-                let message = "a reference has `field`, `collection`, and may have `on_delete`";
+                let message = "unknown field: a reference requires `field` and `collection`, and accepts \
+                     `on_delete`";
                 let path = format!("/{}", super::escape(name));
                 return Err(Error::new(
                     InputErrorKind::Malformed,
@@ -116,12 +116,12 @@ fn reference(value: &Value) -> Result<proto::NewReference, Error> {
         }
     }
     if reference.field == "id" && reference.on_delete() == proto::OnDelete::SetNull {
-        let message = "an id is never null: `on_delete` is `restrict` or `cascade`";
+        let message = "`id` cannot be set to null: `on_delete` must be `restrict` or `cascade`";
         return Err(invalid("/on_delete", message));
     }
     match (reference.field.is_empty(), reference.collection.is_empty()) {
-        (true, _) => Err(invalid("/field", format!("`field` is missing: {shape}"))),
-        (_, true) => Err(invalid("/collection", format!("`collection` is missing: {shape}"))),
+        (true, _) => Err(invalid("/field", format!("`field` is required: {shape}"))),
+        (_, true) => Err(invalid("/collection", format!("`collection` is required: {shape}"))),
         _ => Ok(reference),
     }
 }

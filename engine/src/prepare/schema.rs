@@ -20,12 +20,15 @@ pub fn schema(bytes: &[u8], limits: &Limits) -> Result<Bytes, Error> {
             InputErrorKind::Malformed,
             "invalid_schema",
             "/schema",
-            "a schema is a JSON object",
+            "a schema must be a JSON object",
         ));
     };
     let json = value.to_bytes();
     if json.len() > SCHEMA_BYTES_MAX {
-        let message = format!("{} bytes; a schema has at most {SCHEMA_BYTES_MAX}", json.len());
+        let message = format!(
+            "the schema is {} bytes, which exceeds the limit of {SCHEMA_BYTES_MAX}",
+            json.len()
+        );
         return Err(Error::new(InputErrorKind::TooLarge, "schema_too_large", "/schema", message));
     }
     schema::check(&json).map_err(|malformed| {

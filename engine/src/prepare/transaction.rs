@@ -23,7 +23,7 @@ pub fn transaction(
 ) -> Result<Transaction, Error> {
     check_operation_count(bytes, limits)?;
     let Value::Object(members) = body(bytes, limits)? else {
-        return Err(malformed("", "a transaction is a JSON object with `operations`"));
+        return Err(malformed("", "a transaction must be a JSON object with `operations`"));
     };
     let mut transaction = Transaction::default();
     for (name, value) in members {
@@ -33,19 +33,24 @@ pub fn transaction(
             "read_revision" => {
                 transaction.read_revision =
                     whole(&value).filter(|revision| *revision > 0).ok_or_else(|| {
-                        malformed(path, "`read_revision` is a revision: what a read answered with")
+                        malformed(
+                            path,
+                            "`read_revision` must be a positive integer: the revision that a read \
+                             returned",
+                        )
                     })?;
             }
             _ => {
                 return Err(unknown(
                     path,
-                    "a transaction has `operations` and may have `read_revision`",
+                    "unknown field: a transaction requires `operations` and accepts \
+                     `read_revision`",
                 ));
             }
         }
     }
     if transaction.operations.is_empty() {
-        return Err(malformed("/operations", "a transaction has at least one operation"));
+        return Err(malformed("/operations", "a transaction must have at least one operation"));
     }
     Ok(transaction)
 }
@@ -59,7 +64,7 @@ pub fn check_operation_count(bytes: &[u8], limits: &Limits) -> Result<(), Error>
     if !has_more_items(bytes, Some("operations"), max) {
         return Ok(());
     }
-    let message = format!("more than {max} operations; one transaction takes at most {max}");
+    let message = format!("too many operations: a transaction accepts at most {max}");
     Err(Error::new(InputErrorKind::TooLarge, "too_many_documents", "/operations", message))
 }
 
@@ -69,7 +74,7 @@ fn operations(
     limits: &Limits,
 ) -> Result<Vec<Operation>, Error> {
     let Value::Array(items) = value else {
-        return Err(malformed("/operations", "`operations` is an array"));
+        return Err(malformed("/operations", "`operations` must be an array"));
     };
     let read = |(index, item)| {
         operation(item, new_id, limits).map_err(|error: Error| Error {
@@ -96,7 +101,7 @@ struct OperationMembers {
 impl OperationMembers {
     fn read(value: Value) -> Result<Self, Error> {
         let Value::Object(entries) = value else {
-            return Err(malformed("", "an operation is a JSON object"));
+            return Err(malformed("", "an operation must be a JSON object"));
         };
         let mut members = Self::default();
         for (name, value) in entries {
@@ -105,7 +110,7 @@ impl OperationMembers {
                 value
                     .as_str()
                     .map(str::to_owned)
-                    .ok_or_else(|| malformed(path.as_str(), format!("`{name}` is a string")))
+                    .ok_or_else(|| malformed(path.as_str(), format!("`{name}` must be a string")))
             };
             match name.as_str() {
                 "op" => members.op = Some(text(&value)?),
@@ -115,7 +120,7 @@ impl OperationMembers {
                 "patch" => members.patch = Some(value),
                 "upsert" => match value {
                     Value::Bool(upsert) => members.upsert = upsert,
-                    _ => return Err(malformed(path.as_str(), "`upsert` is true or false")),
+                    _ => return Err(malformed(path.as_str(), "`upsert` must be true or false")),
                 },
                 _ => members.conditions.push(condition(&name, &path, &value)?),
             }
@@ -128,10 +133,10 @@ fn condition(name: &str, path: &str, value: &Value) -> Result<Condition, Error> 
     Ok(match name {
         "if_revision" => Condition::IfRevision(
             whole(value)
-                .ok_or_else(|| malformed(path, "`if_revision` is a revision: a whole number"))?,
+                .ok_or_else(|| malformed(path, "`if_revision` must be an integer revision"))?,
         ),
         "if_exists" | "if_absent" if *value != Value::Bool(true) => {
-            return Err(malformed(path, format!("`{name}` is true, or left out")));
+            return Err(malformed(path, format!("`{name}` must be true or omitted")));
         }
         "if_exists" => Condition::IfExists(true),
         "if_absent" => Condition::IfAbsent(true),
@@ -142,8 +147,8 @@ fn condition(name: &str, path: &str, value: &Value) -> Result<Condition, Error> 
             })?;
             if let Some(bound) = filter.too_slow_reason() {
                 let message = format!(
-                    "a condition takes {bound}: it is decided while all other writes wait. Read the document, and name its \
-                     revision in `if_revision`"
+                    "a condition blocks other writes while it is evaluated, so it {bound}. Read \
+                     the document and pass its revision in `if_revision` instead"
                 );
                 return Err(Error::new(InputErrorKind::Malformed, "invalid_filter", path, message));
             }
@@ -153,7 +158,7 @@ fn condition(name: &str, path: &str, value: &Value) -> Result<Condition, Error> 
             let known = "op collection id document patch upsert if_revision if_exists if_absent if";
             return Err(unknown(
                 path,
-                format!("an operation has none of that name; there are {known}"),
+                format!("unknown field in an operation; expected one of: {known}"),
             ));
         }
     })
@@ -166,26 +171,25 @@ fn operation(
 ) -> Result<Operation, Error> {
     let members = OperationMembers::read(value)?;
     let collection =
-        members.collection.ok_or_else(|| malformed("/collection", "`collection` is missing"))?;
+        members.collection.ok_or_else(|| malformed("/collection", "`collection` is required"))?;
     check_collection_name(&collection)
         .map_err(|error| Error { path: "/collection".into(), ..error })?;
-    let op = members.op.ok_or_else(|| malformed("/op", "`op` is missing"))?;
+    let op = members.op.ok_or_else(|| malformed("/op", "`op` is required"))?;
     for (name, given, wanted) in [
         ("document", members.document.is_some(), matches!(&*op, "insert" | "put")),
         ("patch", members.patch.is_some(), op == "patch"),
     ] {
         if given != wanted {
             let message = if given {
-                format!("`{op}` takes no `{name}`")
+                format!("`{op}` does not accept `{name}`")
             } else {
-                format!("`{op}` needs `{name}`")
+                format!("`{op}` requires `{name}`")
             };
             return Err(malformed(format!("/{name}"), message));
         }
     }
     if members.upsert && op != "patch" {
-        let message =
-            format!("`{op}` takes no `upsert`: it is for a `patch` of what may not be there yet");
+        let message = format!("`{op}` does not accept `upsert`, which applies only to `patch`");
         return Err(malformed("/upsert", message));
     }
     let below = |name: &'static str| {
@@ -194,7 +198,7 @@ fn operation(
     let (mut id, needed) = (members.id, op != "insert");
     match &id {
         Some(id) => check_id(id)?,
-        None if needed => return Err(malformed("/id", format!("`{op}` needs `id`"))),
+        None if needed => return Err(malformed("/id", format!("`{op}` requires `id`"))),
         None => {}
     }
     let action = match (op.as_str(), members.document, members.patch) {
@@ -214,7 +218,7 @@ fn operation(
         }
         ("delete", ..) => Action::Delete(true),
         ("get", ..) => Action::Get(true),
-        _ => return Err(malformed("/op", "`op` is insert, put, patch, delete or get")),
+        _ => return Err(malformed("/op", "`op` must be insert, put, patch, delete or get")),
     };
     let preconditions =
         members.conditions.into_iter().map(|kind| Precondition { kind: Some(kind) }).collect();

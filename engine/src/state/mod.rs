@@ -44,7 +44,7 @@ pub(crate) fn collection_counts(
     collection: u32,
 ) -> Result<CollectionCounts, Error> {
     let bytes = get(&keys::collection_counts(collection))?.unwrap_or_default();
-    CollectionCounts::decode(&*bytes).map_err(|e| Error::malformed("a collection's figures", e))
+    CollectionCounts::decode(&*bytes).map_err(|e| Error::malformed("collection statistics", e))
 }
 
 /// Figures of an index.
@@ -54,5 +54,5 @@ pub(crate) fn index_counts(
     index: u32,
 ) -> Result<IndexCounts, Error> {
     let bytes = get(&keys::index_counts(collection, index))?.unwrap_or_default();
-    IndexCounts::decode(&*bytes).map_err(|e| Error::malformed("an index's figures", e))
+    IndexCounts::decode(&*bytes).map_err(|e| Error::malformed("index statistics", e))
 }

@@ -233,7 +233,7 @@ fn word(bytes: &[u8], at: usize) -> Option<u64> {
 fn damaged(what: &'static str) -> Error {
     Error::corruption(
         "reading the state",
-        format!("a stored {what} has a form that this version does not know"),
+        format!("a stored {what} has a format that this version does not support"),
     )
 }
 

@@ -233,8 +233,7 @@ fn single<'v>(path: &FieldPath, document: &'v Value) -> Result<&'v Value, QueryE
         PathMatch::One(value) => Ok(value),
         PathMatch::Missing => Ok(&Value::Null),
         PathMatch::Many => {
-            let problem =
-                format!("`{path}` leads through an array of objects: there is not one value");
+            let problem = format!("`{path}` traverses an array of objects and has no single value");
             Err(QueryError::InvalidGroup(problem))
         }
     }
@@ -348,7 +347,8 @@ impl StateView {
         let memory = MemoryBudget {
             bytes: |groups: &GroupTable<'_>| usize::try_from(groups.bytes).unwrap_or(0),
             bytes_max: self.limits.query_bytes_max,
-            problem: "there are more groups than a query may keep in memory: narrow the filter, or group by less",
+            problem: "the groups exceed the query memory limit: narrow the filter, or group by fewer \
+                 fields",
         };
         let new = || GroupTable::new(grouping);
         let parts = match grouping.only_counts() && run.count_is_kept() {
@@ -552,7 +552,7 @@ impl GroupRow {
                 .map(|(_, value)| value.clone())
                 .ok_or_else(|| {
                     QueryError::InvalidOrder(format!(
-                        "cannot order groups by `{name}`: the answer has no such field"
+                        "cannot order groups by `{name}`: the result has no such field"
                     ))
                 })
         };

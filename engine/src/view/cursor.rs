@@ -110,7 +110,7 @@ pub(super) fn revision_of(cursor: &str) -> Result<u64, QueryError> {
 }
 
 pub(super) fn invalid() -> QueryError {
-    let problem = "the cursor does not belong to this query: send it with the filter, order, select and credential that it \
-                   came from, or begin without one";
+    let problem = "the cursor does not belong to this query: send it with the original filter, order, \
+         select and credential, or start again without a cursor";
     QueryError::InvalidCursor(problem.into())
 }

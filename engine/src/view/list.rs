@@ -104,7 +104,8 @@ impl ListQuery {
             };
             if asks(self.own_conditions(), rank) && !is_named(collection, &name) {
                 return Err(QueryError::InvalidOrder(format!(
-                    "no schema and no index names a field `{name}`: the order of a search is `{rank}`"
+                    "no schema or index defines a field `{name}`: to order search results, use \
+                     `{rank}`"
                 )));
             }
         }
@@ -365,7 +366,7 @@ impl StateView {
             candidates
                 .iter_mut()
                 .filter(|path| path.chosen)
-                .for_each(|path| path.reason.push_str(", as it did here"));
+                .for_each(|path| path.reason.push_str(", which happened in this run"));
         }
         let (ordered, index_only, bounds) =
             (access.is_ordered(), access.is_index_only(), access.bounds(query));
@@ -390,8 +391,9 @@ impl StateView {
         if let (Some(revision), Some(as_of)) = (revision, query.as_of)
             && revision != self.catalog.settled_revision(collection.id, as_of)
         {
-            let problem =
-                format!("the cursor goes on at revision {revision}, and as_of asks for {as_of}");
+            let problem = format!(
+                "the cursor continues at revision {revision}, but as_of requests revision {as_of}"
+            );
             return Err(QueryError::InvalidCursor(problem));
         }
         let revision = revision.or(query.as_of).unwrap_or(self.revision());

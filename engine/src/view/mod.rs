@@ -107,13 +107,15 @@ pub struct CollectionStats {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum QueryError {
     /// History does not reach back that far.
-    #[error("revisions before {oldest} are no longer kept: read at a newer one, or begin anew")]
+    #[error(
+        "revisions before {oldest} have been compacted: read at a newer revision, or start again"
+    )]
     Compacted {
         /// The oldest revision that can be read.
         oldest: u64,
     },
     /// The revision has not been reached.
-    #[error("the cluster is at revision {current}")]
+    #[error("the requested revision is ahead of the cluster's current revision {current}")]
     RevisionAhead {
         /// The revision reached.
         current: u64,
@@ -138,8 +140,8 @@ pub enum QueryError {
     },
     /// The query needs a full scan, which the collection forbids.
     #[error(
-        "no index bounds the query, and {collection:?} forbids looking at every document: make an index over a field of its \
-         filter (explain says which ways there are), or allow `full_scans`"
+        "the query requires a full scan, which collection {collection:?} forbids: create an index \
+         on a filtered field (explain lists the candidate plans), or allow `full_scans`"
     )]
     FullScan {
         /// The collection's name.
@@ -147,16 +149,15 @@ pub enum QueryError {
     },
     /// The filter has a `$text` for the fields of a text index, and there is none.
     #[error(
-        "{collection:?} has no text index for this search: make one over the fields with texts, or search in one field, as in `{{\"title\":{{\"$text\":\"raft\"}}}}`"
+        "collection {collection:?} has no text index for this search: create one on the fields to \
+         search, or search a single field, as in `{{\"title\":{{\"$text\":\"raft\"}}}}`"
     )]
     TextIndexMissing {
         /// The collection's name.
         collection: String,
     },
     /// A vector of the filter has another length than those of the field.
-    #[error(
-        "the vector for `{path}` has {found} numbers, and those in the index {index:?} have {dimensions}"
-    )]
+    #[error("the vector for `{path}` has {found} dimensions, but index {index:?} has {dimensions}")]
     VectorLength {
         /// The field.
         path: String,

@@ -21,7 +21,8 @@ pub struct Place {
 /// Why two numbers are no place.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error(
-    "a place has a longitude from -180 to 180 and then a latitude from -90 to 90, not {0} and {1}"
+    "invalid geo point [{0}, {1}]: expected a longitude from -180 to 180 followed by a latitude \
+     from -90 to 90"
 )]
 pub struct PlaceError(f64, f64);
 

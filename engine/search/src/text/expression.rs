@@ -78,7 +78,7 @@ pub(crate) fn operators(
     }
     let node = reader.any()?;
     if !reader.rest.is_empty() {
-        return Err(reader.wrong("`&`, `|` or `<->` stands between two words"));
+        return Err(reader.wrong("expected `&`, `|` or `<->` between two words"));
     }
     Ok(node)
 }
@@ -125,9 +125,7 @@ impl OperatorReader<'_> {
             words.extend(self.words_of(next)?);
         }
         if self.rest.starts_with('<') {
-            return Err(
-                self.wrong("words follow each other by `<->`; other distances are not known here")
-            );
+            return Err(self.wrong("unsupported distance operator: only `<->` is supported"));
         }
         Ok(SearchNode::phrase(words))
     }
@@ -137,13 +135,13 @@ impl OperatorReader<'_> {
             None => Ok(Vec::new()),
             Some(SearchNode::Word(word)) => Ok(vec![word]),
             Some(SearchNode::Phrase(words)) => Ok(words),
-            Some(_) => Err(self.wrong("only whole words stand beside `<->`")),
+            Some(_) => Err(self.wrong("the operands of `<->` must be whole words")),
         }
     }
 
     fn one(&mut self) -> Result<Option<SearchNode>, SearchError> {
         if self.depth == DEPTH_MAX {
-            return Err(self.wrong("parentheses are too deep"));
+            return Err(self.wrong("parentheses are nested too deeply"));
         }
         self.depth += 1;
         let node = if self.takes("!") {
@@ -151,7 +149,7 @@ impl OperatorReader<'_> {
         } else if self.takes("(") {
             let node = self.any()?;
             if !self.takes(")") {
-                return Err(self.wrong("a `)` is missing"));
+                return Err(self.wrong("missing closing `)`"));
             }
             node
         } else {
@@ -165,7 +163,7 @@ impl OperatorReader<'_> {
         let text = match self.rest.strip_prefix('\'') {
             Some(quoted) => {
                 let (text, behind) =
-                    read_quoted(quoted).ok_or_else(|| self.wrong("a `'` is missing"))?;
+                    read_quoted(quoted).ok_or_else(|| self.wrong("missing closing `'`"))?;
                 self.rest = behind;
                 text
             }
@@ -174,7 +172,7 @@ impl OperatorReader<'_> {
                 let (word, behind) =
                     self.rest.split_at(self.rest.find(ends).unwrap_or(self.rest.len()));
                 if word.is_empty() {
-                    return Err(self.wrong("a word is missing"));
+                    return Err(self.wrong("expected a word"));
                 }
                 self.rest = behind;
                 word.to_owned()
@@ -197,7 +195,7 @@ impl OperatorReader<'_> {
 
     fn wrong(&self, problem: &str) -> SearchError {
         let place = self.text[..self.text.len() - self.rest.len()].chars().count() + 1;
-        SearchError::Syntax(format!("{problem} (at character {place} of the search)"))
+        SearchError::Syntax(format!("{problem} (at character {place} of the search query)"))
     }
 }
 

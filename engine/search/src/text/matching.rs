@@ -170,7 +170,7 @@ mod tests {
         };
         for (text, part) in [
             ("a b", "character 3"),
-            ("a & ", "a word is missing"),
+            ("a & ", "expected a word"),
             ("(a", "`)`"),
             ("'a", "`'`"),
             ("a <2> b", "<->"),

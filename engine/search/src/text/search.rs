@@ -54,7 +54,8 @@ impl SearchSyntax {
 pub enum SearchError {
     /// More than [`SEARCH_WORDS_MAX`], or than [`SEARCH_BYTES_MAX`].
     #[error(
-        "a search has at most {SEARCH_WORDS_MAX} words and {SEARCH_BYTES_MAX} bytes: leave out those that say little"
+        "search query is too long: the limit is {SEARCH_WORDS_MAX} words and {SEARCH_BYTES_MAX} \
+         bytes"
     )]
     TooManyWords,
     /// An expression that ends early, or has an operator in a wrong place.

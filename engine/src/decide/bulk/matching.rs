@@ -144,7 +144,7 @@ fn entries_within(
             if ids.len() > entries_max {
                 return Ok((coverage == FilterCoverage::Sample).then_some(ids));
             }
-            let damaged = || Error::malformed("an index entry", "its values are damaged");
+            let damaged = || Error::malformed("an index entry", "corrupt values");
             let entry = keys::index_parts(key);
             let id =
                 entry.get(index.values_length(entry).ok_or_else(damaged)?..).ok_or_else(damaged)?;
@@ -170,7 +170,8 @@ fn since_the_look(
     let mut matches = |body: &[u8]| match matcher.matches_within(body, &meter) {
         // The node searches again, where the cost does not delay other writes.
         Err(DecideError::Refused(_)) => {
-            Err(refusal("prepared_too_early", "too much has changed since").into())
+            Err(refusal("prepared_too_early", "too many changes since the request was prepared")
+                .into())
         }
         result => result,
     };

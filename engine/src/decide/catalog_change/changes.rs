@@ -86,7 +86,7 @@ impl<'c> CatalogChanges<'c> {
                 policies::change(writer.overlay, change, stamp, comes)?
             }
             None => {
-                let detail = "this version does not know the change";
+                let detail = "this server version does not support the change";
                 return Err(refusal("unknown_operation", detail).into());
             }
         };

@@ -82,7 +82,7 @@ fn resolve(
 ) -> Result<Vec<(String, proto::Reference)>, Refusal> {
     let max = limits.references_max;
     if wanted.len() > max {
-        let detail = format!("a collection has at most {max} references");
+        let detail = format!("a collection can have at most {max} references");
         return Err(refusal("too_many_references", detail));
     }
     let mut resolved: Vec<(String, proto::Reference)> = Vec::with_capacity(wanted.len());
@@ -94,7 +94,8 @@ fn resolve(
                 _ if new.collection == collection.name => (collection.id, collection.integer_ids),
                 Some(found) => (found.id, found.integer_ids),
                 None => {
-                    let so = format!("{CREATE_IT}, then refer to it at {:?}", new.field);
+                    let so =
+                        format!("{CREATE_IT}, then add the reference on field {:?}", new.field);
                     return Err(no_collection(&new.collection, &so));
                 }
             };
@@ -110,7 +111,8 @@ fn resolve(
             .count();
         if others + own >= max {
             let detail = format!(
-                "at most {max} references lead to one collection, and {:?} has them",
+                "at most {max} references can point to one collection, and {:?} has reached that \
+                 limit",
                 new.collection
             );
             return Err(refusal("too_many_references", detail));
@@ -158,7 +160,8 @@ fn check_bounds(collection: &Collection, limits: &Limits) -> Result<(), Refusal>
     if indexes.count() > limits.indexes_max {
         let max = limits.indexes_max;
         let detail = format!(
-            "a collection has at most {max} indexes, and a reference is one: drop one first"
+            "the collection has reached the limit of {max} indexes, and each reference needs one: \
+             drop an index first"
         );
         return Err(refusal("too_many_indexes", detail));
     }

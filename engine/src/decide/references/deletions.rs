@@ -53,8 +53,10 @@ impl ReferenceChecks {
             self.each_referrer(writer, target, OnDelete::Restrict, &mut |writer, collection, index, id| {
                 let catalog = writer.overlay.catalog();
                 let (of, by) = (name(catalog, target.0), name(catalog, collection));
+                // The PostgREST API matches `of "…" refers to it at "…"` to name the constraint.
                 let detail = format!(
-                    "the document {:?} of {of:?} cannot be deleted: the document {id:?} of {by:?} refers to it at {:?}",
+                    "cannot delete document {:?} from {of:?}: document {id:?} of {by:?} refers to \
+                     it at {:?}",
                     target.1,
                     index.path()
                 );
@@ -138,7 +140,7 @@ fn lose(
         .by_id(*collection)
         .map(|collection| TargetCollection::from(&**collection));
     let to = of.ok_or_else(|| {
-        Error::Inconsistent(format!("the catalog lost the collection {collection}"))
+        Error::Inconsistent(format!("collection {collection} is missing from the catalog"))
     })?;
     let document = NewDocument { id: id.clone(), fields: fields.to_bytes().into() };
     writer.write(&to, &document, Some(existing)).map_err(|stop| match stop {
@@ -146,7 +148,7 @@ fn lose(
             let lost = losses.first().map_or("", |(index, _)| index.path());
             refusal.detail.insert_str(
                 0,
-                &format!("{lost:?} of the document {id:?} of {:?} cannot be emptied: ", to.name),
+                &format!("cannot clear field {lost:?} of document {id:?} in {:?}: ", to.name),
             );
             DecideError::Refused(refusal)
         }
@@ -158,7 +160,8 @@ fn lose(
 fn too_many(writer: &OverlayWriter<'_>) -> Refusal {
     let max = writer.limits.bulk_documents_max;
     let detail = format!(
-        "with those that refer to what is deleted more than {max} documents would change: delete fewer at once"
+        "the delete would change more than {max} documents, including referencing documents: \
+         delete fewer documents per request"
     );
     refusal("too_large", detail)
 }
@@ -171,7 +174,8 @@ fn within_bounds(writer: &OverlayWriter<'_>) -> Result<(), DecideError> {
     }
     let detail = if writer.overlay.staged_bytes() > 2 * bytes_max {
         format!(
-            "the documents that refer to what is deleted take more than {bytes_max} bytes: delete fewer at once"
+            "the documents that reference the deleted documents exceed {bytes_max} bytes: delete \
+             fewer documents per request"
         )
     } else {
         return Ok(());

@@ -84,7 +84,7 @@ fn unique_index_with_two_texts_of_a_moment_goes_on_with_texts() {
         build                                       => changed 7 collection 2
         append                                      => seq 5
         apply                                       => [Effective]
-        indexes c                                   => u ready 2, then failed 0: the documents "a" and "b" have the same values
+        indexes c                                   => u ready 2, then failed 0: documents "a" and "b" have duplicate values
         build                                       => nothing
         insert c {"id":"d","at":"2026-03-01T13:00:00+02:00"} => changed 8 d@8 created
         insert c {"id":"e","at":"2026-03-01T13:00:00+02:00"} => unique_violation [0] e after 6

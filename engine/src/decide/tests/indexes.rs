@@ -129,7 +129,7 @@ fn unique_index_build_fails_on_duplicates() {
         insert c {"id":"e","n":2}               => changed 6 e@6 created
         append                                  => seq 5
         apply                                   => [Effective]
-        indexes c                               => u failed 0: the documents "a" and "d" have the same values
+        indexes c                               => u failed 0: documents "a" and "d" have duplicate values
         list c {"n":2}                          => b e by scan
         unindex c u                             => changed 7 collection 2
         append                                  => seq 6
@@ -268,7 +268,7 @@ fn unique_index_refuses_values_too_long_to_compare() {
         build                                   => changed 6 collection 2
         append                                  => seq 4
         apply                                   => [Effective]
-        indexes c                               => u failed 0: the unique index "u" cannot compare what the document has: an object, an array in an array, or an array of nulls of more than 1024 bytes (document "o")
+        indexes c                               => u failed 0: unique index "u" cannot index an object, a nested array, or an array of nulls larger than 1024 bytes (document "o")
     "#;
     let numbers: Vec<_> = (100..600).map(|n| n.to_string()).collect();
     let script = script.replace("LONG", &"x".repeat(1_100)).replace("NUMBERS", &numbers.join(","));

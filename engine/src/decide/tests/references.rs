@@ -177,7 +177,7 @@ fn set_null_respects_the_schema() {
     let words = detail(&mut leader, &delete("c", "a"));
     assert!(
         words.starts_with(
-            r#""by" of the document "x" of "p" cannot be emptied: the document does not fit"#
+            r#"cannot clear field "by" of document "x" in "p": the document does not match"#
         ),
         "{words}"
     );
@@ -276,7 +276,7 @@ fn cascade_is_bounded() {
     leader.submit(&insert("c", &format!("[{}]", ids.join(","))));
     let all: Vec<String> = (10..30).map(|n| format!(r#""t{n}""#)).collect();
     let words = detail(&mut leader, &put("p", "v", &format!(r#"{{"by":[{}]}}"#, all.join(","))));
-    assert!(words.contains("more than 12 look-ups"), "{words}");
+    assert!(words.contains("more than 12 reference lookups"), "{words}");
 }
 
 #[test]
@@ -338,7 +338,7 @@ fn reference_build_checks_existing_documents() {
         build 2                                 => changed 7 collection 3
         append                                  => seq 5
         apply                                   => [Effective]
-        indexes p                               => _ref_by failed 0: the document "z" has "n" at "by", and there is no document "n" in "c"
+        indexes p                               => _ref_by failed 0: document "z" has "n" in field "by", but there is no document "n" in "c"
         delete c a                              => changed 8
         put p x {"by":"b"}                      => changed 9 x@9
         drop c                                  => changed 10
@@ -380,7 +380,7 @@ fn reference_build_fails_on_values_that_are_no_ids() {
         build                                   => changed 6 collection 3
         append                                  => seq 4
         apply                                   => [Effective]
-        indexes p                               => _ref_by failed 0: "by" of the document "x" is an id, an array of ids or null, and holds a number
+        indexes p                               => _ref_by failed 0: field "by" of document "x" must be an ID, an array of IDs or null, found number
         "#,
     );
 }

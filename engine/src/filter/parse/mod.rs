@@ -112,7 +112,9 @@ struct FilterParser<'s> {
 impl FilterParser<'_> {
     fn filter(&mut self, value: &Value) -> FilterResult<Filter> {
         let Value::Object(entries) = value else {
-            return Err(self.invalid(format!("a filter is an object, not {}", value.kind().name())));
+            return Err(
+                self.invalid(format!("a filter must be an object, not {}", value.kind().name()))
+            );
         };
         if entries.is_empty() {
             self.count()?;
@@ -136,7 +138,7 @@ impl FilterParser<'_> {
                 self.deeper(|parser| parser.filter(value)).map(FilterCondition::Not)
             }
             "$text" if self.is_of_element => {
-                Err(self.invalid("within $elemMatch, $text stands on a field"))
+                Err(self.invalid("inside $elemMatch, $text must be applied to a field"))
             }
             "$text" => {
                 let test = self.text(value)?;
@@ -145,7 +147,9 @@ impl FilterParser<'_> {
             _ if key.starts_with("$auth.") && self.scope.is_some() => {
                 self.caller_condition(key, value)
             }
-            _ if key.starts_with('$') => Err(self.not_an_operator(key, "at the top of a filter")),
+            _ if key.starts_with('$') => {
+                Err(self.not_an_operator(key, "at the top level of a filter"))
+            }
             _ => {
                 let path = FieldPath::parse(key)
                     .map_err(|error| self.error(FilterErrorKind::InvalidPath, error.to_string()))?;
@@ -161,7 +165,8 @@ impl FilterParser<'_> {
     fn read_times(&self, path: &FieldPath, tests: &mut [FieldTest]) -> FilterResult<()> {
         match times::read(tests) {
             Err(value) if self.times == TimeStrictness::Strict => Err(self.invalid(format!(
-                "`{path}` is compared with a time such as \"2026-01-02T03:04:05Z\", and {} is none",
+                "`{path}` must be compared with a timestamp such as \"2026-01-02T03:04:05Z\", not \
+                 {}",
                 shown(&value)
             ))),
             _ => Ok(()),
@@ -175,7 +180,7 @@ impl FilterParser<'_> {
             Value::Array(items) if !items.is_empty() => items,
             _ => {
                 return Err(
-                    self.invalid(format!("{operator} takes an array of at least one filter"))
+                    self.invalid(format!("{operator} expects a non-empty array of filters"))
                 );
             }
         };
@@ -213,7 +218,9 @@ impl FilterParser<'_> {
     /// A value that documents are compared with.
     fn operand(&self, value: &Value) -> FilterResult<Value> {
         if value.depth() > FILTER_OPERAND_DEPTH_MAX {
-            let message = format!("a value in a filter is at most {FILTER_OPERAND_DEPTH_MAX} deep");
+            let message = format!(
+                "a filter value can be nested at most {FILTER_OPERAND_DEPTH_MAX} levels deep"
+            );
             return Err(self.error(FilterErrorKind::TooDeep, message));
         }
         match self.scope {
@@ -228,7 +235,7 @@ impl FilterParser<'_> {
         if self.nodes > FILTER_NODES_MAX {
             return Err(self.error(
                 FilterErrorKind::TooLarge,
-                format!("a filter has at most {FILTER_NODES_MAX} operators"),
+                format!("a filter can have at most {FILTER_NODES_MAX} operators"),
             ));
         }
         Ok(())
@@ -239,7 +246,7 @@ impl FilterParser<'_> {
         if self.depth == FILTER_DEPTH_MAX {
             return Err(self.error(
                 FilterErrorKind::TooDeep,
-                format!("a filter is at most {FILTER_DEPTH_MAX} deep"),
+                format!("a filter can be nested at most {FILTER_DEPTH_MAX} levels deep"),
             ));
         }
         self.depth += 1;

@@ -52,13 +52,13 @@ impl FilterParser<'_> {
             "$nin" => FieldTest::Nin(self.list(operator, value)?),
             "$exists" => match value {
                 Value::Bool(wanted) => FieldTest::Exists(*wanted),
-                _ => return Err(self.invalid("$exists takes true or false")),
+                _ => return Err(self.invalid("$exists expects true or false")),
             },
             "$type" => FieldTest::Type(self.kinds(value)?),
             "$not" => FieldTest::Not(self.negated(value)?),
             "$all" => match self.list(operator, value)? {
                 values if values.as_slice().is_empty() && self.unset.borrow().is_none() => {
-                    return Err(self.invalid("$all takes at least one value"));
+                    return Err(self.invalid("$all expects at least one value"));
                 }
                 values => FieldTest::All(values),
             },
@@ -77,9 +77,10 @@ impl FilterParser<'_> {
                 FieldTest::Within(read_area(value).map_err(|problem| self.invalid(problem))?)
             }
             "$options" => {
-                return Err(
-                    self.invalid("options of a $regex stand in its pattern: `(?i)` for any case")
-                );
+                return Err(self.invalid(
+                    "put $regex options in the pattern, such as `(?i)` for case-insensitive \
+                         matching",
+                ));
             }
             "$from" if self.scope.is_some() => return Err(self.invalid(FROM_PLACE)),
             _ if operator.starts_with('$') => {
@@ -87,7 +88,7 @@ impl FilterParser<'_> {
             }
             _ => {
                 return Err(self.invalid(format!(
-                    "`{}` stands beside operators and is none",
+                    "`{}` is not an operator and cannot be mixed with operators",
                     shown(operator)
                 )));
             }
@@ -103,14 +104,14 @@ impl FilterParser<'_> {
         let Value::Array(items) = value else {
             let message = match (self.scope, value) {
                 (Some(_), Value::Object(_)) => {
-                    format!("{operator} takes an array, a variable, or `{FROM_SHAPE}`")
+                    format!("{operator} expects an array, a variable, or `{FROM_SHAPE}`")
                 }
-                _ => format!("{operator} takes an array"),
+                _ => format!("{operator} expects an array"),
             };
             return Err(self.invalid(message));
         };
         if items.len() > FILTER_LIST_LEN_MAX {
-            let message = format!("{operator} takes at most {FILTER_LIST_LEN_MAX} values");
+            let message = format!("{operator} accepts at most {FILTER_LIST_LEN_MAX} values");
             return Err(self.error(FilterErrorKind::TooLarge, message));
         }
         let mut values = Vec::with_capacity(items.len());
@@ -134,7 +135,9 @@ impl FilterParser<'_> {
             }
             _ => {
                 let known = JsonType::ALL.map(JsonType::name).join(", ");
-                Err(self.invalid(format!("$type takes a type or an array of types, of {known}")))
+                Err(self.invalid(format!(
+                    "$type expects a type name or an array of type names; valid types are {known}"
+                )))
             }
         }
     }
@@ -144,8 +147,9 @@ impl FilterParser<'_> {
             Value::Object(entries) if !entries.is_empty() => {
                 self.deeper(|parser| parser.operators(entries))
             }
-            _ => Err(self
-                .invalid("$not on a field takes an object of operators; for a value there is $ne")),
+            _ => Err(self.invalid(
+                "$not on a field expects an object of operators; use $ne to exclude a value",
+            )),
         }
     }
 
@@ -154,7 +158,7 @@ impl FilterParser<'_> {
             Value::Object(entries) if !entries.is_empty() => entries,
             _ => {
                 return Err(self.invalid(
-                    "$elemMatch takes an object of operators or a filter, not an empty one",
+                    "$elemMatch expects a non-empty object of operators or a non-empty filter",
                 ));
             }
         };
@@ -170,7 +174,7 @@ impl FilterParser<'_> {
     }
 
     fn size(&self, value: &Value) -> FilterResult<u64> {
-        value.as_u64().ok_or_else(|| self.invalid("$size takes an integer from 0"))
+        value.as_u64().ok_or_else(|| self.invalid("$size expects a non-negative integer"))
     }
 
     fn string(&self, operator: &str, value: &Value) -> FilterResult<String> {
@@ -184,7 +188,7 @@ impl FilterParser<'_> {
                     Ok(String::new())
                 }
             },
-            _ => Err(self.invalid(format!("{operator} takes a string"))),
+            _ => Err(self.invalid(format!("{operator} expects a string"))),
         }
     }
 
@@ -197,14 +201,17 @@ impl FilterParser<'_> {
     fn check_search(&mut self, operator: &str) -> FilterResult<()> {
         if self.scope.is_some() {
             let message = format!(
-                "policies cannot use {operator}, which may take long while other writes wait: use $contains, $in or comparisons"
+                "policies cannot use {operator}, because it can be slow and would block other \
+                 writes: use $contains, $in or comparisons"
             );
             return Err(self.invalid(message));
         }
         self.regexes += 1;
         if self.regexes > REGEXES_PER_FILTER_MAX {
-            let message =
-                format!("a filter has at most {REGEXES_PER_FILTER_MAX} patterns and searches");
+            let message = format!(
+                "a filter can have at most {REGEXES_PER_FILTER_MAX} regular expressions and \
+                 searches"
+            );
             return Err(self.error(FilterErrorKind::TooLarge, message));
         }
         Ok(())
@@ -212,37 +219,39 @@ impl FilterParser<'_> {
 
     fn regex(&mut self, value: &Value) -> FilterResult<FilterRegex> {
         if self.scope.is_some() {
-            let message = "policies cannot use $regex, which may take long while other writes wait: use $startsWith, \
-                           $contains or $in";
+            let message = "policies cannot use $regex, because it can be slow and would block other writes: \
+                 use $startsWith, $contains or $in";
             return Err(self.invalid(message));
         }
         let Value::String(pattern) = value else {
             return Err(self.invalid(
-                "$regex takes a pattern as a string; flags stand in it, as in `(?i)oslo`",
+                "$regex expects a string pattern; put flags in the pattern, as in `(?i)oslo`",
             ));
         };
         self.regexes += 1;
         if self.regexes > REGEXES_PER_FILTER_MAX {
-            let message = format!("a filter has at most {REGEXES_PER_FILTER_MAX} patterns");
+            let message =
+                format!("a filter can have at most {REGEXES_PER_FILTER_MAX} regular expressions");
             return Err(self.error(FilterErrorKind::TooLarge, message));
         }
         if pattern.len() > REGEX_PATTERN_BYTES_MAX {
-            let message = format!("a pattern has at most {REGEX_PATTERN_BYTES_MAX} bytes");
+            let message =
+                format!("a regular expression can be at most {REGEX_PATTERN_BYTES_MAX} bytes");
             return Err(self.error(FilterErrorKind::TooLarge, message));
         }
         FilterRegex::compile(pattern)
-            .map_err(|error| self.invalid(format!("the pattern cannot be used: {error}")))
+            .map_err(|error| self.invalid(format!("invalid regular expression: {error}")))
     }
 
     pub(super) fn not_an_operator(&self, name: &str, place: &str) -> Error {
         if LOGICAL_OPERATORS.contains(&name) || FIELD_OPERATORS.contains(&name) {
-            return self.invalid(format!("{name} does not stand {place}"));
+            return self.invalid(format!("{name} is not allowed {place}"));
         }
         let only_logical =
             LOGICAL_OPERATORS.into_iter().filter(|operator| !FIELD_OPERATORS.contains(operator));
         let known: Vec<_> = FIELD_OPERATORS.into_iter().chain(only_logical).collect();
         let message =
-            format!("`{}` is not an operator; there are {}", shown(name), known.join(" "));
+            format!("unknown operator `{}`; expected one of {}", shown(name), known.join(" "));
         self.error(FilterErrorKind::UnknownOperator, message)
     }
 }

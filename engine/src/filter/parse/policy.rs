@@ -9,7 +9,8 @@ use crate::json::{FieldPath, Value};
 /// How `$in` and `$nin` of a policy list values of another collection.
 pub(super) const FROM_SHAPE: &str =
     r#"{"$from":"members","field":"team","where":{"user":"$auth.uid"}}"#;
-pub(super) const FROM_PLACE: &str = r#"`$from` belongs in $in or $nin: `{"$in":{"$from":…}}`"#;
+pub(super) const FROM_PLACE: &str =
+    r#"`$from` is only allowed inside $in or $nin: `{"$in":{"$from":…}}`"#;
 /// Lists of other collections within each other, in a policy.
 const MEMBERSHIP_DEPTH_MAX: usize = 3;
 
@@ -151,16 +152,17 @@ impl FilterParser<'_> {
             _ => return Ok(None),
         };
         if values.len() > FILTER_LIST_LEN_MAX {
-            let message = format!("{operator} takes at most {FILTER_LIST_LEN_MAX} values");
+            let message = format!("{operator} accepts at most {FILTER_LIST_LEN_MAX} values");
             return Err(self.error(FilterErrorKind::TooLarge, message));
         }
         Ok(Some(ValueSet::new(values.into_iter().filter(|value| !value.is_null()).collect())))
     }
 
     fn membership(&mut self, entries: &[(String, Value)]) -> FilterResult<MembershipQuery> {
-        let shape = format!("values of another collection are `{FROM_SHAPE}`");
+        let shape = format!("a lookup in another collection must have the form `{FROM_SHAPE}`");
         if self.memberships == MEMBERSHIP_DEPTH_MAX {
-            let message = format!("at most {MEMBERSHIP_DEPTH_MAX} `$from` stand within each other");
+            let message =
+                format!("`$from` can be nested at most {MEMBERSHIP_DEPTH_MAX} levels deep");
             return Err(self.error(FilterErrorKind::TooDeep, message));
         }
         let (mut collection, mut field, mut filter) = (None, None, None);

@@ -18,17 +18,18 @@ pub(super) fn check(index: &proto::Index) -> Result<(), Error> {
     if kinds.into_iter().filter(|is_there| *is_there).count() > 1 {
         return Err(invalid(
             "",
-            "an index has one of `text`, `place` and `vector`: make one for each",
+            "an index can have only one of `text`, `place` and `vector`: create a separate index \
+             for each",
         ));
     }
     if !index.fields.is_empty() {
-        return Err(invalid("/fields", "an index for searches has no `fields` beside them"));
+        return Err(invalid("/fields", "a search index cannot also have `fields`"));
     }
     if index.unique {
-        return Err(invalid("/unique", "an index for searches is not unique"));
+        return Err(invalid("/unique", "a search index cannot be unique"));
     }
     if index.ttl_seconds.is_some() {
-        return Err(invalid("/ttl_seconds", "an index for searches has no times"));
+        return Err(invalid("/ttl_seconds", "a search index cannot have `ttl_seconds`"));
     }
     Ok(())
 }
@@ -37,8 +38,9 @@ pub(super) fn check(index: &proto::Index) -> Result<(), Error> {
 pub(super) fn place_index(value: &Value) -> Result<proto::PlaceIndex, Error> {
     let path = path("/place", value)?;
     if path.contains(',') {
-        let problem = "a place is one field, and not two with a number each: write both into one, such as \
-            `\"location\":{\"lat\":59.91,\"lng\":10.75}`, and name that one";
+        let problem = "a geospatial index covers one field, not separate latitude and longitude fields: \
+             store both in one field, such as `\"location\":{\"lat\":59.91,\"lng\":10.75}`, and \
+             index that field";
         return Err(invalid("/place", problem));
     }
     Ok(proto::PlaceIndex { path })
@@ -47,7 +49,7 @@ pub(super) fn place_index(value: &Value) -> Result<proto::PlaceIndex, Error> {
 /// `{"path":"embedding","dimensions":384,"distance":"cosine"}`
 pub(super) fn vector_index(value: &Value) -> Result<proto::VectorIndex, Error> {
     let shape = || {
-        let problem = "`vector` has the `path` of the field, the `dimensions` of its vectors, and may have a `distance`";
+        let problem = "`vector` requires `path` and `dimensions`, and accepts `distance`";
         invalid("/vector", problem)
     };
     let mut index = proto::VectorIndex {
@@ -64,7 +66,7 @@ pub(super) fn vector_index(value: &Value) -> Result<proto::VectorIndex, Error> {
             }
             "distance" => {
                 let distance = value.as_str().and_then(VectorDistance::from_name);
-                let problem = "a distance is `cosine`, `product` or `euclidean`";
+                let problem = "`distance` must be `cosine`, `product` or `euclidean`";
                 let distance = distance.ok_or_else(|| invalid("/vector/distance", problem))?;
                 index.distance = distance.name().to_owned();
             }
@@ -75,15 +77,14 @@ pub(super) fn vector_index(value: &Value) -> Result<proto::VectorIndex, Error> {
         return Err(shape());
     }
     if index.dimensions == 0 {
-        let problem =
-            format!("`dimensions` says how many numbers a vector has, 1 to {DIMENSIONS_MAX}");
+        let problem = format!("`dimensions` must be an integer from 1 to {DIMENSIONS_MAX}");
         return Err(invalid("/vector/dimensions", problem));
     }
     Ok(index)
 }
 
 fn path(place: &str, value: &Value) -> Result<String, Error> {
-    let path = value.as_str().ok_or_else(|| invalid(place, "the path of a field is a text"))?;
+    let path = value.as_str().ok_or_else(|| invalid(place, "a field path must be a string"))?;
     FieldPath::parse(path).map_err(|error| invalid(place, error.to_string()))?;
     Ok(path.to_owned())
 }

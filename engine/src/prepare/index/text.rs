@@ -41,7 +41,7 @@ pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
         _ => return Err(shape()),
     }
     if fields.is_empty() {
-        return Err(invalid("/text/fields", "a text index has at least one field"));
+        return Err(invalid("/text/fields", "a text index must have at least one field"));
     }
     // The list stays with the index, whatever a later version has for the language.
     let stop_words =
@@ -52,7 +52,7 @@ pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
 
 fn text_fields(items: &[Value]) -> Result<Vec<proto::TextField>, Error> {
     if items.len() > INDEX_FIELDS_MAX {
-        let problem = format!("an index has at most {INDEX_FIELDS_MAX} fields");
+        let problem = format!("an index can have at most {INDEX_FIELDS_MAX} fields");
         return Err(invalid("/text/fields", problem));
     }
     let mut fields: Vec<proto::TextField> = Vec::new();
@@ -65,13 +65,14 @@ fn text_fields(items: &[Value]) -> Result<Vec<proto::TextField>, Error> {
         };
         let (Some(path), Some(weight)) = (path, weight) else {
             let problem = format!(
-                "a field is its path, or {{\"path\":\"title\",\"weight\":3}} with a weight from 1 to {WEIGHT_MAX}"
+                "a text index field must be a path, or {{\"path\":\"title\",\"weight\":3}} with a \
+                 weight from 1 to {WEIGHT_MAX}"
             );
             return Err(invalid(place, problem));
         };
         FieldPath::parse(path).map_err(|error| invalid(&place, error.to_string()))?;
         if fields.iter().any(|other| other.path == path) {
-            return Err(invalid(place, format!("`{path}` comes twice")));
+            return Err(invalid(place, format!("duplicate field `{path}`")));
         }
         fields.push(proto::TextField { path: path.to_owned(), weight: weight as u32 });
     }
@@ -85,14 +86,15 @@ fn words(items: &[Value]) -> Result<Vec<String>, Error> {
     let words: Option<Vec<String>> = items.iter().map(word).collect();
     words.filter(|words| words.len() <= STOP_WORDS_MAX).ok_or_else(|| {
         let problem = format!(
-            "`stop_words` are up to {STOP_WORDS_MAX} words of at most {STOP_WORD_BYTES_MAX} bytes"
+            "`stop_words` must be an array of up to {STOP_WORDS_MAX} words of at most \
+             {STOP_WORD_BYTES_MAX} bytes each"
         );
         invalid("/text/stop_words", problem)
     })
 }
 
 fn shape() -> Error {
-    let problem =
-        "`text` is a list of fields, or has `fields`, and may have `language` and `stop_words`";
+    let problem = "`text` must be an array of fields, or an object with `fields` and optional `language` \
+         and `stop_words`";
     invalid("/text", problem)
 }

@@ -310,5 +310,5 @@ fn history_id(key: &[u8]) -> Result<&[u8], Error> {
 }
 
 fn damaged() -> Error {
-    Error::malformed("an earlier version", "its key is damaged")
+    Error::malformed("an earlier version", "corrupt key")
 }

@@ -133,7 +133,7 @@ impl StateView {
         let mut bytes = 0;
         while let Some((key, value)) = scan.next()? {
             let Some((revision, position)) = keys::change_parts(key) else {
-                return Err(crate::Error::malformed("a change", "its key is damaged").into());
+                return Err(crate::Error::malformed("a change", "corrupt key").into());
             };
             let full = page.items.len() >= limit || bytes >= bytes_max;
             let between = page.items.last().is_some_and(|last| last.revision != revision);

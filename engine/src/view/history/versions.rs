@@ -156,13 +156,11 @@ impl StateView {
             steps += 1;
             if steps % STEPS_PER_CHECK == 0 && expired() {
                 return Err(QueryError::TooExpensive(
-                    "reading the versions ran out of time".into(),
+                    "reading the document history timed out".into(),
                 ));
             }
             let Some((_, from)) = keys::history_parts(key) else {
-                return Err(
-                    crate::Error::malformed("an earlier version", "its key is damaged").into()
-                );
+                return Err(crate::Error::malformed("an earlier version", "corrupt key").into());
             };
             let to = HistoryRecord::decode_to(value)?;
             if to <= oldest || from > revision {
@@ -227,7 +225,7 @@ impl VersionsPosition {
             // Revisions lie below 2^53 (A4), and the seal says that these are ours.
             return Ok(Self { revision, from: from.unsigned_abs(), to: to.unsigned_abs() });
         }
-        Err(crate::Error::malformed("a cursor", "its place is no version").into())
+        Err(crate::Error::malformed("a cursor", "its position is not a valid version").into())
     }
 }
 

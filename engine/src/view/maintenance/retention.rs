@@ -108,8 +108,8 @@ impl StateView {
     ) -> Result<Option<(u64, record::ChangeRecord)>, QueryError> {
         let mut scan = self.snapshot.scan(CHANGE, from, to, last);
         let Some((key, value)) = scan.next()? else { return Ok(None) };
-        let (revision, _) = keys::change_parts(key)
-            .ok_or_else(|| Error::malformed("an event", "its key is damaged"))?;
+        let (revision, _) =
+            keys::change_parts(key).ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
         Ok(Some((revision, record::ChangeRecord::decode(value)?)))
     }
 

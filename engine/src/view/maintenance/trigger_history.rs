@@ -102,8 +102,8 @@ impl StateView {
             (keys::change(collection.id, from, 0), keys::collection_end(collection.id));
         let mut scan = self.snapshot.scan(CHANGE, &from, &to, false);
         let Some((key, value)) = scan.next()? else { return Ok(None) };
-        let (revision, _) = keys::change_parts(key)
-            .ok_or_else(|| Error::malformed("an event", "its key is damaged"))?;
+        let (revision, _) =
+            keys::change_parts(key).ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
         let first = record::ChangeRecord::decode(value)?;
         let since_ms = self.time_of(revision, now_ms)?;
         let written = self.counts(collection)?.history_bytes_written;

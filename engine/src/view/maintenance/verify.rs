@@ -39,7 +39,7 @@ impl StateView {
         // An index that is not in the catalog has no entries: dropping it removed them.
         problems.extend(found.into_iter().map(|(id, entries)| {
             format!(
-                "{} entries of an index {id} of {:?}, which is not there",
+                "{} entries belong to index {id} of {:?}, which does not exist",
                 entries.len(),
                 collection.name
             )
@@ -61,15 +61,14 @@ impl StateView {
         let mut problems = Vec::new();
         for (key, role) in &expected {
             match found.get(key) {
-                None => problems.push(format!("there is no entry of {}", show(key))),
-                Some(other) if other != role => {
-                    problems.push(format!("{other:?} and not {role:?} is {}", show(key)))
-                }
+                None => problems.push(format!("missing entry for {}", show(key))),
+                Some(other) if other != role => problems
+                    .push(format!("found role {other:?} instead of {role:?} for {}", show(key))),
                 Some(_) => {}
             }
         }
         let surplus = found.keys().filter(|key| !expected.contains_key(*key));
-        problems.extend(surplus.map(|key| format!("there is an entry of {}", show(key))));
+        problems.extend(surplus.map(|key| format!("unexpected entry for {}", show(key))));
         let counted = state::index_counts(
             &|key| self.snapshot.get(META, key),
             collection.id,
@@ -77,7 +76,7 @@ impl StateView {
         )?;
         if counted.entries != found.len() as u64 {
             problems.push(format!(
-                "{} entries are counted, and there are {}",
+                "the statistics count {} entries, but {} exist",
                 counted.entries,
                 found.len()
             ));
@@ -85,7 +84,9 @@ impl StateView {
         // Queries rest on what is not there.
         let roles = EntryRoles::at(&counted, self.revision());
         if let Some(role) = found.values().find(|role| !roles.may_contain(**role)) {
-            problems.push(format!("{role:?} is there, and not by what is counted: {counted:?}"));
+            problems.push(format!(
+                "role {role:?} exists but is missing from the statistics: {counted:?}"
+            ));
         }
         if index.definition.unique {
             let values =

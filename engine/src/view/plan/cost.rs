@@ -23,8 +23,7 @@ const GATHERED_MAX: f64 = 200_000.0;
 /// A page size that stands for all documents.
 pub(in crate::view) const ALL: usize = usize::MAX / 2;
 /// The reason why a full scan is impossible.
-const FORBIDDEN: &str =
-    "it may look at every document, which the collection forbids (`full_scans`)";
+const FORBIDDEN: &str = "requires a full scan, which the collection forbids (`full_scans`)";
 
 /// Costs that tests lower, so that small collections get the plans of large ones.
 #[cfg(test)]
@@ -125,7 +124,7 @@ impl AccessRequirements<'_> {
             None => (0.0, String::new()),
             Some(EstimatedAccess { access, entries, .. }) => {
                 let name = &access.index.definition.name;
-                (entries * ENTRY_COST, format!("; all are counted by the entries of {name}"))
+                (entries * ENTRY_COST, format!("; the total is counted from index {name}"))
             }
         }
     }
@@ -145,15 +144,15 @@ impl AccessRequirements<'_> {
         let sorting = if access.ordered { 0.0 } else { rows * SORT_COST * share };
         let each = if access.points().is_some() { fetch_cost() } else { 1.0 };
         let cost = if forbidden { f64::INFINITY } else { rows * each + sorting + counting };
-        let which = if access.bounded { "the filter bounds the ids" } else { "every document" };
+        let which = if access.bounded { "the filter bounds the IDs" } else { "full scan" };
         let reason = match (access.ordered, access.reverse) {
             _ if forbidden => FORBIDDEN.to_owned(),
-            _ if self.query.grouping.is_some() => format!("{which}, and what matches is grouped"),
+            _ if self.query.grouping.is_some() => format!("{which}, then grouped"),
             (true, false) => {
-                format!("{which}, in the order of ids, until there are enough{counted}")
+                format!("{which}, in ascending ID order until the limit is reached{counted}")
             }
             (true, true) => {
-                format!("{which}, against the order of ids, until there are enough{counted}")
+                format!("{which}, in descending ID order until the limit is reached{counted}")
             }
             (false, _) => format!("{which}, then sorted"),
         };
@@ -199,13 +198,11 @@ impl AccessRequirements<'_> {
         };
         let cost = if forbidden { f64::INFINITY } else { rows * each + counting };
         let order = match (scan.ordered, scan.reverse) {
-            _ if scan.index_only => {
-                "its entries tell all that the groups ask for, and no document is read"
-            }
-            _ if is_grouped => "what is found is grouped",
-            (true, false) => "entries come in the order asked for",
-            (true, true) => "entries come in the order asked for, read backwards",
-            (false, _) => "what is found is sorted",
+            _ if scan.index_only => "the index covers the aggregation, so no documents are read",
+            _ if is_grouped => "results are grouped",
+            (true, false) => "the index provides the requested order",
+            (true, true) => "the index provides the requested order when scanned backwards",
+            (false, _) => "results are sorted",
         };
         let reason = match forbidden {
             true => FORBIDDEN.to_owned(),
@@ -228,16 +225,16 @@ impl AccessRequirements<'_> {
         let cost = (gathering + rows * (fetch_cost() + sorting)) * factor + counting;
         let which = match (access.only(), access.kind) {
             (Some(PlannedAccess::Index(scan)), _) => bounds_of(scan),
-            (_, MergeKind::Intersection) => "what all of these lead to".to_owned(),
-            (_, MergeKind::Union) => "what any of these leads to".to_owned(),
+            (_, MergeKind::Intersection) => "intersection of these scans".to_owned(),
+            (_, MergeKind::Union) => "union of these scans".to_owned(),
         };
         let order = match access.ordered {
-            _ if self.query.grouping.is_some() => "what is found is grouped",
-            true => "fetched in the order asked for until there are enough",
-            false => "what is found is sorted",
+            _ if self.query.grouping.is_some() => "results are grouped",
+            true => "documents are fetched in the requested order until the limit is reached",
+            false => "results are sorted",
         };
         let reason =
-            format!("{which}; about {:.0} ids are gathered, and {order}{counted}", access.entries);
+            format!("{which}; about {:.0} IDs are collected, and {order}{counted}", access.entries);
         candidate(PlannedAccess::Merged(access), rows, cost, reason)
     }
 
@@ -300,8 +297,10 @@ fn bounds_of(scan: &IndexScan) -> String {
         return search.text.clone();
     }
     match scan.bounded {
-        0 => "the filter bounds nothing".to_owned(),
-        bounded => format!("the filter bounds {bounded} of its {} fields", scan.index.fields.len()),
+        0 => "the filter bounds no index fields".to_owned(),
+        bounded => {
+            format!("the filter bounds {bounded} of {} index fields", scan.index.fields.len())
+        }
     }
 }
 

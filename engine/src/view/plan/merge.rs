@@ -101,8 +101,10 @@ impl StateView {
             let FilterCondition::Or(filters) = condition else { continue };
             if filters.len() > ways_left {
                 let reason = match filters.len() > UNION_WAYS_MAX {
-                    true => format!("the `$or` has more than {UNION_WAYS_MAX} filters"),
-                    false => format!("the `$or`s have more than {UNION_WAYS_MAX} filters together"),
+                    true => format!("the `$or` has more than {UNION_WAYS_MAX} branches"),
+                    false => format!(
+                        "the `$or` operators have more than {UNION_WAYS_MAX} branches in total"
+                    ),
                 };
                 unions.push(Err(PlanCandidate::impossible(AccessPath::Union(Vec::new()), reason)));
                 continue;
@@ -127,7 +129,7 @@ impl StateView {
                     let path = AccessPath::Union(parts.iter().map(PlannedAccess::path).collect());
                     Err(PlanCandidate::impossible(
                         path,
-                        format!("no index bounds {filter} of the `$or`"),
+                        format!("no index bounds the `$or` branch {filter}"),
                     ))
                 }
                 None => {

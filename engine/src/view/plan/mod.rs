@@ -415,7 +415,7 @@ impl StateView {
     ) -> Result<Result<IndexScan, &'static str>, QueryError> {
         // A reference may be one of ids.
         if index.path() == "id" {
-            return Ok(Err("documents are found and sorted by `id` without an index"));
+            return Ok(Err("lookups and sorting by `id` need no index"));
         }
         let roles = EntryRoles::at(&self.index_counts(collection, index)?, revision);
         let mut scan = match IndexScan::find(index, filter, roles, revision) {
@@ -433,7 +433,8 @@ impl StateView {
         }
         if scan.bounded == 0 && !scan.ordered && !scan.index_only {
             return Ok(Err(
-                "the filter bounds none of its first fields, and its order is not the one asked for",
+                "the filter does not bound the leading index fields, and the index does not \
+                 provide the requested order",
             ));
         }
         Ok(Ok(scan))

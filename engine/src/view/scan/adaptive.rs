@@ -46,10 +46,13 @@ impl AlternativePath {
     /// The note about it in the explanation of the scan.
     pub(in crate::view) fn note(&self, scan: &PlannedAccess) -> String {
         let path = match self.access.path() {
-            AccessPath::Index(name) => format!("the index {name}"),
-            _ => "several ways at once".to_owned(),
+            AccessPath::Index(name) => format!("index {name}"),
+            _ => "a combination of scans".to_owned(),
         };
-        format!("; it turns to {path} once {} were looked at in vain", self.turn(scan, 0).1)
+        format!(
+            "; switches to {path} after examining {} non-matching documents",
+            self.turn(scan, 0).1
+        )
     }
 
     /// The access path of slot `turn`, from 0, and how many documents without a match it may read.

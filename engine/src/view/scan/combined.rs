@@ -40,7 +40,8 @@ impl StateView {
         expired: DeadlineCheck<'_>,
     ) -> Result<(DocumentPage, QueryCost), QueryError> {
         if query.cursor.is_some() {
-            let problem = "an order by relevance and distance goes on with `offset`";
+            let problem = "ordering by both relevance and distance does not support cursors: paginate with \
+                 `offset`";
             return Err(QueryError::InvalidCursor(problem.to_owned()));
         }
         let end = query.offset + query.limit;
@@ -78,7 +79,8 @@ impl StateView {
         for ids in ids.chunks(FETCHED_MAX) {
             deadline::check(expired)?;
             if bytes > self.limits.page_bytes_max {
-                let problem = "the documents take more than a page may have: ask for fewer at once";
+                let problem =
+                    "the documents exceed the page size limit: request fewer documents per page";
                 return Err(QueryError::TooExpensive(problem.to_owned()));
             }
             let mut wanted = PackedKeys::with_capacity(ids.len());

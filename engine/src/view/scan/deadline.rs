@@ -31,8 +31,8 @@ pub(super) fn matches_in_time(
 /// The error message; a page of `page_items` would have been in time.
 pub(in crate::view) fn timeout_message(page_items: usize) -> String {
     let instead = match page_items {
-        0 => "give it longer (`timeout_ms`, at most what the node allows)".to_owned(),
-        _ => format!("ask for {page_items} items at once (`limit`) and go on by cursor"),
+        0 => "raise `timeout_ms` (up to the node's limit)".to_owned(),
+        _ => format!("request {page_items} items per page (`limit`) and paginate with the cursor"),
     };
-    format!("the query ran out of time: make an index for it, narrow the filter, or {instead}")
+    format!("the query timed out: create an index, narrow the filter, or {instead}")
 }

@@ -155,7 +155,7 @@ impl<'a> RankedRun<'a> {
     /// The documents by distance.
     pub(super) fn by_distance(&self) -> Result<Box<dyn RankedSource + 'a>, QueryError> {
         let Some((path, near)) = near_of(self.query.own_conditions()) else {
-            let problem = "to order by distance, the filter needs a `$near`";
+            let problem = "ordering by distance requires a `$near` condition in the filter";
             return Err(QueryError::InvalidOrder(problem.to_owned()));
         };
         let run = *self;
@@ -222,7 +222,7 @@ impl RankedSource for NearPlaces<'_> {
                 let cell =
                     walk.key()?.first_chunk().map(|cell| PlaceCell(u64::from_be_bytes(*cell)));
                 let cell =
-                    cell.ok_or_else(|| Error::malformed("a place index", "a key is short"))?;
+                    cell.ok_or_else(|| Error::malformed("a geospatial index", "truncated key"))?;
                 let rank = (self.center.distance(cell.place()) * PLACE_STEPS).round() as i64;
                 let id = walk.id()?;
                 let is_behind = behind.is_none_or(|behind| (rank, id) > (behind.0, &behind.1[..]));
@@ -273,7 +273,7 @@ impl RankedSource for NearVectors<'_> {
                 return Ok(found);
             }
             if entries >= entries_max {
-                let problem = "too many vectors are about equally near: narrow the filter";
+                let problem = "too many vectors are at nearly the same distance: narrow the filter";
                 return Err(QueryError::TooExpensive(problem.to_owned()));
             }
             entries = (entries * COMPARED_FACTOR).min(entries_max);
@@ -337,7 +337,7 @@ impl NearVectors<'_> {
                 met += 1;
                 let distance = own.packed(walk.key()?).and_then(|packed| target.distance(packed));
                 let distance =
-                    distance.ok_or_else(|| Error::malformed("a vector index", "a key is short"))?;
+                    distance.ok_or_else(|| Error::malformed("a vector index", "truncated key"))?;
                 // One that may lie behind the place is asked itself.
                 let rank = |distance: f32| vector_rank(f64::from(distance));
                 if behind.is_none_or(|behind| rank(distance.most) >= behind.0) {

@@ -126,7 +126,7 @@ impl StateView {
                 count += 1;
                 if count % ENTRIES_PER_CHECK == 0 && expired() {
                     return Err(QueryError::TooExpensive(
-                        "counting ran out of time: narrow the filter".into(),
+                        "the count timed out: narrow the filter".into(),
                     ));
                 }
             }
@@ -258,7 +258,7 @@ impl<'a> RangeEntries<'a> {
 
 fn past(key: &[u8]) -> Result<(&[u8], u64), Error> {
     keys::index_past_parts(key)
-        .ok_or_else(|| Error::malformed("a former index entry", "its key is damaged"))
+        .ok_or_else(|| Error::malformed("a historical index entry", "corrupt key"))
 }
 
 /// A scan through key ranges of an index, forwards or backwards. Entries with equal values come in
@@ -469,5 +469,5 @@ fn values_of<'k>(index: &CompiledIndex, key: &'k [u8]) -> Result<&'k [u8], Query
 }
 
 fn damaged() -> Error {
-    Error::malformed("an index entry", "its values are damaged")
+    Error::malformed("an index entry", "corrupt values")
 }

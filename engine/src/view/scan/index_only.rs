@@ -48,8 +48,9 @@ impl<'a> IndexOnlyScan<'a> {
         }
         let decoded = self.decoder.read(self.walk.key()?, self.walk.role());
         // The statistics of the index say that every entry holds its document's values.
-        let decoded = decoded
-            .ok_or_else(|| Error::malformed("an index entry", "it lacks its document's values"))?;
+        let decoded = decoded.ok_or_else(|| {
+            Error::malformed("an index entry", "the document's values are missing")
+        })?;
         Ok(Some(decoded.1))
     }
 

@@ -276,7 +276,7 @@ impl<'a> RankedPage<'a> {
         let documents = view.documents_of(collection.id, &wanted, revision)?;
         for ((rank, id), document) in candidates.iter().zip(documents) {
             let Some(document) = document else {
-                let problem = "an entry's document is not there";
+                let problem = "an entry points to a missing document";
                 return Err(Error::malformed("an index", problem).into());
             };
             self.cost.examined += 1;

@@ -71,7 +71,8 @@ impl<'a> RankedRun<'a> {
         start: Option<&RankedStart>,
     ) -> Result<Box<dyn RankedSource + 'a>, QueryError> {
         let Some((index, words)) = self.ranked_words() else {
-            let problem = "to order by relevance, a text index has to have the fields of the filter's `$text`";
+            let problem =
+                "ordering by relevance requires a text index on the fields that `$text` searches";
             return Err(QueryError::InvalidOrder(problem.to_owned()));
         };
         let Self { view, collection, query, revision, expired, preselected, .. } = *self;
@@ -334,6 +335,6 @@ fn is_one_term(index: &CompiledIndex, ranges: &[EntryRange]) -> bool {
 fn weight_of(role: EntryRole) -> Result<WordWeight, QueryError> {
     match role {
         EntryRole::Word(weight) => Ok(weight),
-        _ => Err(Error::malformed("a text index", "an entry is no word").into()),
+        _ => Err(Error::malformed("a text index", "an entry is not a valid term").into()),
     }
 }

@@ -195,7 +195,8 @@ impl QueryRun<'_> {
         let memory = MemoryBudget {
             bytes: |best: &TopK<'_>| best.bytes,
             bytes_max: limits.query_bytes_max,
-            problem: "sorting takes more memory than a query may: page by cursor, not `offset`",
+            problem: "the sort exceeds the query memory limit: paginate with a cursor instead of \
+                 `offset`",
         };
         let parts = self.each_in_parts(access, memory, new, |best, met, value| {
             best.matched += 1;
@@ -252,7 +253,7 @@ impl QueryRun<'_> {
         let lost = || {
             crate::Error::malformed(
                 "a document",
-                format!("{id:?} was there, and is not found again"),
+                format!("{id:?} was found by the scan but could not be read again"),
             )
         };
         Ok(found.ok_or_else(lost)?.body)

@@ -228,7 +228,7 @@ impl<'a> DocumentFetch<'a> {
             if self.ids.are_sure() {
                 return Err(crate::Error::malformed(
                     "an index",
-                    "an entry's document is not there",
+                    "an entry points to a missing document",
                 )
                 .into());
             }

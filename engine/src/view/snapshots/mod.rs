@@ -180,7 +180,9 @@ impl StateView {
         };
         match self.restore_job(id)? {
             Some(job) => Ok(Some(job)),
-            None => Err(Error::Inconsistent(format!("the restore {id} has no document")).into()),
+            None => {
+                Err(Error::Inconsistent(format!("the record of restore {id} is missing")).into())
+            }
         }
     }
 }

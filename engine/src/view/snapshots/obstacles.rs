@@ -74,7 +74,8 @@ impl ObstacleSearch<'_> {
             if referrer != collection.id && !self.is_dropped(referrer) {
                 let by = view.catalog.by_id(referrer).map_or("", |found| &*found.name);
                 let message = format!(
-                    "{by:?} refers to the collection, which was not there: drop that first"
+                    "{by:?} references this collection, which did not exist in the snapshot: drop \
+                     that reference first"
                 );
                 self.note(&collection.name, "", message);
             }
@@ -93,8 +94,10 @@ impl ObstacleSearch<'_> {
             let Some(reference) = index.reference() else { continue };
             if self.place_at_end(reference.collection_id).is_none() {
                 let to = &reference.collection;
-                let message =
-                    format!("it refers to the collection {to:?}, which is gone: restore both");
+                let message = format!(
+                    "it references collection {to:?}, which no longer exists: restore both \
+                     collections"
+                );
                 self.note(name, "", message);
             }
         }
@@ -151,15 +154,15 @@ impl ObstacleSearch<'_> {
             for values in entries.keys().filter(|values| index.claims(values)) {
                 if values_seen.len() >= UNIQUE_VALUES_MAX {
                     let message = format!(
-                        "the unique index {of:?} is younger than the snapshot, which has too many documents to compare: drop the index first"
+                        "unique index {of:?} was created after the snapshot, which has too many \
+                         documents to check: drop the index first"
                     );
                     self.note(name, "", message);
                     return Ok(());
                 }
                 if !values_seen.insert(xxh3_128(values)) {
                     let id = String::from_utf8_lossy(document.id).into_owned();
-                    let message =
-                        format!("another document has the same values in the unique index {of:?}");
+                    let message = format!("duplicate value violates unique index {of:?}");
                     self.note(name, &id, message);
                 }
             }
@@ -181,18 +184,16 @@ impl ObstacleSearch<'_> {
             match schema.first_violation_of(body) {
                 Ok(None) => {}
                 Ok(Some(violation)) => {
-                    let message = format!("it does not fit the schema: {}", violation.message);
+                    let message = format!("it does not match the schema: {}", violation.message);
                     self.note(name, id, message);
                 }
-                Err(problem) => {
-                    self.note(name, id, format!("the schema cannot be used: {problem}"))
-                }
+                Err(problem) => self.note(name, id, format!("the schema is invalid: {problem}")),
             }
         }
         for index in view.catalog.indexes(collection).iter().filter(|index| index.is_kept()) {
             let read = read(index, body)?;
             if let Err(unfit) = index.check_comparable(&read).and_then(|()| index.entries(&read)) {
-                self.note(name, id, format!("the index {:?}: {unfit}", index.definition.name));
+                self.note(name, id, format!("index {:?}: {unfit}", index.definition.name));
             }
         }
         Ok(())
@@ -211,14 +212,17 @@ impl ObstacleSearch<'_> {
             let Some(reference) = index.reference() else { continue };
             let (found, at) = (index.ids(&read(index, body)?), index.path());
             if let Some(kind) = found.invalid_type {
-                let message = format!("a {} at {at:?} refers to no document", kind.name());
+                let message = format!(
+                    "a value of type {} in field {at:?} is not a valid reference",
+                    kind.name()
+                );
                 self.note(name, id, message);
             }
             for referenced in &found.ids {
                 if !self.will_exist(reference.collection_id, referenced)? {
                     let to = &reference.collection;
                     let message = format!(
-                        "it refers to {referenced:?} of {to:?} at {at:?}, which is not there"
+                        "field {at:?} references {referenced:?} in {to:?}, which does not exist"
                     );
                     self.note(name, id, message);
                 }
@@ -267,7 +271,8 @@ impl ObstacleSearch<'_> {
                     let by = String::from_utf8_lossy(by).into_owned();
                     let of = view.catalog.by_id(*referrer).map_or("", |found| &*found.name);
                     let message = format!(
-                        "it was not there then, and the document {by:?} of {of:?} refers to it"
+                        "it did not exist in the snapshot, but document {by:?} in {of:?} \
+                         references it"
                     );
                     self.note(name, id, message);
                     break;

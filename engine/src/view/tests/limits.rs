@@ -146,14 +146,14 @@ fn query_memory_limit_counts_ids_and_rows() {
     check(TestCosts::Merges, 80_000, any, (0, 150), "a part");
     check(TestCosts::Merges, 4_000, any, (0, 50), "a part");
     check(TestCosts::Merges, 60_000, any, (80, 50), "whole");
-    check(TestCosts::Merges, 60_000, any, (200, 50), "sorting takes");
+    check(TestCosts::Merges, 60_000, any, (200, 50), "the sort exceeds");
     let members = r#"{"k":{"$gte":0}}"#;
     check(TestCosts::Fetches, 4_000, members, (0, 50), "a part");
-    check(TestCosts::Fetches, 60_000, members, (200, 50), "sorting takes");
+    check(TestCosts::Fetches, 60_000, members, (200, 50), "the sort exceeds");
     // A refused query leaves no row.
     check(TestCosts::Fetches, 20_000, r#"{"k":{"$gte":0},"x":1}"#, (200, 50), "0 items");
     check(TestCosts::Nothing, 60_000, "{}", (200, 50), "whole");
-    check(TestCosts::Nothing, 60_000, "{}", (400, 50), "sorting takes");
+    check(TestCosts::Nothing, 60_000, "{}", (400, 50), "the sort exceeds");
 }
 
 /// The deadline is checked within one document, too.

@@ -107,7 +107,7 @@ fn count_by_index_entries_equals_matching_documents() {
             assert_eq!(found, expected, "seed {seed}: {text} at {as_of} by {:?}", query.order);
             let explained = view.explain(&collection, &query, false, &|| false).unwrap();
             let chosen = explained.candidates.iter().find(|candidate| candidate.chosen).unwrap();
-            covered += usize::from(chosen.reason.contains("all are counted by the entries of i"));
+            covered += usize::from(chosen.reason.contains("the total is counted from index i"));
         }
     }
     assert!(covered > at_least(250), "{covered} queries were counted by entries");

@@ -45,9 +45,9 @@ fn adaptive_page_costs_at_most_twice_the_better_path() {
         );
         // To gather 400 ids costs 200, and to fetch 11 documents 44.
         let note = if switched {
-            "once 244 were looked at in vain, as it did here"
+            "after examining 244 non-matching documents, which happened in this run"
         } else {
-            "looked at in vain"
+            "non-matching documents"
         };
         assert!(scan.reason.ends_with(note), "{text} by {order}: {}", scan.reason);
         assert_eq!(

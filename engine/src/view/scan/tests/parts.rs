@@ -131,7 +131,7 @@ fn parallel_scan_shares_one_memory_limit() {
     // All groups are in every part: a quarter of this would not be enough for one.
     assert_eq!(answered(250_000).unwrap().items.len(), 50);
     let error = answered(100_000).unwrap_err().to_string();
-    assert!(error.contains("more groups than a query may keep"), "{error}");
+    assert!(error.contains("the groups exceed the query memory limit"), "{error}");
 }
 
 #[test]

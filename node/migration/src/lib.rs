@@ -1,5 +1,6 @@
-//! Projects of other products, in AeroDB's terms: what their collections, users, buckets and files
-//! are, and what cannot come. Reads only, and knows neither a cluster nor how anything is sent.
+//! Reads PostgreSQL (including Supabase), PocketBase and MongoDB projects, maps them to AeroDB
+//! collections, users, buckets and files, and reports what cannot be migrated. This crate only
+//! reads the source; `aerodb move` writes the result to a cluster.
 
 mod error;
 pub mod mongodb;

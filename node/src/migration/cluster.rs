@@ -114,21 +114,28 @@ fn conflict(
         let (here, there) =
             (value(known.description.get(setting)), value(planned.definition.get(setting)));
         if here != there {
-            let text = format!("`{setting}` is {here}, not {there}, and never changes");
-            let advice =
-                format!("`aerodb collection drop {name}`, or leave it out: --without {name}");
+            let text = format!("`{setting}` is {here} instead of {there} and cannot be changed");
+            let advice = format!(
+                "run `aerodb collection drop {name}`, or skip the collection with --without {name}"
+            );
             return conflict(text, advice, true);
         }
     }
     if known.documents > 0 && !known.was_moved && !merges {
-        let text = format!("has {} from elsewhere", units::plural(known.documents, "document"));
-        let advice = format!("--merge adds to them; --without {name} leaves it out");
+        let text = format!(
+            "already contains {} from another source",
+            units::plural(known.documents, "document")
+        );
+        let advice =
+            format!("use --merge to add to them, or --without {name} to skip the collection");
         return conflict(text, advice, true);
     }
     let (here, there) = (known.description.get("schema"), planned.definition.get("schema"));
     if here != there {
-        let advice = format!("nothing, or change it with PATCH {COLLECTIONS}/{name}");
-        let text = format!("has another schema, which stays: {}", schema_difference(here, there));
+        let advice =
+            format!("keep the existing schema, or change it with PATCH {COLLECTIONS}/{name}");
+        let text =
+            format!("has a different schema, which is kept: {}", schema_difference(here, there));
         return conflict(text, advice, false);
     }
     None
@@ -151,14 +158,14 @@ fn schema_difference(here: Option<&Value>, there: Option<&Value>) -> String {
     let mut texts: Vec<String> = differing
         .map(|name| match (own.contains(name), wanted.contains(name)) {
             (true, true) => format!("{name} differs"),
-            (true, false) => format!("{name} is only here"),
-            _ => format!("{name} is only at the source"),
+            (true, false) => format!("{name} exists only in the cluster"),
+            _ => format!("{name} exists only in the source"),
         })
         .collect();
     let more = texts.len().saturating_sub(NAMED_FIELDS_MAX);
     texts.truncate(NAMED_FIELDS_MAX);
     match (texts.is_empty(), more) {
-        (true, _) => "its fields are the same, other rules differ".to_owned(),
+        (true, _) => "the fields are the same, but other rules differ".to_owned(),
         (false, 0) => texts.join(", "),
         (false, more) => format!("{}, and {more} more", texts.join(", ")),
     }
@@ -201,13 +208,14 @@ mod tests {
             assert_eq!(schema_difference(here.as_ref(), there.as_ref()), expected);
         };
         let there = json!({ "a": {}, "b": {}, "c": { "type": "string" }, "new": {} });
-        let expected = "b differs, c differs, new is only at the source, old is only here";
+        let expected =
+            "b differs, c differs, new exists only in the source, old exists only in the cluster";
         check(schema(there, json!([])), expected);
         let many = (0..20).map(|n| (format!("f{n:02}"), json!({}))).collect();
         let all = schema_difference(None, schema(Value::Object(many), json!([])).as_ref());
-        assert!(all.ends_with("f09 is only at the source, and 10 more"), "{all}");
+        assert!(all.ends_with("f09 exists only in the source, and 10 more"), "{all}");
         let mut strict = here.clone();
         strict.as_mut().unwrap()["additionalProperties"] = false.into();
-        check(strict, "its fields are the same, other rules differ");
+        check(strict, "the fields are the same, but other rules differ");
     }
 }

@@ -96,12 +96,12 @@ pub(super) async fn wait_for_indexes(
             continue;
         }
         for index in known.iter().filter(is_planned).filter(|index| index["state"] == "failed") {
-            let why = index["failure"].as_str().unwrap_or("it cannot be built");
+            let why = index["failure"].as_str().unwrap_or("the index build failed");
             let name = index["name"].as_str().unwrap_or_default();
-            let advice = format!("mend it, then `aerodb index drop {} {name}`", planned.name);
+            let advice = format!("fix the data, run `aerodb index drop {} {name}`", planned.name);
             result.refuse(
                 format!("{}, index {name}", planned.name),
-                format!("{why}; {advice}, and move again"),
+                format!("{why}; {advice}, then migrate again"),
             );
         }
         return Ok(());
@@ -151,8 +151,9 @@ pub(super) async fn set_references(
         }
         for failed in now.iter().filter(|one| one["state"] == "failed") {
             let field = failed["field"].as_str().unwrap_or_default();
-            let why =
-                failed["failure"].as_str().unwrap_or("a document refers to what is not there");
+            let why = failed["failure"]
+                .as_str()
+                .unwrap_or("a document references a document that does not exist");
             result.refuse(format!("{}, reference {field}", planned.name), why);
         }
         return Ok(());
@@ -185,7 +186,8 @@ pub(super) async fn set_policies(
             }
         }
         if is_first && !is_open {
-            let why = "they wait until its restrictive policies are set; users see nothing of it";
+            let why = "they are not created until the restrictive policies are; until then, users \
+                 cannot access the collection";
             result.refuse(format!("other policies of {}", planned.name), why);
             return Ok(());
         }
@@ -233,7 +235,8 @@ pub(super) async fn remark_policies(
     let missing: Vec<&str> = missing.filter_map(|policy| policy["name"].as_str()).collect();
     if !missing.is_empty() {
         result.remark(format!(
-            "{}: these policies are new at the source or were dropped here, and are not set: {}",
+            "{}: these policies were added in the source or dropped in the cluster, and were not \
+             created: {}",
             planned.name,
             missing.join(", ")
         ));

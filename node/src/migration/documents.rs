@@ -28,7 +28,7 @@ const CONFLICTS_MAX: u32 = 10;
 /// Statuses that say that something is wrong with what was sent: parts may fare better.
 const REFUSALS_OF_CONTENT: [u16; 5] = [400, 409, 412, 413, 422];
 /// Why a row does not come whose id stands for something else here.
-const ID_TAKEN: &str = "its id belongs to a document made here";
+const ID_TAKEN: &str = "its ID is already used by a document created in the cluster";
 
 /// A document with its id.
 #[derive(Clone, Debug)]
@@ -125,7 +125,7 @@ pub(super) fn read_documents(
     }
     if let Some(mut refused) = held {
         // It may have been the last one, or the source may have ended early.
-        refused.why.push_str("; nothing could be read behind it");
+        refused.why.push_str("; nothing after it could be read");
         drop(batches.blocking_send(ReadDocuments::Refused(refused)));
     }
     Ok(())
@@ -140,9 +140,7 @@ fn with_id(document: SourceDocument) -> Result<MovedDocument, RefusedRecord> {
     let SourceDocument { json, place } = document;
     match serde_json::from_str::<DocumentId>(&json) {
         Ok(DocumentId { id }) => Ok(MovedDocument { id, json, place }),
-        Err(error) => {
-            Err(RefusedRecord { place, why: format!("it has no id that is a text: {error}") })
-        }
+        Err(error) => Err(RefusedRecord { place, why: format!("it has no string ID: {error}") }),
     }
 }
 
@@ -419,7 +417,7 @@ mod tests {
         };
         let document = Ok(r#"{"id":"a"}"#);
         check(&[document, Err(false), document], "bad, 2", true);
-        check(&[document, Err(false)], "1, bad; nothing could be read behind it", true);
+        check(&[document, Err(false)], "1, bad; nothing after it could be read", true);
         check(&[document, Err(true)], "", false);
     }
 

@@ -198,8 +198,8 @@ impl ProjectTransfer {
         let saved = ledger.save(&self.clients[0]).await;
         if without_content > 0 {
             counts.refused += without_content;
-            let why = "the source has only their names: move again with --storage and the address \
-                       of the project's S3 service";
+            let why = "the source contains only file names: migrate again with --storage and the URL of \
+                 the project's S3 endpoint";
             self.result.refuse(format!("{without_content} files"), why);
         }
         self.result.remark_kept(&counts, &kept);
@@ -238,7 +238,7 @@ impl FileSender<'_> {
             Ok(FileOutcome::Refused(RefusedRecord { place: place.clone(), why: one_line(why) }))
         };
         if metadata(file)?.is_some_and(|text| text.len() > METADATA_BYTES_MAX) {
-            return refused("its metadata has more than 6 KiB; it cannot come with the file");
+            return refused("its metadata exceeds 6 KiB and cannot be migrated with the file");
         }
         let mut attempt = 0;
         loop {

@@ -32,7 +32,7 @@ pub(super) fn find_functions(
 ) -> Result<Vec<ProjectFunction>, UserError> {
     let folder = match named {
         Some(folder) if !folder.is_dir() => {
-            return Err(UserError::usage(format!("{} is no folder", folder.display())));
+            return Err(UserError::usage(format!("{} is not a directory", folder.display())));
         }
         Some(folder) => Some(folder.to_owned()),
         // A dump often lies in the folder `supabase` itself.
@@ -91,12 +91,12 @@ pub(super) async fn deploy_functions(
     for ProjectFunction { name, folder, is_public } in functions {
         if is_known(name) && !replaces {
             result.remark(format!(
-                "function {name} is there already: `aerodb function deploy {}` brings a newer one",
+                "function {name} already exists: update it with `aerodb function deploy {}`",
                 folder.display()
             ));
             continue;
         }
-        output.hint(format!("deploying the function {name} …"));
+        output.hint(format!("deploying function {name} …"));
         let access = is_public.then_some("public");
         match deploy_source(folder, access, client, output).await {
             Ok(name) => result.functions.push(name),

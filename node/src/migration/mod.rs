@@ -72,8 +72,8 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
             kind: NoteKind::Missing,
             subject: "files".to_owned(),
             place: String::new(),
-            text: "the source has only their names".to_owned(),
-            advice: "add --storage with the address of the project's S3 service".to_owned(),
+            text: "the source contains only file names".to_owned(),
+            advice: "add --storage with the URL of the project's S3 endpoint".to_owned(),
         });
     }
     if command.is_whole() && !plan.file_policies.is_empty() {
@@ -104,20 +104,20 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
         output.line(report.text())?;
     }
     if let Some(error) = &unreachable {
-        output.hint(format!("\nWhat the cluster has already is not known: {error:#}"));
+        output.hint(format!("\nCould not check the cluster for existing data: {error:#}"));
     }
     let blocks = conflicts.iter().any(|conflict| conflict.blocks);
     let may_ask = !command.report && !blocks && !output.is_json() && unreachable.is_none();
-    let goes_on = command.yes || (may_ask && output.confirm("\nMove it?")?);
+    let goes_on = command.yes || (may_ask && output.confirm("\nMigrate the project?")?);
     if !goes_on {
         let next = (!blocks).then(next_command);
         if output.is_json() {
             output.json(&json!({ "report": report, "next": next, "result": null }))?;
         }
         output.hint(match &next {
-            Some(next) => format!("\nNothing was written. To move the project: {next}"),
+            Some(next) => format!("\nNothing was written. To migrate the project: {next}"),
             None => {
-                "\nNothing was written. First settle what is in the cluster already.".to_owned()
+                "\nNothing was written. Resolve the conflicts with existing data first.".to_owned()
             }
         });
         return Ok(());
@@ -165,7 +165,7 @@ fn blocked(conflicts: &[PlanConflict]) -> UserError {
     let blocking: Vec<&PlanConflict> = conflicts.iter().filter(|one| one.blocks).collect();
     let names: Vec<&str> = blocking.iter().map(|one| one.name.as_str()).collect();
     let advice: Vec<&str> = blocking.iter().map(|one| one.advice.as_str()).collect();
-    UserError::failed(format!("the cluster has other content in {}", names.join(", ")))
+    UserError::failed(format!("the cluster has conflicting data in {}", names.join(", ")))
         .why("nothing was written")
         .remedy(advice.join("\n       "))
 }
@@ -219,23 +219,25 @@ fn finish(
     command: &MoveCommand,
     output: CommandOutput,
 ) -> anyhow::Result<()> {
-    let again = "the same command goes on where it stopped";
+    let again = "run the same command again to resume";
     if let Some(error) = error {
-        output.hint(format!("\nThe move is not complete: {again}."));
+        output.hint(format!("\nThe migration is incomplete: {again}."));
         return Err(error);
     }
     if result.is_interrupted {
-        return Err(UserError::failed("the move was interrupted").remedy(again).into());
+        return Err(UserError::failed("the migration was interrupted").remedy(again).into());
     }
     let url = command.connect.client()?.urls().first().cloned().unwrap_or_default();
     if let Some(next) = next_steps(result, &url) {
         output.hint(next);
     }
     if result.refused_count > 0 {
-        let count = crate::units::plural(result.refused_count, "thing");
-        return Err(UserError::failed(format!("{count} did not come; all else is there"))
-            .remedy("mend what the list names, and run the same command again")
-            .into());
+        let count = crate::units::plural(result.refused_count, "item");
+        return Err(UserError::failed(format!(
+            "{count} could not be migrated; everything else was migrated"
+        ))
+        .remedy("fix the listed problems, then run the same command again")
+        .into());
     }
     Ok(())
 }
@@ -245,16 +247,16 @@ fn finish(
 fn next_steps(result: &MoveResult, url: &str) -> Option<String> {
     let what = match (result.has_moved(), result.refused_count) {
         (false, 1..) => return None,
-        (true, 1..) => "What came is ready",
-        (_, 0) => "The project is here",
+        (true, 1..) => "The migrated data is ready",
+        (_, 0) => "Migration complete",
     };
     Some(format!(
         "
 {what}. Next:
-  aerodb api-key create app --kind publishable     the key for the app
-  createClient(\"{url}\", KEY)     its address
-  {GUIDE} has the rest
-Run the same command again to bring what is new at the source since."
+  aerodb api-key create app --kind publishable     create a key for the app
+  createClient(\"{url}\", KEY)     connect the app
+  For the remaining steps, see {GUIDE}
+Run the same command again to copy later changes from the source."
     ))
 }
 
@@ -373,8 +375,8 @@ impl ProjectMove<'_> {
         }
         for (next, names) in begins {
             self.transfer.result.remark(format!(
-                "{}: new documents here begin at {next}, so that later moves find the numbers of \
-                 the source free",
+                "{}: IDs of new documents start at {next}, so that they do not collide with \
+                 source IDs in later migrations",
                 names.join(", ")
             ));
         }

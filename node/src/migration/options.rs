@@ -11,8 +11,8 @@ use crate::exit::UserError;
 /// Arguments of `aerodb move`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = r#"It first says what comes as it is, what differs and what cannot come, and writes nothing before you agree.
-An interrupted move goes on with the same command, and a later one brings what is new since.
+    after_help = r#"Prints a report of what migrates unchanged, what changes and what cannot be migrated. Nothing is written until you confirm.
+Run the same command again to resume an interrupted migration or to copy later changes from the source.
 
 Examples:
   aerodb move schema.sql data.sql
@@ -21,38 +21,39 @@ Examples:
   aerodb move dump/app --only orders,customers --yes"#
 )]
 pub(crate) struct MoveCommand {
-    /// Dumps of PostgreSQL, a postgres:// address, a pb_data folder of PocketBase, or a folder or
-    /// archive that mongodump has written
+    /// PostgreSQL dump files, a postgres:// connection string, a PocketBase pb_data directory, or a
+    /// mongodump directory or archive
     #[arg(value_name = "SOURCE", required = true)]
     pub(super) sources: Vec<String>,
-    /// Where the project's files are, if the source has only their names: s3://bucket/folder or the
-    /// https:// address of an S3 service; keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+    /// Location of the project's files, if the source contains only their names: s3://bucket/folder
+    /// or the https:// URL of an S3 endpoint. Credentials are read from AWS_ACCESS_KEY_ID and
+    /// AWS_SECRET_ACCESS_KEY
     #[arg(long, value_name = "URL")]
     pub(super) storage: Option<String>,
-    /// The folder of the project's functions [default: supabase/functions beside the source]
-    #[arg(long, value_name = "FOLDER")]
+    /// Directory of the project's functions [default: supabase/functions next to the source]
+    #[arg(long, value_name = "DIR")]
     pub(super) functions: Option<PathBuf>,
-    /// Move only these collections, and neither users, files nor functions
+    /// Migrate only these collections; skip users, files and functions
     #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "without")]
     pub(super) only: Vec<String>,
-    /// Move everything but these collections
+    /// Migrate everything except these collections
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(super) without: Vec<String>,
-    /// Let the policies and grants of these PostgreSQL schemas open their tables, like those of
-    /// `public`; otherwise they stay closed to users
+    /// Apply the policies and grants of these PostgreSQL schemas, as for `public`. By default,
+    /// users cannot access tables in other schemas
     #[arg(long, value_name = "SCHEMA", value_delimiter = ',')]
     pub(super) expose_schema: Vec<String>,
-    /// End after the report
+    /// Print the report and exit without migrating
     #[arg(long, conflicts_with = "yes")]
     pub(super) report: bool,
-    /// Go on after the report without a question
+    /// Migrate without asking for confirmation
     #[arg(long, short)]
     pub(super) yes: bool,
-    /// Add to collections that hold documents from elsewhere
+    /// Add to collections that already contain documents from another source
     #[arg(long)]
     pub(super) merge: bool,
-    /// Replace what has changed in the cluster since an earlier move, and bring back what was
-    /// deleted; documents that were made here stay
+    /// Overwrite data that was modified in the cluster since an earlier migration, and restore
+    /// deleted data. Documents created in the cluster are kept
     #[arg(long)]
     pub(super) replace: bool,
     #[command(flatten)]
@@ -76,7 +77,7 @@ impl MoveCommand {
         if let Some(unknown) = self.only.iter().chain(&self.without).find(|name| !has(name)) {
             let known: Vec<&str> = plan.collections.iter().map(|one| one.name.as_str()).collect();
             return Err(UserError::usage(format!("the project has no collection {unknown}"))
-                .remedy(format!("name some of these: {}", known.join(", "))));
+                .remedy(format!("choose from: {}", known.join(", "))));
         }
         plan.collections.retain(|one| match self.is_whole() {
             true => !names(&one.name, &one.source, &self.without),

@@ -28,7 +28,7 @@ impl MoveReport<'_> {
             ("documents", Align::Right),
             ("indexes", Align::Right),
             ("policies", Align::Right),
-            ("comes", Align::Whole),
+            ("status", Align::Whole),
         ]);
         for collection in &plan.collections {
             table.row([
@@ -44,7 +44,7 @@ impl MoveReport<'_> {
         match plan.users {
             Some(0) => {}
             Some(users) => text.push_str(&format!("\n\n{}", units::plural(users, "user"))),
-            None => text.push_str("\n\nThe project's users"),
+            None => text.push_str("\n\nUsers (count unknown)"),
         }
         for bucket in &plan.buckets {
             let name = bucket.definition.get("id").and_then(|id| id.as_str()).unwrap_or_default();
@@ -56,16 +56,17 @@ impl MoveReport<'_> {
         if !self.functions.is_empty() {
             text.push_str(&format!("\nFunctions: {}", self.functions.join(", ")));
         }
-        for (kind, heading) in
-            [(NoteKind::Differs, "Differs:"), (NoteKind::Missing, "Cannot come:")]
-        {
+        for (kind, heading) in [
+            (NoteKind::Differs, "Migrated with differences:"),
+            (NoteKind::Missing, "Not migrated:"),
+        ] {
             let lines: Vec<String> = self.notes(kind).collect();
             if !lines.is_empty() {
                 text.push_str(&format!("\n\n{heading}\n{}", lines.join("\n")));
             }
         }
         if !self.conflicts.is_empty() {
-            text.push_str("\n\nIn the cluster already:");
+            text.push_str("\n\nConflicts with existing data:");
             for PlanConflict { name, text: what, advice, .. } in self.conflicts {
                 text.push_str(&format!("\n  {name}: {what}\n    do: {advice}"));
             }
@@ -90,7 +91,7 @@ fn how_it_comes(collection: &CollectionPlan) -> String {
     let differs = |number| format!("with {}", units::plural(number, "difference"));
     let missing = |number| format!("without {}", units::plural(number, "part"));
     match (count(NoteKind::Differs), count(NoteKind::Missing)) {
-        (0, 0) => "as it is".to_owned(),
+        (0, 0) => "unchanged".to_owned(),
         (some, 0) => differs(some),
         (0, some) => missing(some),
         (some, others) => format!("{}, {}", differs(some), missing(others)),
@@ -121,7 +122,7 @@ mod tests {
             subject: subject.into(),
             place: "schema.sql:7".into(),
             text: "is not the same".into(),
-            advice: "mend it".into(),
+            advice: "round it".into(),
         };
         let collection = CollectionPlan {
             name: "todos".into(),
@@ -140,8 +141,8 @@ mod tests {
         for expected in [
             "public.todos  todos     12,000",
             "with 1 difference",
-            "  todos, column price: is not the same (schema.sql:7)\n    do: mend it",
-            "Cannot come:\n  function f: is not the same",
+            "  todos, column price: is not the same (schema.sql:7)\n    do: round it",
+            "Not migrated:\n  function f: is not the same",
         ] {
             assert!(text.contains(expected), "{expected} in {text}");
         }

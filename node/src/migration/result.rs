@@ -87,15 +87,16 @@ impl MoveResult {
             let some = named[..named.len().min(KEPT_NAMED_MAX)].join(", ");
             let more = if counts.kept as usize > KEPT_NAMED_MAX { ", …" } else { "" };
             self.remark(format!(
-                "{}: {} changed here since, and stay as they are ({some}{more}); --replace takes \
-                 the source's",
+                "{}: kept {} modified in the cluster since the last migration ({some}{more}); use \
+                 --replace to overwrite with the source's version",
                 counts.name,
                 units::plural(counts.kept, "record")
             ));
         }
         if counts.deleted > 0 {
             self.remark(format!(
-                "{}: {} deleted here since, and not brought back; --replace does",
+                "{}: skipped {} deleted in the cluster since the last migration; use --replace to \
+                 restore",
                 counts.name,
                 units::plural(counts.deleted, "record")
             ));
@@ -129,7 +130,7 @@ impl MoveResult {
             text.push_str(&format!("\nnote: {remark}"));
         }
         if self.refused_count > 0 {
-            text.push_str("\n\nDid not come:");
+            text.push_str("\n\nFailed to migrate:");
             for RefusedRecord { place, why } in &self.refused {
                 text.push_str(&format!("\n  {place}: {why}"));
             }

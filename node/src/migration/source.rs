@@ -44,16 +44,18 @@ impl ProjectSource {
         let mut dumps = Vec::new();
         for source in sources {
             if source.contains("://") {
-                return Err(UserError::usage("a database is moved alone")
-                    .why("there is more than one SOURCE")
-                    .remedy("name the address, or the files of one dump"));
+                return Err(UserError::usage(
+                    "a connection string cannot be combined with other sources",
+                )
+                .why("more than one SOURCE was given")
+                .remedy("specify either the connection string or the files of one dump"));
             }
             match of_file(Path::new(source))? {
                 Self::PostgresDump(mut files) => dumps.append(&mut files),
                 other if sources.len() == 1 => return Ok(other),
                 _ => {
-                    return Err(UserError::usage(format!("{source} is no dump of PostgreSQL"))
-                        .why("only those may come in several files"));
+                    return Err(UserError::usage(format!("{source} is not a PostgreSQL dump"))
+                        .why("only PostgreSQL dumps can consist of multiple files"));
                 }
             }
         }
@@ -100,11 +102,13 @@ fn of_address(text: &str) -> Result<Option<ProjectSource>, UserError> {
     let Some((scheme, _)) = text.split_once("://") else { return Ok(None) };
     match scheme.to_ascii_lowercase().as_str() {
         "postgres" | "postgresql" => Ok(Some(ProjectSource::PostgresDatabase(text.to_owned()))),
-        "mongodb" | "mongodb+srv" => Err(UserError::usage("MongoDB is moved by its dump")
-            .remedy("run `mongodump --uri ADDRESS --out dump`, then `aerodb move dump`")),
+        "mongodb" | "mongodb+srv" => {
+            Err(UserError::usage("MongoDB can be migrated only from a dump")
+                .remedy("run `mongodump --uri URI --out dump`, then `aerodb move dump`"))
+        }
         // Not with the text itself, which may have a password in it.
-        _ => Err(UserError::usage(format!("no project can be read from {scheme}://"))
-            .remedy("name a postgres:// address, a dump, or a folder")),
+        _ => Err(UserError::usage(format!("unsupported source scheme {scheme}://"))
+            .remedy("specify a postgres:// connection string, a dump, or a directory")),
     }
 }
 
@@ -126,9 +130,9 @@ fn of_folder(folder: &Path) -> Result<ProjectSource, UserError> {
     let mut dumps: Vec<PathBuf> =
         files.into_iter().filter(|file| is_named(file, "sql") && file.is_file()).collect();
     if dumps.is_empty() {
-        return Err(UserError::usage(format!("{} holds no project", folder.display()))
-            .why("it has no .sql, no data.db of PocketBase, and no .bson of mongodump")
-            .remedy("name the dump itself, or the folder that it is in"));
+        return Err(UserError::usage(format!("no project found in {}", folder.display()))
+            .why("it contains no .sql files, PocketBase data.db, or mongodump .bson files")
+            .remedy("specify the dump file or the directory that contains it"));
     }
     // Tables come before their rows.
     dumps.sort_by_key(|file| {
@@ -174,15 +178,17 @@ fn of_file(file: &Path) -> Result<ProjectSource, UserError> {
         | [b't', b'o', b'c', b'.', b'd', b'a', b't', 0, ..]
         | [0x28, 0xb5, 0x2f, 0xfd, ..] => is_dump(),
         [b'S', b'Q', b'L', b'i', b't', b'e', b' ', ..] => Ok(ProjectSource::PocketBase(folder())),
-        [b'P', b'K', 3, 4, ..] => Err(UserError::usage(format!("{} is packed", file.display()))
-            .remedy("unpack it, and name the folder")),
+        [b'P', b'K', 3, 4, ..] => {
+            Err(UserError::usage(format!("{} is a ZIP archive", file.display()))
+                .remedy("extract it, then specify the directory"))
+        }
         archive if is_mongo_archive(archive) => Ok(ProjectSource::MongoDump(file.to_owned())),
         _ if is_named(file, "bson") => Ok(ProjectSource::MongoDump(folder())),
         [0x1f, 0x8b, ..] => is_dump(),
         text if is_utf16 || !text.contains(&0) => is_dump(),
-        _ => Err(UserError::usage(format!("{} is no project", file.display()))
-            .why("it is neither SQL nor a database of PocketBase")
-            .remedy("name a dump by pg_dump, a pb_data folder, or a folder by mongodump")),
+        _ => Err(UserError::usage(format!("{} is not a supported source", file.display()))
+            .why("it is neither SQL nor a PocketBase database")
+            .remedy("specify a pg_dump dump, a pb_data directory, or a mongodump directory")),
     }
 }
 

@@ -48,9 +48,9 @@ impl ProjectStorage {
                 StoragePlace::Bucket { address: format!("s3://{bucket}"), folder }
             }
             _ => {
-                return Err(UserError::usage(format!("--storage {address} is no S3 service"))
+                return Err(UserError::usage(format!("--storage {address} is not an S3 URL"))
                     .remedy(
-                        "write s3://bucket/folder, or https://PROJECT.supabase.co/storage/v1/s3",
+                        "use s3://bucket/folder or https://PROJECT.supabase.co/storage/v1/s3",
                     ));
             }
         };
@@ -74,14 +74,14 @@ impl ProjectStorage {
             _ => std::env::var(name).ok(),
         };
         let wrong = |why: String| {
-            UserError::usage("the project's files cannot be read").why(why).remedy(
+            UserError::usage("cannot read the project's files").why(why).remedy(
                 "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_REGION to the region of the project",
             )
         };
         let settings =
             TargetSettings::parse(&address, &variable).map_err(|error| wrong(error.to_string()))?;
         let TargetSettings::Store(settings) = settings else {
-            return Err(wrong(format!("{address} is no object store")));
+            return Err(wrong(format!("{address} is not an object store")));
         };
         let store = settings.open().map_err(|problem| wrong(problem.detail().to_owned()))?;
         stores.insert(bucket.to_owned(), store.clone());

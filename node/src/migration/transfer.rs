@@ -68,7 +68,7 @@ pub(super) struct WaitingDocuments {
 
 /// The user has stopped the move.
 #[derive(Debug, thiserror::Error)]
-#[error("the move was interrupted")]
+#[error("the migration was interrupted")]
 pub(super) struct MoveInterrupted;
 
 /// What has become of a stream of records so far.
@@ -210,8 +210,10 @@ impl ProjectTransfer {
                 };
                 let why = match self.taken.referred(&group.collection, &group.references, &document)
                 {
-                    Some(row) => format!("it refers to {row} of the source, which did not come"),
-                    None => "it refers to a document that is not there".to_owned(),
+                    Some(row) => {
+                        format!("it references {row} in the source, which was not migrated")
+                    }
+                    None => "it references a document that does not exist".to_owned(),
                 };
                 self.result.refuse(place, why);
             }
@@ -322,7 +324,7 @@ impl StreamTotals {
             let bytes = self.waiting_bytes + document.json.len();
             if bytes > WAITING_BYTES_MAX {
                 self.counts.refused += 1;
-                let why = "it refers to a document that is not there yet: move again";
+                let why = "it references a document that does not exist yet: migrate again";
                 result.refuse(format!("document {}", document.id), why);
             } else {
                 self.waiting_bytes = bytes;

@@ -28,9 +28,9 @@ pub(super) fn unpack_archive(path: &Path) -> Result<TempDir, SourceError> {
     let mut beginning = Vec::new();
     (&mut source).take(4).read_to_end(&mut beginning).map_err(failed)?;
     if beginning != ARCHIVE_MAGIC {
-        return Err(SourceError::new("this file is no archive of `mongodump --archive`")
+        return Err(SourceError::new("this file is not a `mongodump --archive` archive")
             .at(path.display())
-            .advise("name the folder or the archive that `mongodump` has written"));
+            .advise("specify the directory or archive that `mongodump` created"));
     }
     let folder = tempfile::tempdir().map_err(failed)?;
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -43,9 +43,9 @@ pub(super) fn unpack_archive(path: &Path) -> Result<TempDir, SourceError> {
             match reader.read()? {
                 BsonItem::BlockEnd => break,
                 BsonItem::End => {
-                    return Err(SourceError::new("the archive ends within a collection")
+                    return Err(SourceError::new("the archive ends in the middle of a collection")
                         .at(path.display())
-                        .advise("copy the file again, or repeat mongodump"));
+                        .advise("copy the file again, or rerun mongodump"));
                 }
                 BsonItem::Document(document) => match &collection {
                     Some(collection) => unpacked.write(collection, &document)?,
@@ -108,9 +108,9 @@ impl UnpackedArchive {
     }
 
     fn full(&self, error: &std::io::Error) -> SourceError {
-        SourceError::new(format!("the archive cannot be unpacked here: {error}"))
+        SourceError::new(format!("cannot extract the archive: {error}"))
             .at(self.folder.display())
-            .advise("set TMPDIR to a folder with room for the whole dump")
+            .advise("set TMPDIR to a directory with enough disk space for the whole dump")
     }
 }
 

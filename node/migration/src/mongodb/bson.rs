@@ -51,11 +51,13 @@ impl<R: Read> BsonReader<R> {
     pub(super) fn read(&mut self) -> Result<BsonItem, SourceError> {
         let place = format!("{}: document {}, byte {}", self.file, self.count + 1, self.position);
         let damaged = |problem: String| {
-            SourceError::new(problem).at(&place).advise("copy the file again, or repeat mongodump")
+            SourceError::new(problem).at(&place).advise("copy the file again, or rerun mongodump")
         };
         let failed = |error: std::io::Error| match error.kind() {
-            ErrorKind::UnexpectedEof => damaged("the file ends within this document".to_owned()),
-            _ => damaged(format!("the file cannot be read: {error}")),
+            ErrorKind::UnexpectedEof => {
+                damaged("the file ends in the middle of this document".to_owned())
+            }
+            _ => damaged(format!("cannot read the file: {error}")),
         };
         let mut length = Vec::with_capacity(4);
         (&mut self.source).take(4).read_to_end(&mut length).map_err(failed)?;
@@ -71,7 +73,7 @@ impl<R: Read> BsonReader<R> {
         }
         let bytes = usize::try_from(i32::from_le_bytes(length)).unwrap_or_default();
         if !(DOCUMENT_BYTES_MIN..=DOCUMENT_BYTES_MAX).contains(&bytes) {
-            return Err(damaged("here is no document of BSON".to_owned()));
+            return Err(damaged("invalid BSON document".to_owned()));
         }
         let mut document = Vec::with_capacity(bytes);
         document.extend(length);
@@ -99,7 +101,7 @@ impl<R: Read> Iterator for BsonReader<R> {
             Ok(BsonItem::Document(document)) => return Some(Ok(document)),
             Ok(BsonItem::End) => None,
             Ok(BsonItem::BlockEnd) => {
-                let error = SourceError::new("here is no document of BSON").at(&self.file);
+                let error = SourceError::new("invalid BSON document").at(&self.file);
                 Some(Err(error.end_reading()))
             }
             Err(error) => Some(Err(error.end_reading())),

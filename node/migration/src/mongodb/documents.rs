@@ -33,9 +33,9 @@ pub(super) fn source_document(
 
 /// The error for a document whose bytes make no sense.
 pub(super) fn damaged(place: &str) -> SourceError {
-    SourceError::new("this document is damaged")
+    SourceError::new("this document is corrupt")
         .at(place)
-        .advise("copy the file again, or repeat mongodump")
+        .advise("copy the file again, or rerun mongodump")
 }
 
 fn document_json(
@@ -47,7 +47,11 @@ fn document_json(
     let mut id = DocumentId::missing();
     let has_id = elements.iter().any(|(name, _)| name == "_id");
     if !has_id {
-        conversion.changed("documents", "have no `_id`, and do not come", "give them one");
+        conversion.changed(
+            "documents",
+            "have no `_id` and are not migrated",
+            "add an `_id` to each document",
+        );
     }
     for (name, value) in &elements {
         let json = value_json(value, 2, conversion)?;
@@ -61,8 +65,8 @@ fn document_json(
                 }
             }
             "id" if has_id => {
-                let text = "is called `id_` here, where `id` is what `_id` was";
-                conversion.changed("field `id`", text, "change the app's queries");
+                let text = "is renamed to `id_`, because `_id` becomes `id`";
+                conversion.changed("field `id`", text, "update the app's queries");
                 members.push(("id_".to_owned(), json));
             }
             name if INTERNAL.contains(&name) => {}
@@ -107,8 +111,8 @@ pub(super) fn value_json(
         }
         BsonValue::Text(text) => {
             if text.contains(char::REPLACEMENT_CHARACTER) && matches!(text, Cow::Owned(_)) {
-                let change = "were no UTF-8; what cannot be read in them is `\u{fffd}`";
-                conversion.changed("texts", change, "");
+                let change = "contain invalid UTF-8; invalid bytes are replaced with `\u{fffd}`";
+                conversion.changed("strings", change, "");
             }
             quoted(text)
         }
@@ -126,7 +130,7 @@ pub(super) fn value_json(
         BsonValue::Date(millis) => match jiff::Timestamp::from_millisecond(*millis) {
             Ok(time) => quoted(&time.to_string()),
             Err(_) => {
-                let change = "are before or after all years of four digits, and stay numbers";
+                let change = "are outside the range of four-digit years and are stored as numbers";
                 conversion.changed("dates", change, "");
                 millis.to_string()
             }
@@ -159,7 +163,7 @@ fn decimal_json(text: &str, conversion: &mut DocumentConversion<'_>) -> String {
     if is_number && fits {
         return text.to_owned();
     }
-    let change = "have more digits than a number keeps, or are none, and become texts";
+    let change = "exceed 64-bit precision or are not finite, and are stored as strings";
     conversion.changed("decimal numbers", change, "");
     quoted(text)
 }

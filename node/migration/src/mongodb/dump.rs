@@ -89,9 +89,9 @@ pub(super) fn collections(folder: &Path) -> Result<Vec<DumpedCollection>, Source
     }
     match found.is_empty() {
         false => Ok(found),
-        true => Err(SourceError::new("there is no dump of MongoDB in this folder")
+        true => Err(SourceError::new("this directory contains no MongoDB dump")
             .at(folder.display())
-            .advise("name the folder that `mongodump` has written, usually `dump`")),
+            .advise("specify the directory that `mongodump` created, usually `dump`")),
     }
 }
 

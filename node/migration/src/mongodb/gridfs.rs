@@ -130,9 +130,12 @@ impl ChunkIndex {
     fn build(chunks: &DumpedCollection) -> Result<Self, SourceError> {
         let path = chunks.data.clone().unwrap_or_default();
         let failed = |error: std::io::Error| {
-            SourceError::new(format!("it cannot be unpacked: {error}"))
+            SourceError::new(format!("cannot decompress the file: {error}"))
                 .at(path.display())
-                .advise("set TMPDIR to a folder with room for it, or unpack it with gunzip")
+                .advise(
+                    "set TMPDIR to a directory with enough disk space, or decompress the file \
+                     with gunzip",
+                )
         };
         let unpacked = is_packed(&path).then(NamedTempFile::new).transpose().map_err(failed)?;
         let mut copy = match &unpacked {

@@ -112,8 +112,9 @@ pub(super) fn id_of(
     };
     let id = acceptable(&text);
     if id != text {
-        let change = "are too long for an id, or have characters that none has, and are changed";
-        conversion.changed("values of `_id`", change, "change them where documents refer to them");
+        let change =
+            "are too long or contain characters that are invalid in an ID, and are rewritten";
+        conversion.changed("values of `_id`", change, "update the documents that reference them");
     }
     (id, kind)
 }

@@ -61,7 +61,7 @@ pub(super) fn indexes(
             Ok(mut body) => {
                 let name = new_name(collection_name(&index.name), &mut taken);
                 if name != index.name {
-                    note(NoteKind::Differs, &format!("it is called `{name}` here"), "");
+                    note(NoteKind::Differs, &format!("renamed to `{name}`"), "");
                 }
                 for (text, advice) in differences {
                     note(NoteKind::Differs, text, advice);
@@ -90,7 +90,10 @@ fn definition(
             Some("hashed") => 1.0,
             Some("text") => {
                 if key.len() > 2 {
-                    differences.push(("it has the words alone, without its other fields", ""));
+                    differences.push((
+                        "only the text fields are indexed; the other fields are omitted",
+                        "",
+                    ));
                 }
                 body.insert("text".to_owned(), text_index(index)?);
                 break;
@@ -101,7 +104,7 @@ fn definition(
             }
             Some(_) => {
                 return Err((
-                    "an index of places has one field",
+                    "a geospatial index must have exactly one field",
                     "create it with `aerodb index create COLLECTION --place FIELD`",
                 ));
             }
@@ -109,19 +112,22 @@ fn definition(
         };
         if path.contains("$**") {
             return Err((
-                "an index is of named fields",
-                "create one for each field that is asked for",
+                "wildcard indexes are not supported",
+                "create an index for each queried field",
             ));
         }
         if path == "_id" && fields.is_empty() {
-            return Err(("documents are found by their id without an index", ""));
+            return Err(("lookups by ID need no index", ""));
         }
         let path = if path == "_id" { "id".to_owned() } else { field_path(path) };
         fields.push(json!({ "path": path, "order": if order < 0.0 { "desc" } else { "asc" } }));
     }
     if body.is_empty() {
         if fields.is_empty() || fields.len() > FIELDS_MAX {
-            return Err(("an index has 1 to 8 fields", "create one with the first fields"));
+            return Err((
+                "an index must have 1 to 8 fields",
+                "create an index on the leading fields",
+            ));
         }
         body.insert("fields".to_owned(), fields.clone().into());
     }
@@ -129,20 +135,23 @@ fn definition(
     if is_unique {
         body.insert("unique".to_owned(), true.into());
         if !is_set(index.sparse.as_ref()) && index.partial_filter_expression.is_none() {
-            differences.push(("several documents may lack its fields, or have null", ""));
+            differences.push((
+                "multiple documents can have missing or null values in the indexed fields",
+                "",
+            ));
         }
     }
     if index.collation.is_some() {
         differences.push((
-            "it compares texts byte by byte, and not as its collation says",
-            "keep a form of the text that compares well in a field of its own",
+            "strings are compared bytewise; the collation is ignored",
+            "store a normalized form of the string in a separate field",
         ));
     }
     if let Some(seconds) = index.expire_after_seconds.as_ref().and_then(number_of) {
         if fields.len() == 1 && (0.0..=TTL_SECONDS_MAX).contains(&seconds) {
             body.insert("ttl_seconds".to_owned(), json!(seconds as u64));
         } else {
-            differences.push(("documents do not expire by it", ""));
+            differences.push(("the TTL is not migrated, so documents do not expire", ""));
         }
     }
     match index.partial_filter_expression.as_ref().map(filter) {
@@ -153,12 +162,12 @@ fn definition(
         // It would bind, or delete, other documents than it did.
         Some(None) if is_unique || body.contains_key("ttl_seconds") => {
             return Err((
-                "its filter has no form of the same meaning here",
+                "the partial filter has no equivalent in AeroDB",
                 "create it with a `filter`",
             ));
         }
         Some(None) => {
-            differences.push(("all documents are in it, not only those of its filter", ""))
+            differences.push(("the partial filter is omitted, so all documents are indexed", ""))
         }
     }
     Ok(body)
@@ -171,7 +180,7 @@ fn text_index(index: &IndexMetadata) -> Result<Value, IndexDifference> {
     let weights = weights.filter(|weights| (1..=FIELDS_MAX).contains(&weights.len()));
     let Some(weights) = weights else {
         return Err((
-            "an index of words is of 1 to 8 named fields",
+            "a text index must have 1 to 8 named fields",
             "create it with `aerodb index create COLLECTION --text FIELDS`",
         ));
     };

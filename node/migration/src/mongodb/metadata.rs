@@ -66,10 +66,10 @@ where
 impl CollectionMetadata {
     pub(super) fn read(path: &Path) -> Result<Self, SourceError> {
         let failed = |error: &dyn std::fmt::Display| {
-            SourceError::new(format!("the description of the collection is damaged: {error}"))
+            SourceError::new(format!("the collection metadata is corrupt: {error}"))
                 .at(path.display())
                 .advise(
-                    "repeat mongodump, or delete this file to move the documents without indexes",
+                    "rerun mongodump, or delete this file to migrate the documents without indexes",
                 )
         };
         let mut text = String::new();

@@ -110,7 +110,7 @@ impl SourceProject for MongoProject {
     ) -> Result<RecordStream<'_, SourceDocument>, SourceError> {
         let found = self.collections.iter().find(|one| one.target == collection && one.is_table());
         let found = found
-            .ok_or_else(|| SourceError::new(format!("there is no collection `{collection}`")))?;
+            .ok_or_else(|| SourceError::new(format!("collection `{collection}` does not exist")))?;
         let documents = found.dumped.read()?;
         // Of documents that would share an id the first one has it.
         let mut owners: BTreeMap<String, String> = BTreeMap::new();
@@ -125,8 +125,8 @@ impl SourceProject for MongoProject {
                 return Ok(document);
             }
             let problem = format!(
-                "its `_id` {} has the same text as {owner} of another document: give one of them \
-                 another `_id`",
+                "`_id` {} converts to the same string as {owner} in another document: change one \
+                 of the two `_id` values",
                 id.original
             );
             Err(SourceError::new(problem).at(document.place))
@@ -153,7 +153,7 @@ impl SourceProject for MongoProject {
     ) -> Result<Option<Box<dyn Read + Send>>, SourceError> {
         let bucket = self.buckets.iter_mut().find(|bucket| bucket.target == file.bucket);
         let bucket = bucket
-            .ok_or_else(|| SourceError::new(format!("there is no bucket `{}`", file.bucket)))?;
+            .ok_or_else(|| SourceError::new(format!("bucket `{}` does not exist", file.bucket)))?;
         Ok(Some(Box::new(bucket.open(file)?)))
     }
 }

@@ -45,12 +45,15 @@ pub(super) fn plan(project: &mut MongoProject) -> Result<ProjectPlan, SourceErro
                 advice: String::new(),
             });
         };
-        note(NoteKind::Differs, "a file is called `ID/NAME`, with the id that it had".to_owned());
+        note(
+            NoteKind::Differs,
+            "files are named `ID/NAME`, where ID is the original file ID".to_owned(),
+        );
         if let Some(first) = broken.first() {
             let count = broken.len();
             note(
                 NoteKind::Missing,
-                format!("parts of {count} files are missing, such as of {first}"),
+                format!("{count} files have missing chunks, for example {first}"),
             );
         }
         let definition = Map::from_iter([("id".to_owned(), json!(bucket.target))]);
@@ -91,11 +94,13 @@ fn collection_plan(collection: &mut MongoCollection) -> Result<CollectionPlan, S
         });
     };
     if dumped.name != *target {
-        note("the name", format!("it is called `{target}` here"), "");
+        note("name", format!("renamed to `{target}`"), "");
     }
     if is_set(dumped.metadata.options.capped.as_ref()) {
-        let text = "the oldest documents are no longer deleted when it is full".to_owned();
-        note("its size", text, "create an index with `ttl_seconds`");
+        let text =
+            "capped collections are not supported, so the oldest documents are no longer deleted"
+                .to_owned();
+        note("size limit", text, "create an index with `ttl_seconds`");
     }
     let mut definition = Map::new();
     if let Some(validator) = &dumped.metadata.options.validator {
@@ -104,18 +109,20 @@ fn collection_plan(collection: &mut MongoCollection) -> Result<CollectionPlan, S
             Some(source) => {
                 definition.insert("schema".to_owned(), schema(source, true, &mut left_out));
                 definition.insert("validation".to_owned(), json!("warn"));
-                let text = "documents that do not fit are written, with a warning".to_owned();
-                let advice = "set `validation` to `strict` once `schema_check` counts none";
-                note("the validator", text, advice);
+                let text =
+                    "documents that do not match the schema are written with a warning".to_owned();
+                let advice =
+                    "set `validation` to `strict` when `schema_check` reports no violations";
+                note("validator", text, advice);
             }
             None => {
-                let text = "it is a filter, and not a schema".to_owned();
-                note("the validator", text, "write a JSON Schema");
+                let text = "query-based validators are not supported".to_owned();
+                note("validator", text, "write a JSON Schema");
             }
         }
         if !left_out.is_empty() {
             let left_out = left_out.into_iter().collect::<Vec<_>>().join(", ");
-            note("the validator", format!("this stays out of the schema: {left_out}"), "");
+            note("validator", format!("omitted from the schema: {left_out}"), "");
         }
     }
     let indexes = indexes(&dumped.metadata.indexes, &dumped.place, &mut notes);
@@ -148,11 +155,11 @@ fn shared_note(shared: &BTreeMap<String, BTreeSet<String>>, place: &str) -> Opti
         subject: "values of `_id`".to_owned(),
         place: place.to_owned(),
         text: format!(
-            "ids are texts here, and {} would have several documents ({named}): only the first \
-             document of each comes",
+            "IDs are converted to strings, and {} would be shared by multiple documents \
+             ({named}): only the first document with each ID is migrated",
             shared.len()
         ),
-        advice: "give the others another `_id`, and repeat mongodump".to_owned(),
+        advice: "change the `_id` of the other documents, then rerun mongodump".to_owned(),
     })
 }
 
@@ -164,7 +171,7 @@ fn other_kind(collection: &MongoCollection) -> Option<PlanNote> {
         (Some(source), _) => {
             let pipeline = options.pipeline.as_ref().map(ToString::to_string).unwrap_or_default();
             let text = format!("it is a view of `{source}`: {pipeline}");
-            (text, "ask with `filter`, `group_by` and `aggregates`".to_owned())
+            (text, "query with `filter`, `group_by` and `aggregates`".to_owned())
         }
         (None, Some(_)) => {
             let name = dumped.name.trim_start_matches("system.buckets.");
@@ -173,7 +180,7 @@ fn other_kind(collection: &MongoCollection) -> Option<PlanNote> {
                  `aerodb import {name}.json --collection {}`",
                 dumped.database, collection.target
             );
-            ("a time series is dumped in an internal form".to_owned(), advice)
+            ("time series collections are dumped in an internal format".to_owned(), advice)
         }
         // The documents of a time series, which has a description of its own.
         (None, None) => return None,

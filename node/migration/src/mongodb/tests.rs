@@ -97,7 +97,7 @@ fn documents_are_those_of_an_import() {
     let collection = &plan.collections[0];
     assert_eq!((&*collection.name, collection.documents), ("all_types", Some(1)));
     let notes: Vec<&str> = collection.notes.iter().map(|note| note.subject.as_str()).collect();
-    let expected = ["decimal numbers", "field `$x`", "field `a.b`", "field `id`", "the name"];
+    let expected = ["decimal numbers", "field `$x`", "field `a.b`", "field `id`", "name"];
     assert_eq!(notes, expected);
     let id = "507d95d5719dbef170f15bf9";
     assert_eq!(
@@ -142,7 +142,7 @@ fn documents_that_would_share_an_id_are_told() {
     assert!(note.unwrap().text.contains(r#"("5" and 5)"#), "{note:?}");
     let documents: Vec<_> = project.documents("a").unwrap().collect();
     let [Ok(_), Err(error), Ok(other), Ok(_)] = &documents[..] else { panic!("{documents:?}") };
-    assert!(error.problem.contains(r#"`_id` "5" has the same text as 5"#), "{error}");
+    assert!(error.problem.contains(r#"`_id` "5" converts to the same string as 5"#), "{error}");
     assert_eq!(other.json, r#"{"id":"6"}"#);
 }
 
@@ -157,7 +157,7 @@ fn files_come_whole_or_are_named() {
         let mut project = open(folder.path()).unwrap();
         let plan = project.plan().unwrap();
         assert_eq!((plan.collections.len(), plan.buckets[0].bytes), (0, Some(5)));
-        assert!(plan.notes.iter().any(|note| note.text.contains("parts of 1 files are missing")));
+        assert!(plan.notes.iter().any(|note| note.text.contains("1 files have missing chunks")));
         let files: Vec<SourceFile> = project.files().unwrap().map(Result::unwrap).collect();
         let [file] = files.as_slice() else { panic!("{files:?}") };
         assert_eq!(file.name, "507d95d5719dbef170f15bf9/a b.txt");
@@ -176,9 +176,9 @@ fn damaged_dumps_are_named_with_their_place() {
     let more = [&whole[..], &whole[..9]].concat();
     for (content, problem) in [
         (&more[..], "shop/a.bson: document 3, byte"),
-        (&more[..whole.len() + 2], "ends within this document"),
-        (b"{\"a\":1}", "no document of BSON"),
-        (&garbled[..], "this document is damaged"),
+        (&more[..whole.len() + 2], "ends in the middle of this document"),
+        (b"{\"a\":1}", "invalid BSON document"),
+        (&garbled[..], "this document is corrupt"),
     ] {
         let folder = dump(&[("a.bson", content)]);
         let error = open(folder.path()).unwrap().plan().unwrap_err().to_string();
@@ -186,8 +186,11 @@ fn damaged_dumps_are_named_with_their_place() {
     }
     let folder = dump(&[("notes.txt", b"none")]);
     let error = |path: &Path| open(path).err().unwrap().to_string();
-    assert!(error(folder.path()).contains("no dump"));
-    assert!(error(&folder.path().join("shop/notes.txt")).contains("no archive"));
+    assert!(error(folder.path()).contains("no MongoDB dump"));
+    assert!(
+        error(&folder.path().join("shop/notes.txt"))
+            .contains("not a `mongodump --archive` archive")
+    );
 }
 
 #[test]
@@ -204,7 +207,7 @@ fn archives_are_sorted_into_collections() {
     }
     let folder = dump(&[("all.archive", &archive[..archive.len() - 8])]);
     let error = open(&folder.path().join("shop/all.archive")).err().unwrap().to_string();
-    assert!(error.contains("ends within"), "{error}");
+    assert!(error.contains("ends in the middle"), "{error}");
 }
 
 #[test]

@@ -106,9 +106,11 @@ fn collection(
             return Ok(Value::Null);
         }
         serde_json::from_str(&text).map_err(|error| {
-            SourceError::new(format!("`{column}` of the collection `{name}` is no JSON: {error}"))
-                .at("data.db: _collections")
-                .advise("open the project in PocketBase and save the collection again")
+            SourceError::new(format!(
+                "`{column}` of collection `{name}` is not valid JSON: {error}"
+            ))
+            .at("data.db: _collections")
+            .advise("open the project in PocketBase and save the collection again")
         })
     };
     let kind = match text("type").as_deref() {

@@ -45,8 +45,8 @@ impl ProjectDatabase {
         };
         let database = Self { connection, path, _copy: copy };
         if !database.has_table("_collections")? {
-            let problem = "this is a database of SQLite, and not one of PocketBase";
-            let advice = "name the folder `pb_data` of the project";
+            let problem = "this SQLite database is not a PocketBase database";
+            let advice = "specify the project's `pb_data` directory";
             return Err(SourceError::new(problem).at(database.path.display()).advise(advice));
         }
         Ok(database)
@@ -90,9 +90,9 @@ fn find(given: &Path) -> Result<PathBuf, SourceError> {
         return Ok(given.to_owned());
     }
     candidates.into_iter().find(|path| path.is_file()).ok_or_else(|| {
-        SourceError::new("there is no data.db in this folder")
+        SourceError::new("this directory contains no data.db")
             .at(given.display())
-            .advise("name the folder `pb_data` of the project")
+            .advise("specify the project's `pb_data` directory")
     })
 }
 
@@ -104,10 +104,12 @@ fn check_magic(path: &Path) -> Result<(), SourceError> {
         Err(error) if error.kind() != ErrorKind::UnexpectedEof => Err(failed(error)),
         _ => {
             let advice = match beginning.starts_with(b"PK") {
-                true => "unpack the backup, and name the folder that it was unpacked to",
-                false => "name the folder `pb_data` of the project",
+                true => "extract the backup, then specify the extracted directory",
+                false => "specify the project's `pb_data` directory",
             };
-            Err(SourceError::new("this is no database of SQLite").at(path.display()).advise(advice))
+            Err(SourceError::new("this file is not a SQLite database")
+                .at(path.display())
+                .advise(advice))
         }
     }
 }
@@ -127,9 +129,11 @@ fn at_this_moment(connection: Connection) -> rusqlite::Result<Connection> {
 /// Opens a copy of the database and its log.
 fn copied(path: &Path) -> Result<(Connection, TempDir), SourceError> {
     let failed = |error: std::io::Error| {
-        SourceError::new(format!("its folder cannot be written, and copying it failed: {error}"))
-            .at(path.display())
-            .advise("set TMPDIR to a folder with room for a copy")
+        SourceError::new(format!(
+            "the database directory is not writable, and copying the database failed: {error}"
+        ))
+        .at(path.display())
+        .advise("set TMPDIR to a directory with enough disk space for a copy")
     };
     let folder = tempfile::tempdir().map_err(failed)?;
     let copy = folder.path().join(FILE_NAME);
@@ -154,7 +158,8 @@ fn unreadable(path: &Path, error: &rusqlite::Error) -> SourceError {
     );
     let advice = match is_damaged {
         true => {
-            "the file is damaged: take a backup of the project, or repair it with `sqlite3 data.db .recover`"
+            "the file is corrupt: use a backup of the project, or repair it with `sqlite3 data.db \
+             .recover`"
         }
         false => "",
     };

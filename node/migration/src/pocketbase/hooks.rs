@@ -103,7 +103,7 @@ pub(super) fn close_guarded(plan: &mut CollectionPlan, id: &str, hooks: &[GuardH
             subject: format!("hook {}", hook.name),
             place: hook.place.clone(),
             text: format!(
-                "it can reject or alter requests, and it is not migrated, so no policy opens {}",
+                "it can reject or alter requests and is not migrated, so no policy allows {}",
                 hook.operations.join(" or ")
             ),
             advice: "write a policy that enforces the same rule, or use a function".to_owned(),

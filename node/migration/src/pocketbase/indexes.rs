@@ -17,7 +17,7 @@ pub(super) fn indexes(collection: &ProjectCollection, notes: &mut Vec<PlanNote>)
     let (mut indexes, mut taken) = (Vec::new(), BTreeSet::new());
     for statement in &collection.indexes {
         let made = IndexStatement::parse(statement)
-            .ok_or_else(|| "this is no statement that creates an index".to_owned())
+            .ok_or_else(|| "not a CREATE INDEX statement".to_owned())
             .and_then(|index| definition(&index, collection, notes));
         match made {
             Ok(Some((name, mut body))) => {
@@ -69,7 +69,9 @@ fn definition(
             matches!(word, "asc" | "desc" | "collate" | "nocase" | "`nocase`" | "binary" | "rtrim")
         });
         if !is_plain || name.is_empty() {
-            return Err(format!("`{column}` is an expression, and indexes here are of fields"));
+            return Err(format!(
+                "`{column}` is an expression, and expression indexes are not supported"
+            ));
         }
         ignores_case |= rest.contains("nocase");
         let order = if rest.contains("desc") { "desc" } else { "asc" };
@@ -82,12 +84,15 @@ fn definition(
         }
         let Some(field) = collection.field(&name) else { return Ok(None) };
         if index.is_unique && (field.multiple || field.kind == FieldKind::Json) {
-            return Err(format!("`{name}` holds a list: here no element could come twice"));
+            return Err(format!(
+                "`{name}` contains a list, and a unique index would require each element to be \
+                 unique"
+            ));
         }
         fields.push(json!({ "path": field.target, "order": order }));
     }
     if fields.is_empty() || fields.len() > FIELDS_MAX {
-        return Err(format!("an index has 1 to {FIELDS_MAX} fields"));
+        return Err(format!("an index must have 1 to {FIELDS_MAX} fields"));
     }
     let mut body = Map::new();
     if index.is_unique && ignores_case {
@@ -95,8 +100,8 @@ fn definition(
             kind: NoteKind::Differs,
             subject: format!("index `{}`", index.name),
             place: format!("data.db: {}", collection.name),
-            text: "it takes `Ann` and `ann` for different values".to_owned(),
-            advice: "write such values in small letters".to_owned(),
+            text: "the index is case-sensitive, so `Ann` and `ann` are different values".to_owned(),
+            advice: "store these values in lowercase".to_owned(),
         });
     }
     match index.condition.as_deref().map(|text| condition(text, collection)) {
@@ -109,7 +114,7 @@ fn definition(
         Some(None) if !index.is_unique => {}
         Some(None) => {
             let condition = index.condition.as_deref().unwrap_or_default();
-            return Err(format!("its condition `{condition}` has no filter of the same meaning"));
+            return Err(format!("the condition `{condition}` has no equivalent filter"));
         }
     }
     body.insert("fields".to_owned(), fields.into());

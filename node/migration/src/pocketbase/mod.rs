@@ -64,7 +64,7 @@ impl SourceProject for PocketBaseProject {
     ) -> Result<RecordStream<'_, SourceDocument>, SourceError> {
         let found = self.collections.iter().find(|one| one.target == collection && one.is_table());
         let found = found
-            .ok_or_else(|| SourceError::new(format!("there is no collection `{collection}`")))?;
+            .ok_or_else(|| SourceError::new(format!("collection `{collection}` does not exist")))?;
         let documents = documents::documents(&self.database, found)?;
         Ok(Box::new(documents.map(|document| document.map(|(document, _)| document))))
     }

@@ -64,11 +64,11 @@ fn collection_plan(
     }
     let mut notes = log.into_notes();
     if collection.name != collection.target {
-        let text = format!("it is called `{}` here", collection.target);
-        notes.push(note(NoteKind::Differs, collection, "the name", &text, ""));
+        let text = format!("renamed to `{}`", collection.target);
+        notes.push(note(NoteKind::Differs, collection, "name", &text, ""));
     }
     for field in collection.fields.iter().filter(|field| field.kind == FieldKind::Password) {
-        let text = "only users have passwords here";
+        let text = "password fields are supported only for user accounts";
         notes.push(note(
             NoteKind::Missing,
             collection,
@@ -79,12 +79,14 @@ fn collection_plan(
     }
     let is_renewed = |field: &&ProjectField| field.kind == FieldKind::AutoDate { on_update: true };
     if let Some(field) = collection.fields.iter().find(is_renewed) {
-        let text = "a change does not renew it, and users can write it; `_updated_at` has the time of the last one";
+        let text = "it is not updated automatically, and users can write it; `_updated_at` holds the \
+             time of the last update";
         let subject = format!("field `{}`", field.name);
         notes.push(note(NoteKind::Differs, collection, &subject, text, "use `_updated_at`"));
     }
     if collection.kind == CollectionKind::Auth {
-        let text = "its documents are the profiles of users; `email` is a copy, of those who show it, and can be changed like any field";
+        let text = "the documents become user profiles; `email` is an ordinary writable field, copied \
+             only for users whose email is visible";
         notes.push(note(NoteKind::Differs, collection, "users", text, ""));
     }
     let definition = definition(collection, &misfits, &mut notes);
@@ -123,8 +125,14 @@ fn view_note(collection: &ProjectCollection) -> PlanNote {
     let query = ["viewQuery", "query"].into_iter().find_map(|name| collection.options.get(name));
     let query = query.and_then(|query| query.as_str()).unwrap_or_default();
     let subject = format!("view `{}`", collection.name);
-    let advice = "ask with `group_by` and `aggregates`, or store the query for `/rest/v1`";
-    note(NoteKind::Missing, collection, &subject, &format!("it is a query: {query}"), advice)
+    let advice = "query with `group_by` and `aggregates`, or create a stored query for `/rest/v1`";
+    note(
+        NoteKind::Missing,
+        collection,
+        &subject,
+        &format!("views are not migrated: {query}"),
+        advice,
+    )
 }
 
 /// What all rules have in common.
@@ -140,18 +148,19 @@ fn rule_notes(project: &PocketBaseProject) -> Vec<PlanNote> {
         });
     };
     if let Some((field, roles)) = project.roles.summary() {
-        let text =
-            format!("rules ask for it, and policies ask for the role of the account: {roles}");
+        let text = format!(
+            "rules that check this field become policies that check the account's role: {roles}"
+        );
         let advice =
-            "change a user's rights with `PUT /auth/v1/admin/users/{id}`, not in the profile";
+            "change a user's role with `PUT /auth/v1/admin/users/{id}`, not in the profile";
         add(&field, text, advice);
     }
     let compares_user = |collection: &ProjectCollection| {
         collection.rules.list.as_ref().is_some_and(|rule| rule.contains("= @request.auth."))
     };
     if project.collections.iter().any(compares_user) {
-        let text =
-            "PocketBase shows guests the records whose `owner` is empty, and policies do not";
+        let text = "PocketBase shows records with an empty `owner` to unauthenticated users, but \
+             policies do not";
         add("rules such as `owner = @request.auth.id`", text.to_owned(), "");
     }
     notes
@@ -189,10 +198,11 @@ fn buckets(
         subject: "files".to_owned(),
         place: project.files.path().display().to_string(),
         text: format!(
-            "{missing} files that records name are not there, such as {}",
+            "{missing} files referenced by records are missing, for example {}",
             names.join(", ")
         ),
-        advice: "if the project keeps its files in S3, copy the bucket into this folder".to_owned(),
+        advice: "if the project stores its files in S3, copy the bucket into this directory"
+            .to_owned(),
     });
     Ok((buckets.into_values().collect(), missing))
 }

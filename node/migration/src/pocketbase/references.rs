@@ -35,27 +35,30 @@ pub(super) fn references(
         };
         let found = collections.iter().find(|one| one.id == *target && one.is_table());
         let Some(found) = found else {
-            let text = "it leads to no collection that comes, so nothing checks its ids".to_owned();
+            let text = "the target collection is not migrated, so the reference is not enforced"
+                .to_owned();
             note(NoteKind::Missing, text, "");
             continue;
         };
         let lost = lost_references(database, collection, field, found)?;
         if lost > 0 {
-            let text =
-                format!("{lost} records refer to others that are gone, so nothing checks its ids");
-            let advice = "correct these documents, then set the reference";
+            let text = format!(
+                "{lost} records reference missing records, so the reference is not enforced"
+            );
+            let advice = "fix these documents, then add the reference";
             note(NoteKind::Missing, text, advice);
             continue;
         }
         if references.len() == REFERENCES_MAX {
-            let text = format!("a collection has at most {REFERENCES_MAX} references");
+            let text = format!("a collection can have at most {REFERENCES_MAX} references");
             note(NoteKind::Missing, text, "");
             continue;
         }
         let on_delete = match (cascade, field.multiple, field.required) {
             (true, false, _) => "cascade",
             (true, true, _) => {
-                let text = "a record stays when the last one that its list names is deleted";
+                let text =
+                    "a record is not deleted when the last record in its relation list is deleted";
                 note(NoteKind::Differs, text.to_owned(), "");
                 "set_null"
             }

@@ -26,9 +26,10 @@ pub(super) fn definition(
                 subject: format!("field `{}`", field.name),
                 place: format!("data.db: {}", collection.name),
                 text: format!(
-                    "{count} documents do not fit its settings, so the schema has none of them"
+                    "{count} documents violate the field's constraints, so they are omitted from \
+                     the schema"
                 ),
-                advice: "correct the documents, then add the field to the schema".to_owned(),
+                advice: "fix the documents, then add the field to the schema".to_owned(),
             });
             schema.retain(|keyword, _| keyword == "x-file");
         } else if field.required {

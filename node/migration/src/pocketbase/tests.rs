@@ -179,9 +179,14 @@ fn projects_of_both_forms_are_read() {
         let sizes: Vec<_> = plan.buckets.iter().map(|one| (one.files, one.bytes)).collect();
         assert_eq!(sizes, [(Some(1), Some(4)), (Some(1), Some(1))]);
         let found = notes(&plan);
-        for expected in
-            ["view `counts`", "superusers", "addresses of users", "files", "field `a.b`", "numbers"]
-        {
+        for expected in [
+            "view `counts`",
+            "superusers",
+            "user email addresses",
+            "files",
+            "field `a.b`",
+            "numbers",
+        ] {
             assert!(found.iter().any(|one| one == expected), "{expected}: {found:?}");
         }
 
@@ -236,8 +241,8 @@ fn other_files_are_named() {
     check(folder.path(), "no data.db");
     let path = folder.path().join("data.db");
     fs::write(&path, "PK\u{3}\u{4} and so on, for a while").unwrap();
-    check(folder.path(), "unpack the backup");
+    check(folder.path(), "extract the backup");
     fs::remove_file(&path).unwrap();
     Connection::open(&path).unwrap().execute_batch("CREATE TABLE a(b)").unwrap();
-    check(&path, "not one of PocketBase");
+    check(&path, "not a PocketBase database");
 }

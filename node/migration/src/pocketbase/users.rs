@@ -198,11 +198,11 @@ pub(super) fn user_notes(
             });
             let names = names.map_err(|error| database.failed(&error))?.join(", ");
             let text = format!(
-                "an address belongs to one user here. These {count} come without theirs, because an \
-                 older collection or record has it: {names}"
+                "email addresses must be unique. These {count} users are migrated without one, \
+                 because an older collection or record already uses it: {names}"
             );
-            let advice = "give them another address, or use the one account for both";
-            note(NoteKind::Differs, "addresses of users", text, advice);
+            let advice = "assign them another email address, or use one account for both";
+            note(NoteKind::Differs, "user email addresses", text, advice);
         }
     }
     for table in ["_superusers", "_admins"] {
@@ -214,8 +214,8 @@ pub(super) fn user_notes(
             format!("SELECT count(*) FROM {table} WHERE email != '__pbinstaller@example.com'");
         let count = database.number(&sql, [])?;
         if count > 0 {
-            let text = format!("{count} superusers of PocketBase get no rights here");
-            let advice = "create admins with `aerodb admin create ADDRESS`";
+            let text = format!("{count} PocketBase superusers are not migrated as admins");
+            let advice = "create admins with `aerodb admin create EMAIL`";
             note(NoteKind::Missing, "superusers", text, advice);
         }
     }
@@ -224,13 +224,13 @@ pub(super) fn user_notes(
         let rule = SignInRule::of(collection);
         if let Some(text) = rule.remark {
             let is_open = rule.condition == "1";
-            let advice = if is_open { "" } else { "lift a ban with the `ban_duration` \"none\"" };
+            let advice = if is_open { "" } else { "to lift a ban, set `ban_duration` to \"none\"" };
             note(NoteKind::Differs, &format!("sign-in of `{}`", collection.name), text, advice);
         }
         if collection.field("username").is_some()
             && option("allowUsernameAuth").and_then(serde_json::Value::as_bool) == Some(true)
         {
-            let text = "users sign in with their address, not with `username`".to_owned();
+            let text = "users sign in with their email address, not with `username`".to_owned();
             note(NoteKind::Differs, &format!("sign-in of `{}`", collection.name), text, "");
         }
     }

@@ -24,7 +24,7 @@ pub(crate) fn bucket_plans(
                 kind: NoteKind::Missing,
                 subject: format!("bucket {id}"),
                 place: String::new(),
-                text: "it holds tables for analytics or vectors, and no files".to_owned(),
+                text: "it contains analytics or vector tables, not files".to_owned(),
                 advice: String::new(),
             });
             continue;
@@ -53,7 +53,7 @@ pub(crate) fn read_files(mut objects: TableReader<'_>) -> RecordStream<'_, Sourc
 type ReadBucket = (String, Option<String>, Map<String, Value>);
 
 fn read_bucket(row: &NamedRow<'_>) -> Result<ReadBucket, SourceError> {
-    let id = row.text("id").ok_or_else(|| SourceError::new("a bucket has no id"))?;
+    let id = row.text("id").ok_or_else(|| SourceError::new("a bucket has no ID"))?;
     let mut definition = Map::new();
     definition.insert("id".to_owned(), json!(id));
     definition.insert("name".to_owned(), json!(row.get("name").unwrap_or(&id)));

@@ -27,8 +27,8 @@ pub(crate) fn large_ids_as_texts(schema: &mut DatabaseSchema, rows: &TableRows) 
             kind: NoteKind::Differs,
             subject: format!("column {key} of {}.{}", table.schema, table.name),
             place: table.place.clone(),
-            text: "its numbers have more than 53 bits, and are texts here".to_owned(),
-            advice: "compare them as texts in the app, which also keeps their last digits"
+            text: "its values exceed 53 bits and are stored as strings".to_owned(),
+            advice: "compare them as strings in the app, which also preserves their precision"
                 .to_owned(),
         });
         "text".clone_into(&mut table.columns[at].sql_type);

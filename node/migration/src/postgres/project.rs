@@ -109,8 +109,8 @@ impl PostgresProject {
         for ((table_schema, name), parts) in undefined {
             let place = parts.first().map(|part| format!("{}{}", part.place, part.first));
             let place = place.unwrap_or_default();
-            let advice = "name the definitions, too: `supabase db dump -f schema.sql`, or `pg_dump \
-                          --schema-only`";
+            let advice = "also specify a schema dump, created with `supabase db dump -f schema.sql` or \
+                 `pg_dump --schema-only`";
             let text = format!("{table_schema}.{name} has rows, but no file defines the table");
             // Other schemas may belong to extensions, which are dumped without definitions.
             if table_schema == "public" {
@@ -197,9 +197,9 @@ impl SourceProject for PostgresProject {
         let plan = self.plan()?;
         let planned = plan.collections.iter().find(|planned| planned.name == collection);
         let source = planned.map(|planned| planned.source.as_str()).unwrap_or_default();
-        let table = self.table_of(source).ok_or_else(|| {
-            SourceError::new(format!("no table becomes the collection {collection}"))
-        })?;
+        let table = self
+            .table_of(source)
+            .ok_or_else(|| SourceError::new(format!("no table maps to collection {collection}")))?;
         let parts = self.parts(&table.schema, &table.name);
         // Without this, each table of a lost database would look like one with a bad row.
         for part in parts {

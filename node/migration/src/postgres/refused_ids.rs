@@ -36,11 +36,12 @@ pub(crate) fn refused_ids(table: &TableSchema, parts: &[RowPart]) -> Option<Plan
         subject: format!("column {key}"),
         place: table.place.clone(),
         text: format!(
-            "ids begin with 1 here: rows with 0 or less do not come, nor do those that refer to \
-             them ({count}, such as {first})"
+            "integer IDs start at 1: rows with an ID of 0 or less, and rows that reference them, \
+             are not migrated ({count}, such as {first})"
         ),
         advice: format!(
-            "give them other ids there, or make {key} and what refers to it texts; then dump again"
+            "change these IDs in the source, or convert {key} and the columns that reference it \
+             to text; then dump again"
         ),
     })
 }

@@ -32,9 +32,9 @@ pub(crate) fn read_paths(paths: &[PathBuf]) -> Result<DumpContent, SourceError> 
     }
     if !content.has_tables() {
         let place = paths.first().map(|path| path.display().to_string()).unwrap_or_default();
-        return Err(SourceError::new("no table is defined here").at(place).advise(
-            "name what `supabase db dump` or `pg_dump` has written: SQL files, their folder, or \
-             an archive of `pg_dump -Fc`",
+        return Err(SourceError::new("the source defines no tables").at(place).advise(
+            "specify the output of `supabase db dump` or `pg_dump`: SQL files, their directory, \
+             or a `pg_dump -Fc` archive",
         ));
     }
     Ok(content)

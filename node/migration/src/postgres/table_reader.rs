@@ -89,8 +89,11 @@ impl<'p> TableReader<'p> {
         let made = self.next_with(|part, row, _, _| {
             let columns = if part.columns.is_empty() { &columns } else { &part.columns };
             let made = match columns.is_empty() {
-                true => Err(SourceError::new("neither the rows nor a table name the columns")
-                    .advise("dump with `--column-inserts`, or name the definitions, too")),
+                true => Err(SourceError::new(
+                    "column names are missing: neither the rows nor a table definition provide \
+                     them",
+                )
+                .advise("dump with `--column-inserts`, or also specify a schema dump")),
                 false => make(&NamedRow { columns, row }),
             };
             made.map_err(|error| error.at(format_args!("{}{}", part.place, row.number)))

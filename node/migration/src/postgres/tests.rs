@@ -120,7 +120,7 @@ fn dumps_that_end_early_are_errors() {
     for (end, wanted) in [
         ("milk", "without `\\.`"),
         ("CREATE INDEX todos", "without `PostgreSQL database dump complete`"),
-        ("INDEX todos", "within a statement"),
+        ("INDEX todos", "inside a statement"),
         ("-- PostgreSQL database dump complete", "without `PostgreSQL database dump complete`"),
     ] {
         let error = refused("cut.sql", &text.as_bytes()[..text.find(end).unwrap()]);
@@ -133,7 +133,7 @@ fn dumps_that_end_early_are_errors() {
         assert!(!error.advice.is_empty(), "{bytes}: {error}");
     }
     let packed = fs::read(fixture("archive.tar.gz")).unwrap();
-    assert!(refused("cut.tar.gz", &packed[..3_000]).to_string().contains("ends early"));
+    assert!(refused("cut.tar.gz", &packed[..3_000]).to_string().contains("is truncated"));
     // A TAR archive whose file has 2^64 - 1 bytes.
     let mut endless = [0; 1024];
     endless[..7].copy_from_slice(b"toc.dat");
@@ -141,8 +141,8 @@ fn dumps_that_end_early_are_errors() {
     endless[128..136].fill(0xff);
     endless[257..262].copy_from_slice(b"ustar");
     let others: [(&[u8], &str); 5] = [
-        (&endless, "longer than any"),
-        (b"id,name\n1,a\n", "not a dump"),
+        (&endless, "file length is out of range"),
+        (b"id,name\n1,a\n", "not a PostgreSQL dump"),
         (b"-- MySQL dump 10.13\n", "MySQL"),
         (b"SQLite format 3\0", "SQLite"),
         (b"", "no table"),
@@ -232,9 +232,9 @@ fn what_differs_in_rows_is_noted() {
     let json = r#"{"id":"a","j":{"a_b":1},"n":0.12345678901234567890}"#;
     assert_eq!(documents.into_iter().map(Result::unwrap).collect::<Vec<_>>(), [json]);
     for wanted in [
-        "dump.sql:4 field `a.b`: has a name",
-        "dump.sql:4 column n: has more digits",
-        "column g: dumps do not have",
+        "dump.sql:4 field `a.b`: has an invalid name",
+        "dump.sql:4 column n: exceeds 64-bit precision",
+        "column g: dumps do not include",
         "dump.sql:6 an INSERT: its rows",
     ] {
         assert!(notes.iter().any(|note| note.contains(wanted)), "{wanted}: {notes:#?}");
@@ -254,7 +254,7 @@ fn large_numbers_are_ids_as_texts() {
     ] {
         let (documents, notes) = moved(script, collection);
         assert_eq!(documents[0].as_ref().unwrap(), wanted);
-        assert!(notes.iter().any(|note| note.contains("more than 53 bits")), "{notes:#?}");
+        assert!(notes.iter().any(|note| note.contains("exceed 53 bits")), "{notes:#?}");
     }
 }
 
@@ -268,7 +268,7 @@ fn ids_below_1_are_counted_before_the_move() {
         ("INSERT INTO t VALUES (0, 4), (0, -4);\n", Some("(1, such as -4)")),
     ] {
         let (_, notes) = moved(&format!("{table}{rows}"), "t");
-        let note = notes.iter().find(|note| note.contains("ids begin with 1"));
+        let note = notes.iter().find(|note| note.contains("IDs start at 1"));
         assert_eq!(note.is_some(), wanted.is_some(), "{rows}: {notes:#?}");
         assert!(wanted.is_none_or(|wanted| note.unwrap().contains(wanted)), "{note:?}");
     }
@@ -316,7 +316,7 @@ fn tables_are_closed_where_a_dump_has_grants_for_others() {
         assert_eq!((count("t"), count("u")), (policies, 0), "{script}");
         let found: Vec<_> = plan.notes.iter().filter(|note| note.subject == "grants").collect();
         assert_eq!(found.len(), notes, "{script}");
-        assert!(found.iter().all(|note| note.text.ends_with("another: u")), "{found:?}");
+        assert!(found.iter().all(|note| note.text.ends_with("another schema: u")), "{found:?}");
         let about_tables = plan.collections.iter().map(|collection| collection.notes.len());
         assert_eq!(about_tables.sum::<usize>() == 0, notes == 1, "{script}");
     }

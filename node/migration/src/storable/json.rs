@@ -46,7 +46,7 @@ pub(crate) fn plain_json(
             let scalar: &RawValue = serde_json::from_str(json)?;
             let text = scalar.get();
             if text.starts_with(|one: char| one == '-' || one.is_ascii_digit()) && !is_kept(text) {
-                let change = "have more digits than a number keeps, and become texts";
+                let change = "exceed 64-bit precision and are stored as strings";
                 document.changed("numbers", change, "");
                 return Ok(quoted(text));
             }

@@ -60,7 +60,7 @@ impl ConversionLog {
             place: change.place,
             text: match change.count {
                 1 => format!("{text} (once)"),
-                count => format!("{text} ({count} times, first here)"),
+                count => format!("{text} ({count} times, first occurrence shown)"),
             },
             advice: change.advice.to_owned(),
         };

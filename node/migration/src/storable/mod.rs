@@ -39,14 +39,14 @@ impl DocumentConversion<'_> {
         let mut json = String::from("{");
         for (position, (name, value)) in members.iter().enumerate() {
             let Some(stored) = names.stored(position, name) else {
-                let text = "comes twice in one object; the last value stays";
+                let text = "appears twice in one object; the last value is kept";
                 self.changed(&format!("field `{name}`"), text, "");
                 continue;
             };
             if *stored != **name {
-                let text = "has a name that AeroDB does not take: a `.` becomes `_`, and `$` or `_` \
-                            at the beginning goes to the end";
-                self.changed(&format!("field `{name}`"), text, "change the app's queries");
+                let text = "has an invalid name and is renamed: `.` becomes `_`, and a leading `$` or \
+                     `_` moves to the end";
+                self.changed(&format!("field `{name}`"), text, "update the app's queries");
             }
             if json.len() > 1 {
                 json.push(',');
@@ -57,8 +57,8 @@ impl DocumentConversion<'_> {
         }
         json.push('}');
         if depth == 1 && json.len() > DOCUMENT_BYTES_MAX {
-            let text = "are longer than 1 MiB, which nodes refuse by default";
-            let advice = "start the nodes with a greater --limit document_bytes_max";
+            let text = "exceed 1 MiB, which nodes reject by default";
+            let advice = "start the nodes with a higher --limit document_bytes_max";
             self.changed("documents", text, advice);
         }
         json
@@ -66,7 +66,7 @@ impl DocumentConversion<'_> {
 
     /// What lies deeper than AeroDB takes, as a text.
     pub(crate) fn too_deep(&mut self, json: &str) -> String {
-        let text = "lie deeper than 60 levels; from there on they are a text of JSON";
+        let text = "are nested more than 60 levels deep; deeper levels are stored as a JSON string";
         self.changed("values", text, "");
         quoted(json)
     }

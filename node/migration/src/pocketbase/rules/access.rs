@@ -75,15 +75,15 @@ impl<'a> RuleScope<'a> {
         let (left, right) = (value(&test.left)?, value(&test.right)?);
         match (left, right) {
             (RuleValue::Document(_), RuleValue::Document(_)) => Err(UntranslatedClause::new(
-                "filters compare a field with values, not with another field",
-                "keep the result of the comparison in a field",
+                "a filter cannot compare a field with another field",
+                "store the result of the comparison in a field",
             )),
             (RuleValue::Document(path), value) => {
                 self.document_test(&path, test.sign, test.any, &value)
             }
             (value, RuleValue::Document(path)) => match test.sign.turned() {
                 Some(sign) => self.document_test(&path, sign, test.any, &value),
-                None => Err(UntranslatedClause::new("it searches a field within a value", "")),
+                None => Err(UntranslatedClause::new("it uses a field as a search pattern", "")),
             },
             (left, right) => caller_test(&left, test.sign, &right),
         }
@@ -102,7 +102,7 @@ impl<'a> RuleScope<'a> {
         let id = ProjectField { required: true, ..ProjectField::text("id") };
         let field = if name == "id" { Some(&id) } else { self.collection.field(name) };
         let field = field.ok_or_else(|| {
-            UntranslatedClause::new(&format!("documents have no field `{name}` here"), "")
+            UntranslatedClause::new(&format!("the migrated documents have no field `{name}`"), "")
         })?;
         let is_relation = matches!(field.kind, FieldKind::Relation { .. });
         let modifier = match rest {
@@ -111,7 +111,7 @@ impl<'a> RuleScope<'a> {
             _ if is_relation => return through_relation(self, field, rest, (sign, any, value)),
             _ => {
                 let reason = "paths into JSON mean more here: they also enter lists";
-                return Err(UntranslatedClause::new(reason, "write the policy yourself"));
+                return Err(UntranslatedClause::new(reason, "write the policy manually"));
             }
         };
         if let RuleValue::Profile(name) = value {
@@ -135,7 +135,7 @@ impl<'a> RuleScope<'a> {
                 Ok(RuleAccess::Where(json!({ &field.target: { "$in": values } })))
             }
             _ => Err(UntranslatedClause::new(
-                &format!("it compares with `{name}` of the user in a way that filters lack"),
+                &format!("filters do not support this comparison with the user's `{name}`"),
                 "look it up with `$from` in a policy",
             )),
         }
@@ -171,8 +171,8 @@ fn caller_test(left: &RuleValue, sign: RuleSign, right: &RuleValue) -> Translate
         (Some(is_equal), RuleSign::Equal) => Ok(RuleAccess::when(is_equal)),
         (Some(is_equal), RuleSign::NotEqual) => Ok(RuleAccess::when(!is_equal)),
         _ => Err(UntranslatedClause::new(
-            "it asks only about the user, and a policy is a filter of documents",
-            "give these users a role, and name it in `roles` of a policy",
+            "it depends only on the user, but a policy must filter documents",
+            "assign these users a role, and list it in the policy's `roles`",
         )),
     }
 }

@@ -35,7 +35,7 @@ impl FieldComparison<'_> {
                 Ok(self.where_is(empty_test(self.field)))
             }
             other => Err(UntranslatedClause::new(
-                &format!("there is nothing like `:{other}`"),
+                &format!("the `:{other}` modifier is not supported"),
                 "store the value in the form in which it is compared",
             )),
         }
@@ -52,7 +52,12 @@ impl FieldComparison<'_> {
     fn of_length(self) -> Translated {
         let count = match *self.value {
             RuleValue::Number(count) if count >= 0.0 && count.fract() == 0.0 => count,
-            _ => return Err(UntranslatedClause::new("it compares a length with no number", "")),
+            _ => {
+                return Err(UntranslatedClause::new(
+                    "it compares a length with a non-numeric value",
+                    "",
+                ));
+            }
         };
         let size = json!({ "$size": count as u64 });
         let none = json!({ "$size": 0 });
@@ -65,8 +70,8 @@ impl FieldComparison<'_> {
             (RuleSign::Less, 1.0) | (RuleSign::LessOrEqual, 0.0) => none,
             _ => {
                 return Err(UntranslatedClause::new(
-                    "filters ask for a certain length of a list",
-                    "keep the length in a field of its own",
+                    "filters can test only for an exact array length",
+                    "store the length in a separate field",
                 ));
             }
         }))
@@ -81,9 +86,11 @@ impl FieldComparison<'_> {
                 Ok(self.where_is(json!("$auth.uid")))
             }
             _ => Err(UntranslatedClause::new(
-                "it compares a whole list with one value, which never holds in PocketBase either",
+                "it compares a whole list with a single value, which never matches in PocketBase \
+                 either",
                 &format!(
-                    "if one of the list is meant, the filter is {{\"{target}\":\"$auth.uid\"}}"
+                    "to match any element of the list, use the filter \
+                     {{\"{target}\":\"$auth.uid\"}}"
                 ),
             )),
         }
@@ -94,7 +101,7 @@ impl FieldComparison<'_> {
             (RuleValue::Absent, RuleSign::Equal) => Ok(RuleAccess::Nothing),
             (RuleValue::Empty | RuleValue::Absent, _) | (_, RuleSign::NotEqual) => {
                 Err(UntranslatedClause::new(
-                    "versions of PocketBase differ in whether it holds for an empty list",
+                    "its result for an empty list depends on the PocketBase version",
                     "use `$ne` or `$size` in a policy",
                 ))
             }
@@ -118,7 +125,7 @@ impl FieldComparison<'_> {
             let reason = "it compares a value that has no plain form";
             return Err(UntranslatedClause::new(
                 reason,
-                "write a policy with a path into the value",
+                "write a policy with a path to the nested value",
             ));
         }
         match (self.value, self.sign) {
@@ -157,14 +164,14 @@ impl FieldComparison<'_> {
                     false => test,
                 }))
             }
-            _ => Err(UntranslatedClause::new("it compares the order of texts", "")),
+            _ => Err(UntranslatedClause::new("it compares strings by sort order", "")),
         }
     }
 
     fn of_emptiness(self) -> Translated {
         let is_number = matches!(self.field.kind, FieldKind::Number { .. } | FieldKind::Bool);
         if is_number {
-            return Err(UntranslatedClause::new("a number or a yes/no is never empty", ""));
+            return Err(UntranslatedClause::new("a number or boolean is never empty", ""));
         }
         let is_text = !self.field.is_nullable();
         Ok(self.where_is(match (self.sign, is_text) {
@@ -188,7 +195,7 @@ pub(super) fn empty_test(field: &ProjectField) -> Value {
 
 fn no_like(field: &str) -> UntranslatedClause {
     UntranslatedClause::new(
-        "`~` takes no notice of capital letters, and policies do",
-        &format!("if that is fine, the filter is {{\"{field}\":{{\"$contains\":\"…\"}}}}"),
+        "`~` is case-insensitive, but policies are case-sensitive",
+        &format!("if that is acceptable, use the filter {{\"{field}\":{{\"$contains\":\"…\"}}}}"),
     )
 }

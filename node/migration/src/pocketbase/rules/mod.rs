@@ -129,28 +129,29 @@ pub(super) fn policies(
         if name == "list rule" && !hidden.is_empty() {
             let names: Vec<&str> = hidden.iter().map(|field| field.name.as_str()).collect();
             let text = format!(
-                "`{}` is hidden from users in PocketBase, and a policy shows whole documents",
+                "`{}` is hidden from users in PocketBase, but a policy exposes whole documents",
                 names.join("`, `")
             );
-            let advice = "move hidden fields to a collection of their own, then create the policy";
+            let advice = "move hidden fields to a separate collection, then create the policy";
             note(NoteKind::Missing, name, &text, advice);
             continue;
         }
         if name == "update rule" && !hidden.is_empty() {
-            let text = "users cannot write hidden fields in PocketBase, and with a policy they can";
-            let advice = "move hidden fields to a collection of their own, then create the policy";
+            let text =
+                "users cannot write hidden fields in PocketBase, but a policy would allow it";
+            let advice = "move hidden fields to a separate collection, then create the policy";
             note(NoteKind::Missing, name, text, advice);
             continue;
         }
         if is_account && name == "create rule" {
-            let text = "who may sign up is a setting here, not a policy";
-            let advice = "see `signup` and `profiles` of `/admin/settings/auth`";
+            let text = "sign-up is controlled by a setting, not by a policy";
+            let advice = "see `signup` and `profiles` in `/admin/settings/auth`";
             note(NoteKind::Differs, name, text, advice);
             continue;
         }
         if is_account && name == "delete rule" {
-            let text = "it deletes accounts, and a policy would only delete profiles";
-            note(NoteKind::Missing, name, text, "let a function delete the user");
+            let text = "it deletes accounts, but a policy would delete only profiles";
+            note(NoteKind::Missing, name, text, "delete the user in a function");
             continue;
         }
         let mut translated =
@@ -168,13 +169,16 @@ pub(super) fn policies(
     }
     let rules = &collection.rules;
     if let Some(view) = rules.view.as_deref().filter(|_| rules.view != rules.list) {
-        let text = "a document that is in no list cannot be read by its id either, so only the list rule counts";
-        let advice = "add a policy for `select` if lists may show what this rule shows";
+        let text =
+            "the same policies govern listing and reading by ID, so only the list rule is migrated";
+        let advice =
+            "add a `select` policy if lists may include the documents that this rule allows";
         note(NoteKind::Differs, &format!("view rule `{view}`"), text, advice);
     }
     if rules.list.is_none() && (rules.update.is_some() || rules.delete.is_some()) {
-        let text = "users change and delete only what they can read, and no rule opens lists";
-        note(NoteKind::Differs, "update and delete rules", text, "add a policy for `select`");
+        let text = "users can update and delete only documents that they can read, and no rule allows \
+             listing";
+        note(NoteKind::Differs, "update and delete rules", text, "add a `select` policy");
     }
     policies
 }

@@ -71,12 +71,12 @@ impl RuleValue {
             ("@now", _) => Ok(Self::Now),
             (_, Some(field)) if is_insert => Ok(Self::Document(field.to_owned())),
             (_, Some(_)) => Err(UntranslatedClause::new(
-                "it asks what a request writes, beside what was there",
-                "keep fields that users must not change in a collection of their own",
+                "it compares the request body with the stored record",
+                "store fields that users must not change in a separate collection",
             )),
             (path, _) if path.starts_with('@') => Err(UntranslatedClause::new(
-                "policies know the user and the time, and nothing else of a request",
-                "let a function answer such requests",
+                "policies can access the user and the current time, but no other request data",
+                "handle these requests in a function",
             )),
             _ => Ok(Self::Document(path.to_owned())),
         }
@@ -112,7 +112,10 @@ impl RuleValue {
             _ => None,
         };
         json.ok_or_else(|| {
-            UntranslatedClause::new("it compares values of different types", "compare equal types")
+            UntranslatedClause::new(
+                "it compares values of different types",
+                "compare values of the same type",
+            )
         })
     }
 }

@@ -76,8 +76,8 @@ impl<'a> ForeignRecords<'a> {
         record.text.push_str(&test.text);
         let Some(sign) = sign.filter(|_| test.any) else {
             record.problem = Some(UntranslatedClause::new(
-                "it asks all records, not one of them",
-                "if one is meant, write the policy with `$from`",
+                "it requires all records to match, not just one",
+                "if one match is enough, write the policy with `$from`",
             ));
             return true;
         };
@@ -120,8 +120,8 @@ impl<'a> ForeignRecord<'a> {
         }
         let (field, document) = self.link.ok_or_else(|| {
             UntranslatedClause::new(
-                "it asks only about the user, and a policy is a filter of documents",
-                "give these users a role, and name it in `roles` of a policy",
+                "it depends only on the user, but a policy must filter documents",
+                "assign these users a role, and list it in the policy's `roles`",
             )
         })?;
         membership(&document, self.collection, &field, RuleAccess::all(parts))
@@ -139,8 +139,8 @@ pub(super) fn through_relation(
         return Ok(RuleAccess::Nothing);
     };
     let target = scope.collections.iter().find(|one| one.id == *collection && one.is_table());
-    let target =
-        target.ok_or_else(|| UntranslatedClause::new("its collection does not come", ""))?;
+    let target = target
+        .ok_or_else(|| UntranslatedClause::new("the related collection is not migrated", ""))?;
     if *value == RuleValue::Absent && sign != RuleSign::NotEqual {
         return Ok(RuleAccess::Nothing);
     }
@@ -148,7 +148,7 @@ pub(super) fn through_relation(
     let asks_for_one = matches!(sign, RuleSign::Equal | RuleSign::Like) && !is_list;
     if !asks_for_one || matches!(value, RuleValue::Empty | RuleValue::Absent) {
         return Err(UntranslatedClause::new(
-            "it also holds for documents that refer to nothing",
+            "it also matches documents whose relation is empty",
             "write the policy with `$from`",
         ));
     }
@@ -172,15 +172,15 @@ fn membership(
     let text = filter.to_string();
     if text.contains("\"$from\"") {
         return Err(UntranslatedClause::new(
-            "it leads through more than one other collection",
-            "copy the field that it leads to into the documents",
+            "it traverses more than one relation",
+            "copy the related field into the documents",
         ));
     }
     // A policy lists at most 1,000 values: as many as belong to one user, not all that there are.
     if !text.contains("\"$auth.") {
         return Err(UntranslatedClause::new(
-            "it asks for something of other records that is the same for all users",
-            "copy the field that it asks for into the documents",
+            "it has a condition on other records that does not depend on the user",
+            "copy the tested field into the documents",
         ));
     }
     let values = json!({ "$from": collection.target, "field": field, "where": filter });

@@ -23,7 +23,7 @@ impl SignInRule {
         let only_verified = options.get("onlyVerified").and_then(Value::as_bool) == Some(true);
         let rule = match options.get("authRule") {
             Some(Value::Null) => {
-                let remark = "nobody could sign in, so its users are banned".to_owned();
+                let remark = "sign-in was disabled, so these users are banned".to_owned();
                 return Self { condition: "0".to_owned(), remark: Some(remark) };
             }
             Some(Value::String(rule)) => rule.trim(),
@@ -36,9 +36,9 @@ impl SignInRule {
         let condition = RuleExpression::parse(rule).ok();
         let condition = condition.and_then(|rule| condition_of(collection, &rule));
         let what = match condition.as_deref() {
-            Some("1") => "here that takes a mail server, and `autoconfirm` has to be off",
-            Some(_) => "the others are banned, whatever their records say later",
-            None => "who that is cannot be told here, so all are banned",
+            Some("1") => "this requires an SMTP server, and `autoconfirm` must be off",
+            Some(_) => "all other users are banned, even if their records change later",
+            None => "the rule cannot be evaluated, so all users are banned",
         };
         let remark = Some(format!("only users with `{rule}` could sign in: {what}"));
         Self { condition: condition.unwrap_or_else(|| "0".to_owned()), remark }

@@ -70,7 +70,7 @@ impl RuleExpression {
         let expression = parser.any()?;
         match parser.rest() {
             "" => Ok(expression),
-            rest => Err(format!("`{rest}` is not understood")),
+            rest => Err(format!("cannot parse `{rest}`")),
         }
     }
 
@@ -144,11 +144,11 @@ impl<'a> RuleParser<'a> {
         }
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err("there are too many parentheses within each other".to_owned());
+            return Err("parentheses are nested too deeply".to_owned());
         }
         let inner = self.any()?;
         self.depth -= 1;
-        if self.skip(")") { Ok(inner) } else { Err("a `)` is missing".to_owned()) }
+        if self.skip(")") { Ok(inner) } else { Err("missing closing `)`".to_owned()) }
     }
 
     fn test(&mut self) -> Result<RuleTest, String> {
@@ -167,15 +167,16 @@ impl<'a> RuleParser<'a> {
             (">", RuleSign::Greater),
         ];
         let sign = signs.into_iter().find(|(mark, _)| self.skip(mark));
-        let (_, sign) =
-            sign.ok_or_else(|| format!("`{}` has no comparison", &self.text[start..]))?;
+        let (_, sign) = sign.ok_or_else(|| {
+            format!("expected a comparison operator after `{}`", &self.text[start..])
+        })?;
         let right = self.operand()?;
         Ok(RuleTest { left, sign, any, right, text: self.text[start..self.at].to_owned() })
     }
 
     fn operand(&mut self) -> Result<RuleOperand, String> {
         let rest = self.rest();
-        let first = rest.chars().next().ok_or("it ends within a comparison")?;
+        let first = rest.chars().next().ok_or("the rule ends in the middle of a comparison")?;
         if matches!(first, '\'' | '"') {
             return self.quoted(first);
         }
@@ -185,16 +186,16 @@ impl<'a> RuleParser<'a> {
         let word = &rest[..end];
         self.at += end;
         if word.is_empty() {
-            return Err(format!("`{rest}` is not understood"));
+            return Err(format!("cannot parse `{rest}`"));
         }
         if rest[end..].starts_with('(') {
-            let closing = rest[end..].find(')').ok_or("a `)` is missing")?;
+            let closing = rest[end..].find(')').ok_or("missing closing `)`")?;
             self.at += closing + 1;
             return Ok(RuleOperand::Call(rest[..=end + closing].to_owned()));
         }
         Ok(match first == '-' || first.is_ascii_digit() {
             true if word.parse::<f64>().is_ok() => RuleOperand::Number(word.to_owned()),
-            true => return Err(format!("`{word}` is no number")),
+            true => return Err(format!("invalid number `{word}`")),
             false => RuleOperand::Path(word.to_owned()),
         })
     }
@@ -222,7 +223,7 @@ impl<'a> RuleParser<'a> {
                 }
             }
         }
-        Err(format!("a text has no end: {quote}{rest}"))
+        Err(format!("unterminated string: {quote}{rest}"))
     }
 }
 

@@ -37,7 +37,7 @@ impl RulePolicies<'_> {
         let expression = match RuleExpression::parse(self.rule) {
             Ok(expression) => expression,
             Err(reason) => {
-                let clause = UntranslatedClause::new(&reason, "correct the rule in PocketBase");
+                let clause = UntranslatedClause::new(&reason, "fix the rule in PocketBase");
                 translated.untranslated.push(clause.of(self.rule));
                 return translated;
             }

@@ -35,7 +35,7 @@ pub(super) fn update_access(
             let mut texts = Vec::new();
             item.each_test(&mut |test| texts.push(test.text.as_str()));
             let reason = "it compares what a request writes with what was there";
-            let advice = "keep fields that users must not change in a collection of their own";
+            let advice = "store fields that users must not change in a separate collection";
             return Err(UntranslatedClause::new(reason, advice).of(&texts.join(" … ")));
         };
         check.insert(field.target.clone(), json!("$auth.uid"));

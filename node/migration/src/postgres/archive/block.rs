@@ -50,7 +50,7 @@ impl ArchiveBlock {
             }
             BlockPlace::File(path) => {
                 let file = File::open(path).map_err(|error| {
-                    SourceError::new(format!("the rows of a table cannot be read: {error}"))
+                    SourceError::new(format!("cannot read the rows of a table: {error}"))
                         .at(path.display())
                 })?;
                 Box::new(BufReader::with_capacity(BUFFER_BYTES, file))
@@ -66,9 +66,9 @@ impl ArchiveBlock {
             }
             ArchiveCompression::Lz4 => {
                 return Err(SourceError::new(
-                    "the archive is compressed with lz4, which is not read",
+                    "the archive uses lz4 compression, which is not supported",
                 )
-                .advise("write it as SQL: `pg_restore -f dump.sql FILE`"));
+                .advise("convert it to SQL: `pg_restore -f dump.sql FILE`"));
             }
         };
         Ok(match self.encoding {

@@ -93,7 +93,7 @@ fn find_blocks(
                     pass_chunks(fields)?;
                 }
             }
-            _ => return Err(damaged("a part of an unknown kind follows")),
+            _ => return Err(damaged("unknown block type")),
         }
     }
     Ok(blocks)
@@ -104,7 +104,7 @@ fn pass_chunks(fields: &mut FieldReader<BufReader<File>>) -> Result<(), SourceEr
     loop {
         let length = fields.integer()?;
         if length < 0 {
-            return Err(damaged("a part has a negative length"));
+            return Err(damaged("a block has a negative length"));
         }
         if length == 0 {
             return Ok(());

@@ -65,26 +65,25 @@ pub(crate) fn read_header(
 ) -> Result<ArchiveHeader, SourceError> {
     let mark = fields.bytes::<5>()?;
     if &mark != b"PGDMP" {
-        return Err(SourceError::new("this is no archive of pg_dump"));
+        return Err(SourceError::new("this file is not a pg_dump archive"));
     }
     let [major, minor, revision] = fields.bytes::<3>()?;
     if major != 1 || !MINOR_VERSIONS.contains(&minor) {
-        let problem =
-            format!("version {major}.{minor}.{revision} of the archive's format is not known");
+        let problem = format!("unsupported archive format version {major}.{minor}.{revision}");
         return Err(SourceError::new(problem).advise(
-            "write it as SQL with the pg_restore of the version that made it: `pg_restore -f \
-             dump.sql FILE`",
+            "convert it to SQL with the matching version of pg_restore: `pg_restore -f dump.sql \
+             FILE`",
         ));
     }
     let [integer_bytes, offset_bytes, layout] = fields.bytes::<3>()?;
     if !matches!(integer_bytes, 4 | 8) || !matches!(offset_bytes, 4 | 8) {
-        return Err(damaged("its numbers have an unknown size"));
+        return Err(damaged("unsupported integer size"));
     }
     fields.integer_bytes = integer_bytes;
     let layout = match layout {
         1 => ArchiveLayout::Custom,
         3 | 5 => ArchiveLayout::Files,
-        _ => return Err(damaged("its layout is not known")),
+        _ => return Err(damaged("unknown archive format")),
     };
     let compression = if minor < 15 {
         // The level; -1 is that of zlib's choice.
@@ -95,7 +94,7 @@ pub(crate) fn read_header(
             1 => ArchiveCompression::Deflate,
             2 => ArchiveCompression::Lz4,
             3 => ArchiveCompression::Zstd,
-            _ => return Err(damaged("its compression is not known")),
+            _ => return Err(damaged("unknown compression method")),
         }
     };
     let mut time = [0; 7];
@@ -122,7 +121,7 @@ pub(crate) fn read_entries(
 ) -> Result<Vec<ArchiveEntry>, SourceError> {
     let count = fields.integer()?;
     if !(0..=ENTRIES_MAX).contains(&count) {
-        return Err(damaged("it has an impossible number of entries"));
+        return Err(damaged("invalid number of entries"));
     }
     (0..count).map(|_| read_entry(fields, header)).collect()
 }

@@ -37,7 +37,7 @@ impl<R: Read> FieldReader<R> {
         let is_negative = match self.byte()? {
             0 => false,
             1 => true,
-            _ => return Err(damaged("a number has no sign")),
+            _ => return Err(damaged("a number has an invalid sign byte")),
         };
         let mut value = 0_i64;
         for place in 0..self.integer_bytes {
@@ -54,25 +54,25 @@ impl<R: Read> FieldReader<R> {
     pub(crate) fn text(&mut self) -> Result<Option<Vec<u8>>, SourceError> {
         let Ok(length) = u64::try_from(self.integer()?) else { return Ok(None) };
         if length > TEXT_BYTES_MAX {
-            return Err(damaged("a text has more than 64 MiB"));
+            return Err(damaged("a string exceeds 64 MiB"));
         }
         let mut text = Vec::new();
         self.input.by_ref().take(length).read_to_end(&mut text).map_err(truncated)?;
         self.position += text.len() as u64;
         if (text.len() as u64) < length {
-            return Err(truncated("it ends within a text"));
+            return Err(truncated("the file ends in the middle of a string"));
         }
         Ok(Some(text))
     }
 }
 
 pub(crate) fn damaged(problem: &str) -> SourceError {
-    SourceError::new(format!("the archive is damaged: {problem}"))
+    SourceError::new(format!("the archive is corrupt: {problem}"))
         .advise("copy it again and compare its checksum with the original, or dump again")
 }
 
 /// The archive has an end where more should follow.
 pub(crate) fn truncated(error: impl std::fmt::Display) -> SourceError {
-    SourceError::new(format!("the archive ends early: {error}"))
+    SourceError::new(format!("the archive is truncated: {error}"))
         .advise("copy it again and compare its size with the original, or dump again")
 }

@@ -48,12 +48,14 @@ pub(crate) struct CertificateCheck {
 impl DatabaseAddress {
     pub(crate) fn parse(url: &str) -> Result<Self, SourceError> {
         if !(url.starts_with("postgres://") || url.starts_with("postgresql://")) {
-            return Err(SourceError::new("this is no address of a database")
-                .advise("write it as postgres://USER:PASSWORD@HOST:5432/DATABASE"));
+            return Err(SourceError::new("invalid database connection string")
+                .advise("use the form postgres://USER:PASSWORD@HOST:5432/DATABASE"));
         }
         if url.contains("[YOUR-PASSWORD]") {
-            return Err(SourceError::new("the address has [YOUR-PASSWORD] in it")
-                .advise("put the password of the database there"));
+            return Err(SourceError::new(
+                "the connection string contains the placeholder [YOUR-PASSWORD]",
+            )
+            .advise("replace it with the database password"));
         }
         let (base, query) = url.split_once('?').unwrap_or((url, ""));
         let (mut kept, mut mode, mut check) = (Vec::new(), "prefer", CertificateCheck::default());
@@ -72,8 +74,9 @@ impl DatabaseAddress {
         // The message of the library never has the password.
         let url = format!("{base}{}{}", if kept.is_empty() { "" } else { "?" }, kept.join("&"));
         let mut config = url.parse::<Config>().map_err(|error| {
-            SourceError::new(format!("the address of the database cannot be read: {error}")).advise(
-                "write signs such as @ : / # ? % in the password as %40 %3A %2F %23 %3F %25",
+            SourceError::new(format!("cannot parse the connection string: {error}")).advise(
+                "percent-encode characters such as @ : / # ? % in the password as %40 %3A %2F %23 \
+                 %3F %25",
             )
         })?;
         config.ssl_mode(match mode {
@@ -81,8 +84,8 @@ impl DatabaseAddress {
             "allow" | "prefer" => SslMode::Prefer,
             "require" | "verify-ca" | "verify-full" => SslMode::Require,
             _ => {
-                return Err(SourceError::new(format!("sslmode={mode} is not known"))
-                    .advise("write disable, prefer, require, verify-ca or verify-full"));
+                return Err(SourceError::new(format!("unsupported sslmode={mode}"))
+                    .advise("use disable, prefer, require, verify-ca or verify-full"));
             }
         });
         check.name = mode == "verify-full";

@@ -6,30 +6,35 @@ use tokio_postgres::Error;
 
 use crate::SourceError;
 
-const TLS_ADVICE: &str = "check sslmode in the address: `disable` if the server has no TLS, and \
-                          sslrootcert=FILE for a CA of its own";
-const NETWORK_ADVICE: &str = "look whether the address is right and can be reached from here; the \
-                              direct address of Supabase needs IPv6, that of its session pooler \
-                              does not";
-const SILENCE_ADVICE: &str = "look whether host and port are those of PostgreSQL, and whether the \
-                              database is busy or paused";
+const TLS_ADVICE: &str = "check sslmode in the connection string: use `disable` if the server has no TLS, or add \
+     sslrootcert=FILE for a private CA";
+const NETWORK_ADVICE: &str = "check that the host is correct and reachable; Supabase's direct connection requires IPv6, \
+     but its session pooler does not";
+const SILENCE_ADVICE: &str = "check that the host and port belong to PostgreSQL, and that the database is not overloaded \
+     or paused";
 
 /// What to do about a connection that the database refuses, by its SQLSTATE.
 fn advice_of(code: &str) -> Option<&'static str> {
     Some(match code {
         "28P01" => {
-            "check the password in the address; signs such as @ : / # ? % are written as %40 %3A \
-             %2F %23 %3F %25"
+            "check the password in the connection string; percent-encode characters such as @ : / \
+             # ? % as %40 %3A %2F %23 %3F %25"
         }
-        "28000" => "check the user in the address; if the server wants TLS, add sslmode=require",
+        "28000" => {
+            "check the user in the connection string; if the server requires TLS, add \
+             sslmode=require"
+        }
         "3D000" => {
-            "check the name of the database, the last part of the address; Supabase's is postgres"
+            "check the database name at the end of the connection string; on Supabase it is \
+             postgres"
         }
-        "42501" => "name a user who may connect to the database and read its tables",
-        "53300" => "close some of its connections, or name the address of its pooler",
-        "57P03" => "the database starts or stops: try again in a moment",
+        "42501" => "specify a user who can connect to the database and read its tables",
+        "53300" => "close some database connections, or connect through the connection pooler",
+        "57P03" => "the database is starting or shutting down: retry shortly",
         // Supabase's pooler does not know the project.
-        "XX000" => "copy the address as the project's dashboard shows it, with its whole user",
+        "XX000" => {
+            "copy the connection string from the project's dashboard, including the full user name"
+        }
         _ => return None,
     })
 }
@@ -38,7 +43,7 @@ fn advice_of(code: &str) -> Option<&'static str> {
 pub(super) fn unconnected(error: &Error) -> SourceError {
     let reason = reason(error);
     if let Some(code) = error.code() {
-        let refused = SourceError::new(format!("the database refuses the connection: {reason}"));
+        let refused = SourceError::new(format!("the database refused the connection: {reason}"));
         return match advice_of(code.code()) {
             Some(advice) => refused.advise(advice),
             None => refused,
@@ -46,19 +51,20 @@ pub(super) fn unconnected(error: &Error) -> SourceError {
     }
     // The library has no other sign of these.
     if reason.starts_with("error performing TLS handshake") {
-        let problem = format!("the connection to the database cannot be encrypted: {reason}");
+        let problem = format!("cannot establish a TLS connection to the database: {reason}");
         return SourceError::new(problem).advise(TLS_ADVICE);
     }
     if reason.contains("password missing") {
-        return SourceError::new("the database asks for a password")
-            .advise("write the address as postgres://USER:PASSWORD@HOST:5432/DATABASE");
+        return SourceError::new("the database requires a password").advise(
+            "use a connection string of the form postgres://USER:PASSWORD@HOST:5432/DATABASE",
+        );
     }
-    SourceError::new(format!("the database cannot be reached: {reason}")).advise(NETWORK_ADVICE)
+    SourceError::new(format!("cannot reach the database: {reason}")).advise(NETWORK_ADVICE)
 }
 
 /// A database has taken the connection, and does not answer.
 pub(super) fn silent(waited: Duration) -> SourceError {
-    let problem = format!("the database has not answered for {} s", waited.as_secs());
+    let problem = format!("the database has not responded for {} s", waited.as_secs());
     SourceError::new(problem).advise(SILENCE_ADVICE)
 }
 

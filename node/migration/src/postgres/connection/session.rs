@@ -197,7 +197,7 @@ async fn serve(
                     // If this fails, too, the next table says why.
                     let _ = client.batch_execute(PASS_ERROR).await;
                 }
-                RowMessage::Failed(failed("the rows cannot be read", &error))
+                RowMessage::Failed(failed("cannot read the rows", &error))
             }
         };
         // Who has stopped reading does not want the end either.
@@ -250,7 +250,9 @@ async fn read_definitions(client: &Client) -> Result<DatabaseDefinitions, Source
     let major = server_version.split('.').next().and_then(|major| major.parse::<u32>().ok());
     if major.is_some_and(|major| major < OLDEST_VERSION) {
         let problem = format!("PostgreSQL {server_version} is too old to be read directly");
-        return Err(SourceError::new(problem).advise("dump it with pg_dump, and name the file"));
+        return Err(
+            SourceError::new(problem).advise("dump it with pg_dump, then specify the dump file")
+        );
     }
     answered(client.batch_execute(SESSION_SETTINGS), GREETING_MAX).await?;
     let mut statements = Vec::new();
@@ -268,7 +270,7 @@ async fn answered<T>(
     answer_max: Duration,
 ) -> Result<T, SourceError> {
     let answer = timeout(answer_max, answer).await.map_err(|_| silent(answer_max))?;
-    answer.map_err(|error| failed("the definitions of the database cannot be read", &error))
+    answer.map_err(|error| failed("cannot read the database schema", &error))
 }
 
 /// The rows of a query as texts; null is an empty one.
@@ -288,7 +290,7 @@ async fn texts<const N: usize>(
 }
 
 fn lost_connection() -> SourceError {
-    SourceError::new("the connection to the database is lost").advise("begin again")
+    SourceError::new("the connection to the database was lost").advise("run the command again")
 }
 
 #[cfg(test)]
@@ -335,11 +337,11 @@ mod tests {
         for (code, advice) in [
             ("28P01", "password"),
             ("28000", "user"),
-            ("3D000", "name of the database"),
+            ("3D000", "database name"),
             ("53300", "connections"),
         ] {
             let error = connection_to(Some(refusal(code)), "sslmode=disable", GREETING_MAX).await;
-            assert!(error.problem.contains("refuses the connection"), "{code}: {error}");
+            assert!(error.problem.contains("refused the connection"), "{code}: {error}");
             assert!(error.advice.contains(advice), "{code}: {error}");
         }
         let error = connection_to(Some(b"N".to_vec()), "sslmode=require", GREETING_MAX).await;
@@ -349,7 +351,7 @@ mod tests {
     #[tokio::test]
     async fn database_that_never_answers_is_given_up() {
         let error = connection_to(None, "sslmode=disable", Duration::ZERO).await;
-        assert!(error.problem.contains("has not answered"), "{error}");
+        assert!(error.problem.contains("has not responded"), "{error}");
         assert!(error.advice.contains("port"), "{error}");
     }
 }

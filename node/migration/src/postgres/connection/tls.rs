@@ -27,8 +27,7 @@ pub(crate) struct DatabaseTls(Arc<ClientConfig>);
 
 impl DatabaseTls {
     pub(crate) fn new(check: &CertificateCheck) -> Result<Self, SourceError> {
-        let failed =
-            |error: rustls::Error| SourceError::new(format!("TLS cannot be set up: {error}"));
+        let failed = |error: rustls::Error| SourceError::new(format!("cannot set up TLS: {error}"));
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let authorities = match check.authority {
             true => Some(authorities(check.authority_file.as_deref(), &provider)?),
@@ -70,8 +69,10 @@ fn authorities(
     }
     WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build().map_err(
         |error| {
-            SourceError::new(format!("no CA is there to check the server's certificate: {error}"))
-                .advise("name the file of its CA with sslrootcert=FILE in the address")
+            SourceError::new(format!(
+                "no CA certificate is available to verify the server's certificate: {error}"
+            ))
+            .advise("add sslrootcert=FILE with the CA certificate to the connection string")
         },
     )
 }
@@ -162,7 +163,7 @@ where
 
     fn connect(self, stream: S) -> Self::Future {
         Box::pin(async move {
-            let name = self.name.ok_or_else(|| io::Error::other("the server has no valid name"))?;
+            let name = self.name.ok_or_else(|| io::Error::other("invalid server name"))?;
             Ok(EncryptedStream(self.connector.connect(name, stream).await?))
         })
     }

@@ -35,7 +35,7 @@ pub(super) fn collection(
         notes.push(about(
             table,
             NoteKind::Differs,
-            &format!("it is called {name} here"),
+            &format!("renamed to {name}"),
             "use this name in the app",
         ));
     }
@@ -112,7 +112,7 @@ impl<'s> FieldDefinitions<'s> {
             self.note(
                 column,
                 NoteKind::Differs,
-                &format!("the field is called {}", field.name),
+                &format!("the field is renamed to {}", field.name),
                 "use this name in the app",
             );
         }
@@ -122,27 +122,28 @@ impl<'s> FieldDefinitions<'s> {
 
     fn add_default(&mut self, column: &TableColumn, field: &CollectionColumn, is_required: bool) {
         let consequence = if is_required {
-            "new documents have to bring a value"
+            "new documents must provide a value"
         } else {
             "it is null in new documents"
         };
         if column.counts_up {
-            let text = format!("only ids count up; {consequence}");
+            let text = format!("only IDs can auto-increment; {consequence}");
             self.note(
                 column,
                 NoteKind::Missing,
                 &text,
-                "count in a function that writes, or sort by `_created_at`",
+                "assign the number in a function, or sort by `_created_at`",
             );
         }
         let Some(default) = &column.default else { return };
         if column.generated {
-            let text = format!("it is no longer made of other fields: {}", readable(default));
+            let text =
+                format!("it is no longer generated from other fields: {}", readable(default));
             return self.note(
                 column,
                 NoteKind::Missing,
                 &text,
-                "write it in the app or a trigger, or select it in a stored query",
+                "set it in the app or a trigger, or select it in a stored query",
             );
         }
         match default_value(default, &field.kind) {
@@ -150,12 +151,12 @@ impl<'s> FieldDefinitions<'s> {
             DefaultValue::Null => {}
             DefaultValue::Unknown => {
                 let default = readable(default);
-                let text = format!("the default {default} has no counterpart; {consequence}");
+                let text = format!("the default {default} has no equivalent; {consequence}");
                 self.note(
                     column,
                     NoteKind::Missing,
                     &text,
-                    "write the value in the app or a function",
+                    "set the value in the app or a function",
                 );
             }
         }
@@ -166,20 +167,19 @@ impl<'s> FieldDefinitions<'s> {
         let base = base_type(&column.sql_type, self.facts.schema);
         let name = base.rsplit('.').next().unwrap_or(base);
         let (text, advice) = match name.split('(').next().unwrap_or_default() {
-            "citext" => {
-                ("upper and lower case are different here", "write the text in small letters")
-            }
+            "citext" => ("comparisons become case-sensitive", "store the values in lowercase"),
             "tsvector" => (
-                "it is a text here, and searches go through an index of the texts themselves",
+                "it is stored as a string; full-text search uses a text index on the source \
+                 fields instead",
                 "create it with `aerodb index create COLLECTION --text FIELDS`",
             ),
             "vector" | "halfvec" | "sparsevec" => (
-                "it is a text here, which an index of vectors reads",
+                "it is stored as a string, which a vector index can read",
                 "create it with `aerodb index create COLLECTION --vector FIELD:DIMENSIONS`",
             ),
             "geometry" | "geography" => (
-                "it is a text here, which an index of places does not read",
-                "write places as `[longitude, latitude]`, and create an index with `--place`",
+                "it is stored as a string, which a geospatial index cannot read",
+                "store points as `[longitude, latitude]`, and create an index with `--place`",
             ),
             "numeric" if *kind == ColumnKind::Number => {
                 let digits = base
@@ -190,8 +190,8 @@ impl<'s> FieldDefinitions<'s> {
                     return;
                 }
                 (
-                    "numbers have 64 bits, and values of more digits are rounded",
-                    "keep such numbers as texts",
+                    "numbers are stored in 64 bits, so values with higher precision are rounded",
+                    "store such numbers as strings",
                 )
             }
             _ => return,
@@ -210,8 +210,11 @@ impl<'s> FieldDefinitions<'s> {
             kind: NoteKind::Missing,
             subject: format!("check {}", check.name),
             place: check.place.clone(),
-            text: format!("a schema cannot say this: {}", readable(&check.expression)),
-            advice: "check it in a function that writes".to_owned(),
+            text: format!(
+                "it cannot be expressed in a JSON Schema: {}",
+                readable(&check.expression)
+            ),
+            advice: "enforce it in a function that performs the write".to_owned(),
         });
     }
 
@@ -222,23 +225,27 @@ impl<'s> FieldDefinitions<'s> {
         let (kind, text, advice) = match (key, id) {
             (RowKey::Absent, _) => (
                 NoteKind::Differs,
-                "it has no primary key: documents get ids made of their values, and a row that changes comes again beside its former form".to_owned(),
+                "it has no primary key: IDs are derived from the row values, so a later migration \
+                 imports a changed row as an additional document"
+                    .to_owned(),
                 "",
             ),
             (RowKey::Several, _) => (
                 NoteKind::Differs,
-                format!("documents get an id made of {}", self.table.primary_key.join(" and ")),
-                "find and update them by these fields, which a unique index has",
+                format!("document IDs are derived from {}", self.table.primary_key.join(" and ")),
+                "query and update documents by these fields, which have a unique index",
             ),
             (RowKey::Integer, Some((column, _))) if !column.counts_up => (
                 NoteKind::Differs,
-                "new documents are numbered; only the service key may choose an id that is not given out yet".to_owned(),
+                "new documents get sequential IDs; only the service key can set an ID that has \
+                 not been assigned yet"
+                    .to_owned(),
                 "",
             ),
             (RowKey::Text, _) if !default.is_empty() && !default.contains("uuid") => (
                 NoteKind::Differs,
-                format!("new documents without an id get a UUID, not {}", readable(default)),
-                "write the id in the app",
+                format!("new documents without an ID get a UUID instead of {}", readable(default)),
+                "set the ID in the app",
             ),
             _ => return,
         };

@@ -54,8 +54,8 @@ pub(super) fn indexes(
         let outcome = match outcome(facts, table, index, columns, &references) {
             IndexOutcome::Body(_) if bodies.len() + references.len() >= INDEXES_MAX => {
                 IndexOutcome::Lost(
-                    format!("a collection has up to {INDEXES_MAX} indexes and references"),
-                    "leave out one that no query needs",
+                    format!("a collection can have at most {INDEXES_MAX} indexes and references"),
+                    "remove an index that no query uses",
                 )
             }
             outcome => outcome,
@@ -82,7 +82,7 @@ pub(super) fn indexes(
             notes.push(note(
                 index,
                 NoteKind::Differs,
-                "several documents may have null here",
+                "multiple documents can have null in the indexed fields",
                 "require a value in the schema",
             ));
         }
@@ -126,13 +126,13 @@ fn outcome(
     if let Some(path) = paths.iter().find(|path| is_special(path, table, columns))
         && let Some(advice) = search_index(&index.method)
     {
-        let text = format!("`{path}` is searched through an index of another kind");
+        let text = format!("`{path}` requires a different kind of index");
         return IndexOutcome::Lost(text, advice);
     }
     if let Some(path) = paths.iter().find(|path| is_whole(path)) {
         return IndexOutcome::Lost(
-            format!("`{path}` is not found through an index: {} has no counterpart", index.method),
-            "create an index on the fields in it that queries ask for, such as `data.city`",
+            format!("`{path}` is not indexed: {} has no equivalent", index.method),
+            "create an index on the nested fields that queries use, such as `data.city`",
         );
     }
     if !index.unique
@@ -146,8 +146,11 @@ fn outcome(
     if fields.len() > FIELDS_MAX {
         if index.unique {
             return IndexOutcome::Lost(
-                format!("it has {} fields, and an index has up to {FIELDS_MAX}", fields.len()),
-                "keep a text of all of them in one field, and make that unique",
+                format!(
+                    "it has {} fields, but an index can have at most {FIELDS_MAX}",
+                    fields.len()
+                ),
+                "concatenate the values into one field, and create a unique index on it",
             );
         }
         fields.truncate(FIELDS_MAX);
@@ -166,8 +169,8 @@ fn outcome(
             Some(filter) => drop(body.insert("filter".to_owned(), filter.to_filter())),
             None if index.unique => {
                 return IndexOutcome::Lost(
-                    format!("its condition has no counterpart: {}", readable(condition)),
-                    "create it with a `filter` that says the same",
+                    format!("its condition has no equivalent: {}", readable(condition)),
+                    "create it with an equivalent `filter`",
                 );
             }
             // Without it the index has more entries, and serves the same queries.
@@ -235,13 +238,16 @@ fn is_special(path: &str, table: &TableSchema, columns: &[CollectionColumn]) -> 
 
 fn lost_expression(index: &TableIndex, column: &str) -> IndexOutcome {
     let advice = match index.unique {
-        true => "keep the result of the expression in a field of its own, and make that unique",
+        true => {
+            "store the result of the expression in a separate field, and create a unique index on \
+             it"
+        }
         false => {
-            "keep the result of the expression in a field of its own, and create an index on it"
+            "store the result of the expression in a separate field, and create an index on it"
         }
     };
     let column = readable(column);
-    IndexOutcome::Lost(format!("an index has fields, not expressions such as {column}"), advice)
+    IndexOutcome::Lost(format!("expression indexes are not supported: {column}"), advice)
 }
 
 fn note(index: &TableIndex, kind: NoteKind, text: &str, advice: &str) -> PlanNote {

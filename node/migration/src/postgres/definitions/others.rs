@@ -112,40 +112,42 @@ fn query_of(statement: &Statement, facts: &DatabaseFacts<'_>) -> Option<(String,
 type Description = (String, &'static str, &'static str);
 
 const QUERY: (&str, &str) = (
-    "it becomes a stored query, which reads as its caller: policies bind it",
-    "look whether users may read these documents by themselves",
+    "it becomes a stored query, which runs with the caller's permissions, so policies apply",
+    "check that users are allowed to read the underlying documents",
 );
 const VIEW: (&str, &str) = (
-    "`from(…)` of the app does not find it: views come that select columns, or aggregates of \
-     groups, from one table by simple conditions, and this one has more",
-    "write it as a stored query, `PUT /admin/queries/NAME`, which can embed other collections",
+    "it is not available to `from(…)`: only views that select columns or grouped aggregates from \
+     one table with simple conditions are migrated",
+    "create a stored query with `PUT /admin/queries/NAME`; stored queries can embed other \
+     collections",
 );
 const TRIGGER: (&str, &str) = (
-    "the database runs no code when rows change",
-    "let a trigger call a function after the change, or use defaults, references and schemas",
+    "SQL triggers do not run in AeroDB",
+    "create a trigger that calls a function after the change, or use defaults, references and \
+     schemas",
 );
 const SIGN_UP: (&str, &str) = (
-    "the database runs no code when users sign up or change",
-    "if it makes a profile for each new user, `PATCH /admin/settings/auth` with \
-     `{\"profiles\":{\"collection\":\"profiles\",\"fields\":[\"full_name\"]}}` does the same; for \
-     anything else let a trigger on `_users` call a function",
+    "SQL triggers do not run when users sign up or are updated",
+    "if it creates a profile for each new user, send \
+     `{\"profiles\":{\"collection\":\"profiles\",\"fields\":[\"full_name\"]}}` to `PATCH \
+     /admin/settings/auth`; otherwise create a trigger on `_users` that calls a function",
 );
 const SIGN_UP_GUARD: (&str, &str) = (
-    "IT CAN REJECT SIGN-UPS OR ACCOUNT CHANGES, and it does not run here",
+    "IT CAN REJECT SIGN-UPS OR ACCOUNT CHANGES, and it does not run in AeroDB",
     "disable `signup` in `/admin/settings/auth` before you connect the app, and create users in a \
      function that makes the same checks",
 );
 const CHANGE_TIME: (&str, &str) = (
-    "it no longer writes the time of a change: each document has that in `_updated_at` by itself",
-    "select `_updated_at` in the app, or write the field there",
+    "it no longer sets the modification time, which each document has in `_updated_at`",
+    "select `_updated_at` in the app, or set the field in the app",
 );
 const FUNCTION: (&str, &str) = (
-    "`rpc` of the app does not find it: only functions that select rows of one table come",
-    "write a stored query or a function of the same name, if the app calls it",
+    "it is not available to `rpc`: only functions that select rows from one table are migrated",
+    "if the app calls it, create a stored query or a function with the same name",
 );
 const CONDITION: (&str, &str) = (
-    "what it checks stands in the policies that call it; `rpc` of the app does not find it",
-    "write a function of the same name, if the app calls it, too",
+    "its checks are inlined into the policies that call it, but it is not available to `rpc`",
+    "if the app also calls it directly, create a function with the same name",
 );
 
 /// Whether a function is one query, which the policies that call it have taken over.
@@ -237,28 +239,31 @@ fn described(statement: Statement, schema: &DatabaseSchema) -> Option<Descriptio
             let name = extension.name.value;
             let (text, advice) = match name.as_str() {
                 quiet if QUIET_EXTENSIONS.contains(&quiet) => return None,
-                "pg_cron" => {
-                    ("jobs do not run here", "let a trigger call a function at these times")
-                }
-                "vector" => {
-                    ("its functions are not there", "search vectors with `$near` and an index")
-                }
-                "postgis" => {
-                    ("its functions are not there", "search places with `$near` and `$within`")
-                }
-                "pg_trgm" | "fuzzystrmatch" | "unaccent" => {
-                    ("there is no search for similar texts", "search with `ilike` or `imatch`")
-                }
-                _ => ("it has no counterpart", "look whether the app uses it"),
+                "pg_cron" => (
+                    "scheduled jobs are not migrated",
+                    "create a scheduled trigger that calls a function",
+                ),
+                "vector" => ("its functions are not available", "use `$near` with a vector index"),
+                "postgis" => (
+                    "its functions are not available",
+                    "use `$near` and `$within` for geospatial queries",
+                ),
+                "pg_trgm" | "fuzzystrmatch" | "unaccent" => (
+                    "trigram similarity search is not supported",
+                    "search with `ilike` or `imatch`",
+                ),
+                _ => ("it has no equivalent in AeroDB", "check whether the app uses it"),
             };
             (format!("extension {name}"), text, advice)
         }
         Statement::Drop { .. } | Statement::DropFunction(_) | Statement::DropTrigger(_) => {
             return None;
         }
-        Statement::CreateType { name, .. } => {
-            (format!("type {}", own(&name)?), "it is no enum", "columns of this type hold texts")
-        }
+        Statement::CreateType { name, .. } => (
+            format!("type {}", own(&name)?),
+            "only enum types are migrated",
+            "columns of this type are stored as strings",
+        ),
         Statement::CreateIndex(index) => {
             let (schema, table) = table_name(&index.table_name);
             if !is_app_schema(&schema) {
@@ -266,8 +271,8 @@ fn described(statement: Statement, schema: &DatabaseSchema) -> Option<Descriptio
             }
             (
                 format!("index on {table}"),
-                "there is no such table",
-                "create indexes on the collections that a view reads",
+                "the table does not exist",
+                "for a view, create indexes on the collections that it reads",
             )
         }
         _ => return None,

@@ -39,10 +39,10 @@ pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
             subject: "collections".to_owned(),
             place: String::new(),
             text: format!(
-                "{} tables, and a cluster has up to {COLLECTIONS_MAX} collections",
+                "{} tables exceed the limit of {COLLECTIONS_MAX} collections per cluster",
                 plan.collections.len()
             ),
-            advice: "leave out tables that the app does not use".to_owned(),
+            advice: "exclude tables that the app does not use".to_owned(),
         });
     }
     plan.collections = in_order(plan.collections);
@@ -59,10 +59,13 @@ pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
                     kind: NoteKind::Missing,
                     subject: format!("policies of {of}.{name}"),
                     place: table.place.clone(),
-                    text: "the service has its own rules here".to_owned(),
+                    text: "AeroDB has its own access rules for this service".to_owned(),
                     advice: match of {
                         "realtime" => "set policies on the collection `_messages`",
-                        _ => "only admins and the service key create and change buckets and users",
+                        _ => {
+                            "only admins and the service key can create and update buckets and \
+                             users"
+                        }
                     }
                     .to_owned(),
                 })

@@ -60,15 +60,19 @@ fn reference<'s>(
 ) -> Result<(ReferencePlan<'s>, Option<Difference>), Difference> {
     let [column] = &key.columns[..] else {
         return Err((
-            format!("a reference has one field, and this key has {}", key.columns.join(", ")),
-            "refer to the id of the other document, or check the key in a function that writes",
+            format!(
+                "a reference must have exactly one field, but this key has {}",
+                key.columns.join(", ")
+            ),
+            "reference the other document's ID, or enforce the key in a function that performs \
+             the write",
         ));
     };
     let target = format!("{}.{}", key.table.0, key.table.1);
     let Some(collection) = collection_of(named, &key.table) else {
         return Err((
-            format!("{target} does not become a collection"),
-            "check it in a function that writes",
+            format!("{target} is not migrated to a collection"),
+            "enforce it in a function that performs the write",
         ));
     };
     let referred =
@@ -81,27 +85,28 @@ fn reference<'s>(
     if id.len() != 1 || !(key.referred.is_empty() || key.referred == id) {
         return Err((
             format!(
-                "it leads to {} of {target}, and a reference leads to an id",
+                "it references {} of {target}, but a reference must point to an ID",
                 key.referred.join(", ")
             ),
-            "store the id of the other document in the field, or check it in a function that writes",
+            "store the other document's ID in the field, or enforce the key in a function that \
+             performs the write",
         ));
     }
     let field = field_of(table, column);
     let is_own = |other: &&ReferencePlan<'_>| std::ptr::eq(other.table, table);
     if others.iter().filter(is_own).any(|other| other.column == column) {
-        return Err((
-            format!("{column} has a reference already"),
-            "choose the one that is to be kept",
-        ));
+        return Err((format!("{column} already has a reference"), "choose which one to keep"));
     }
     let leads_there = |other: &&ReferencePlan<'_>| other.definition["collection"] == collection;
     if others.iter().filter(is_own).count() >= REFERENCES_MAX
         || others.iter().filter(leads_there).count() >= REFERENCES_MAX
     {
         return Err((
-            format!("a collection has up to {REFERENCES_MAX} references, and as many lead to one"),
-            "delete what refers to a document in a trigger",
+            format!(
+                "a collection can have at most {REFERENCES_MAX} outgoing references and as many \
+                 incoming references"
+            ),
+            "delete referencing documents in a trigger",
         ));
     }
     let (on_delete, difference) = match key.on_delete.as_str() {
@@ -110,7 +115,7 @@ fn reference<'s>(
         "set default" => (
             "restrict",
             Some((
-                format!("a deletion in {target} does not set the default, and is refused"),
+                format!("a delete in {target} is rejected instead of setting the default"),
                 "choose `set_null` or `cascade` in the collection's references",
             )),
         ),

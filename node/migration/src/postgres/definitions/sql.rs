@@ -161,14 +161,14 @@ fn normal_type(text: &str) -> String {
 /// Reads an expression. `Err` says in words why it cannot be read.
 pub(super) fn parse_expression(text: &str) -> Result<Expr, String> {
     if text.len() > EXPRESSION_BYTES_MAX {
-        return Err(format!("it is longer than {EXPRESSION_BYTES_MAX} bytes"));
+        return Err(format!("the expression exceeds {EXPRESSION_BYTES_MAX} bytes"));
     }
     let mut parser =
         Parser::new(&PostgreSqlDialect {}).try_with_sql(text).map_err(|error| error.to_string())?;
     let expression = parser.parse_expr().map_err(|error| error.to_string())?;
     match parser.peek_token().token {
         Token::EOF => Ok(expression),
-        other => Err(format!("it goes on with `{other}`")),
+        other => Err(format!("unexpected `{other}` after the expression")),
     }
 }
 

@@ -204,7 +204,11 @@ fn views_with_aggregates_become_stored_queries() {
     let query = |view: &str| {
         let schema = schema(&format!("{table}\n\ncreate view v as {view}"));
         let plan = plan_project(&schema, String::new());
-        assert_eq!(plan.queries.is_empty(), plan.notes[0].text.contains("has more"), "{view}");
+        assert_eq!(
+            plan.queries.is_empty(),
+            plan.notes[0].text.contains("not available to `from"),
+            "{view}"
+        );
         plan.queries.first().map(|(_, query)| query["query"].as_str().unwrap().to_owned())
     };
     assert_eq!(
@@ -254,7 +258,7 @@ fn notes_say_what_stands_in_the_place_of_code() {
     }
     let plan = project();
     let admin = plan.notes.iter().find(|note| note.subject == "function is_admin").unwrap();
-    assert!(admin.text.contains("stands in the policies"), "{admin:?}");
+    assert!(admin.text.contains("inlined into the policies"), "{admin:?}");
 }
 
 #[test]
@@ -455,13 +459,13 @@ fn conditions_hold_for_the_same_documents() {
 fn what_cannot_mean_the_same_stays_closed() {
     for (sql, reason) in [
         ("title = email", "another field"),
-        ("title > 'm'", "another order"),
-        ("done_at > now() - interval '1 day'", "no counterpart"),
+        ("title > 'm'", "sort differently"),
+        ("done_at > now() - interval '1 day'", "no policy equivalent"),
         ("owner not in (select who from blocks)", "null"),
-        ("unknown_function(title)", "not one query"),
+        ("unknown_function(title)", "not a single query"),
         (
             "exists (select 1 from members m join teams t on t.id = m.team_id)",
-            "not depend on the document",
+            "depends on neither the document",
         ),
         (
             "team_id in (select t.id from teams t left join members m on m.team_id = t.id)",
@@ -474,18 +478,18 @@ fn what_cannot_mean_the_same_stays_closed() {
         (
             "team_id in (select t.id from teams t join members m on m.team_id = t.id \
              where t.name = 'x' or m.role = 'x')",
-            "no counterpart",
+            "no policy equivalent",
         ),
         ("team_id in (select team_id from members as m (team_id, id))", "one other collection"),
         (
             "not exists (select 1 from blocks b join members m on m.mail = b.mail where b.who = owner)",
-            "different here",
+            "different in AeroDB",
         ),
-        ("exists (select 1 from members where role = 'x')", "not depend on the document"),
-        ("nothing = 1", "no counterpart"),
-        ("many", "no counterpart"),
-        ("session_user = 'authenticated'", "no counterpart"),
-        ("tags = '{a}'", "elements of arrays"),
+        ("exists (select 1 from members where role = 'x')", "depends on neither the document"),
+        ("nothing = 1", "no policy equivalent"),
+        ("many", "no policy equivalent"),
+        ("session_user = 'authenticated'", "no policy equivalent"),
+        ("tags = '{a}'", "array elements"),
         ("exists (select count(*) from members)", "no row"),
         (
             "team_id = (select team_id from members where user_id = auth.uid() limit 1)",
@@ -505,11 +509,14 @@ fn what_cannot_mean_the_same_stays_closed() {
     }
     let blocked = "coalesce((auth.jwt() -> 'app_metadata' ->> 'blocked')::boolean, false) = false";
     for (kind, consequence) in [
-        ("", "So users can read only what other policies open"),
-        ("as restrictive ", "So users can read nothing here"),
+        ("", "As a result, users can read only what other policies allow"),
+        ("as restrictive ", "As a result, users can read nothing in this collection"),
     ] {
         let (_, note) = translated(&format!("{kind}for select to authenticated using ({blocked})"));
-        assert!(note.contains("whether users lack this") && note.ends_with(consequence), "{note}");
+        assert!(
+            note.contains("whether this claim is missing") && note.ends_with(consequence),
+            "{note}"
+        );
     }
     // Callers who are not signed in have no id: null equals nothing, also under `not`.
     for sql in ["owner = auth.uid()", "owner <> auth.uid()", "not (owner = auth.uid())"] {

@@ -52,8 +52,8 @@ pub(crate) fn changed_values(
             kind: NoteKind::Missing,
             subject: format!("column {}", column.name),
             place: table.place.clone(),
-            text: "dumps do not have the values of generated columns".to_owned(),
-            advice: "move from the address of the database, or write the values in the app"
+            text: "dumps do not include the values of generated columns".to_owned(),
+            advice: "migrate from the database's connection string, or set the values in the app"
                 .to_owned(),
         });
     }
@@ -75,8 +75,9 @@ fn unknown_columns(table: &TableSchema, parts: &[RowPart]) -> Vec<PlanNote> {
         kind: NoteKind::Missing,
         subject: format!("column {name}"),
         place,
-        text: "it stays behind: no definition of the table that can be read has it".to_owned(),
-        advice: "dump definitions and rows at the same time".to_owned(),
+        text: "it is not migrated, because it is not in any table definition that could be parsed"
+            .to_owned(),
+        advice: "dump the schema and the data at the same time".to_owned(),
     };
     unknown.into_iter().map(note).collect()
 }

@@ -10,7 +10,7 @@ pub(crate) fn date_time(text: &str, into: &mut Vec<u8>) -> Result<(), &'static s
     // Offsets of the time before time zones have seconds, which RFC 3339 lacks.
     if offset.is_some_and(|offset| offset.len() > 6) {
         let moment = in_utc(date, time, offset.unwrap_or_default());
-        let moment = moment.ok_or("it is no time")?;
+        let moment = moment.ok_or("invalid timestamp")?;
         into.extend_from_slice(moment.to_string().as_bytes());
         into.push(b'Z');
         return Ok(());
@@ -88,13 +88,13 @@ fn parts(text: &str) -> Result<(&str, &str, Option<&str>), &'static str> {
 
 fn problem(text: &str) -> &'static str {
     if text.ends_with("infinity") {
-        "JSON has no time that is infinitely far away"
+        "an infinite timestamp cannot be represented in JSON"
     } else if text.ends_with(" BC") {
-        "RFC 3339 has no times before the year 1"
+        "RFC 3339 cannot represent timestamps before the year 1"
     } else if text.bytes().take_while(u8::is_ascii_digit).count() > 4 {
-        "RFC 3339 has no times after the year 9999"
+        "RFC 3339 cannot represent timestamps after the year 9999"
     } else {
-        "it is no time in the form 2026-01-02 03:04:05+00"
+        "expected a timestamp in the form 2026-01-02 03:04:05+00"
     }
 }
 
@@ -136,8 +136,8 @@ mod tests {
             assert_eq!(String::from_utf8(found).unwrap(), wanted);
         }
         for (text, wanted) in [
-            ("infinity", "infinitely"),
-            ("-infinity", "infinitely"),
+            ("infinity", "infinite timestamp"),
+            ("-infinity", "infinite timestamp"),
             ("0044-03-15 12:00:00+00 BC", "year 1"),
             ("12026-01-02 00:00:00+00", "9999"),
             ("02.01.2026", "form"),

@@ -11,11 +11,11 @@ use crate::storable::{DocumentConversion, plain_json};
 const FLOAT_DIGITS: usize = 15;
 
 /// What becomes of a number with more digits than a float holds.
-const ROUNDED: &str = "has more digits than a number keeps, and is rounded";
+const ROUNDED: &str = "exceeds 64-bit precision and is rounded";
 /// What becomes of `NaN` and `Infinity`.
-const NO_NUMBER: &str = "is infinite or `NaN`, which JSON lacks, and becomes null";
+const NO_NUMBER: &str = "is infinite or `NaN`, which JSON cannot represent, and becomes null";
 /// What becomes of `infinity` as a time.
-const NO_TIME: &str = "is infinite, and becomes the first or last time that JSON has";
+const NO_TIME: &str = "is infinite and becomes the earliest or latest supported timestamp";
 
 /// Appends a value as JSON, `depth` levels deep in the document, and returns what is different
 /// there, if anything is. The error says why JSON cannot have the value.
@@ -34,12 +34,12 @@ pub(super) fn write_value(
         ColumnKind::Text | ColumnKind::Bytes => write_text(text, into),
         ColumnKind::Integer => {
             if !write_integer(text, into) {
-                return Err("it is no integer of 64 bits".to_owned());
+                return Err("expected a 64-bit integer".to_owned());
             }
         }
         ColumnKind::IntegerId => {
             let id = text.parse::<u64>().ok().filter(|id| *id < 10_u64.pow(16));
-            let id = id.ok_or("ids are whole numbers from 0 up to 16 digits")?;
+            let id = id.ok_or("an ID must be a non-negative integer of at most 16 digits")?;
             let _ = write!(into, "\"{id:016}\"");
         }
         ColumnKind::Number => return write_number(text, into),
@@ -47,13 +47,13 @@ pub(super) fn write_value(
             let is_one_of = |words: [&str; 6]| words.iter().any(|it| text.eq_ignore_ascii_case(it));
             let is_true = is_one_of(["t", "true", "1", "y", "yes", "on"]);
             if !is_true && !is_one_of(["f", "false", "0", "n", "no", "off"]) {
-                return Err("it is neither true nor false".to_owned());
+                return Err("expected true or false".to_owned());
             }
             let _ = write!(into, "{is_true}");
         }
         ColumnKind::Json => {
             let json = plain_json(text, depth, document);
-            let json = json.map_err(|error| format!("it is no JSON: {error}"))?;
+            let json = json.map_err(|error| format!("invalid JSON: {error}"))?;
             into.extend_from_slice(json.as_bytes());
         }
         ColumnKind::DateTime => quoted(into, |into| date_time(text, into))?,
@@ -120,7 +120,7 @@ fn write_number(text: &str, into: &mut Vec<u8>) -> Result<Option<&'static str>, 
         return Ok(None);
     }
     let float = text.parse::<f64>().ok().filter(|float| float.is_finite());
-    let float = float.ok_or("it is no number that 64 bits can hold")?;
+    let float = float.ok_or("expected a number that fits in 64 bits")?;
     let digits = text.bytes().take_while(|byte| !matches!(byte, b'e' | b'E'));
     let digits = digits.filter(u8::is_ascii_digit).skip_while(|digit| *digit == b'0').count();
     let is_rounded = digits > FLOAT_DIGITS && !is_exact(text, float);
@@ -163,7 +163,7 @@ fn write_array(
     document: &mut DocumentConversion<'_>,
     into: &mut Vec<u8>,
 ) -> Result<Option<&'static str>, String> {
-    let items = array_items(text).ok_or("it is no array")?;
+    let items = array_items(text).ok_or("expected an array")?;
     let (mut needs_comma, mut change) = (false, None);
     for item in &items {
         if needs_comma && *item != ArrayItem::End {
@@ -237,7 +237,7 @@ mod tests {
             let wanted = (wanted.to_owned(), differs);
             assert_eq!(converted(&kind, text), Ok(wanted), "{text}");
         }
-        assert!(converted(&Json, "{a}").unwrap_err().contains("no JSON"));
+        assert!(converted(&Json, "{a}").unwrap_err().contains("invalid JSON"));
     }
 
     #[test]

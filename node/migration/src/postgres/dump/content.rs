@@ -41,8 +41,11 @@ impl DumpContent {
                     kind: NoteKind::Differs,
                     subject,
                     place: place.unwrap_or_default(),
-                    text: "another file has rows of it, too, and those of both come".to_owned(),
-                    advice: "name only one of the files if they are dumps of different days"
+                    text:
+                        "another file also contains rows for this table; rows from both files are \
+                         migrated"
+                            .to_owned(),
+                    advice: "specify only one of the files if they were dumped at different times"
                         .to_owned(),
                 });
             }
@@ -92,9 +95,9 @@ pub(crate) fn choose_database(
         if !found.iter().any(is_project) {
             let names: Vec<_> =
                 found.iter().map(|(name, _)| name.as_deref().unwrap_or("the first")).collect();
-            let problem = format!("the file has several databases: {}", names.join(", "));
+            let problem = format!("the file contains multiple databases: {}", names.join(", "));
             return Err(SourceError::new(problem)
-                .advise("dump the one that should come with `pg_dump NAME`"));
+                .advise("dump only the database to migrate with `pg_dump NAME`"));
         }
         found.retain(is_project);
     }

@@ -56,7 +56,7 @@ impl DumpEncoding {
             "GB18030" => "gb18030",
             "BIG5" | "WIN950" => "big5",
             _ => {
-                return Err(SourceError::new(format!("the dump's encoding {name} is not known"))
+                return Err(SourceError::new(format!("unsupported dump encoding {name}"))
                     .advise("dump the database again with `pg_dump --encoding=UTF8`"));
             }
         };
@@ -101,7 +101,9 @@ impl<R: Read> DecodingReader<R> {
         self.pending.drain(..read);
         if let DecoderResult::Malformed(..) = result {
             let name = self.decoder.encoding().name();
-            let message = format!("there are bytes that are not {name}, as the file says it is");
+            let message = format!(
+                "the file contains bytes that are invalid in its declared encoding, {name}"
+            );
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
         Ok(())

@@ -92,7 +92,8 @@ impl InputFile {
             };
             unpacked = Some(to_temporary(&mut reader)?);
         }
-        Err(SourceError::new("the file is packed again and again").advise("unpack it first"))
+        Err(SourceError::new("the file has too many layers of compression")
+            .advise("extract it first"))
     }
 
     /// Reads from a position on.
@@ -108,17 +109,17 @@ impl InputFile {
 
 fn to_temporary(reader: &mut dyn Read) -> Result<TempPath, SourceError> {
     let mut file = NamedTempFile::new().map_err(|error| {
-        SourceError::new(format!("no temporary file can be made: {error}"))
-            .advise("name a folder for them in TMPDIR")
+        SourceError::new(format!("cannot create a temporary file: {error}"))
+            .advise("set TMPDIR to a writable directory")
     })?;
     io::copy(reader, &mut file).map_err(|error| match error.kind() {
-        io::ErrorKind::StorageFull => {
-            SourceError::new("the folder of temporary files has no room for the unpacked dump")
-                .advise("name another folder in TMPDIR")
-        }
-        io::ErrorKind::UnexpectedEof => SourceError::new("the compressed file ends early")
+        io::ErrorKind::StorageFull => SourceError::new(
+            "the temporary directory does not have enough disk space for the extracted dump",
+        )
+        .advise("set TMPDIR to another directory"),
+        io::ErrorKind::UnexpectedEof => SourceError::new("the compressed file is truncated")
             .advise("copy it again, and compare its size with the original"),
-        _ => SourceError::new(format!("it cannot be read: {error}")),
+        _ => SourceError::new(format!("cannot read the file: {error}")),
     })?;
     Ok(file.into_temp_path())
 }
@@ -130,7 +131,7 @@ fn kind_of(start: &[u8]) -> Result<FileKind, SourceError> {
     if start.get(TAR_MARK..).is_some_and(|rest| rest.starts_with(b"ustar")) {
         return match start.starts_with(b"toc.dat\0") {
             true => Ok(FileKind::Tar),
-            false => Err(no_dump("a TAR archive of other files").advise("unpack it first")),
+            false => Err(no_dump("a TAR archive of other files").advise("extract it first")),
         };
     }
     let others: [(&[u8], &str); 7] = [
@@ -139,22 +140,22 @@ fn kind_of(start: &[u8]) -> Result<FileKind, SourceError> {
         (b"\x04\x22\x4d\x18", "compressed with lz4"),
         (b"PK\x03\x04", "a ZIP archive"),
         (b"SQLite format 3", "an SQLite database"),
-        (b"-- MySQL dump", "a dump of MySQL"),
-        (b"-- MariaDB dump", "a dump of MariaDB"),
+        (b"-- MySQL dump", "a MySQL dump"),
+        (b"-- MariaDB dump", "a MariaDB dump"),
     ];
     if let Some((_, what)) = others.iter().find(|(mark, _)| start.starts_with(mark)) {
         let error = no_dump(what);
         let is_packed = what.starts_with("compressed") || what.starts_with("a ZIP");
-        return Err(if is_packed { error.advise("unpack it first") } else { error });
+        return Err(if is_packed { error.advise("extract it first") } else { error });
     }
     // A backup of a running server's files is no dump, and neither is anything else in binary.
     if start.contains(&0) { Err(no_dump("a binary file")) } else { Ok(FileKind::Script) }
 }
 
 pub(super) fn no_dump(what: &str) -> SourceError {
-    SourceError::new(format!("this is {what}, not a dump of PostgreSQL")).advise(
-        "name what `supabase db dump` or `pg_dump` has written: SQL files, their folder, or an \
-         archive of `pg_dump -Fc`",
+    SourceError::new(format!("this is {what}, not a PostgreSQL dump")).advise(
+        "specify the output of `supabase db dump` or `pg_dump`: SQL files, their directory, or a \
+         `pg_dump -Fc` archive",
     )
 }
 

@@ -154,9 +154,9 @@ impl SqlLexer {
     pub(crate) fn open_context(&self) -> Option<&'static str> {
         match &self.context {
             LexerContext::Code => None,
-            LexerContext::Text { .. } => Some("a text"),
-            LexerContext::Name => Some("a quoted name"),
-            LexerContext::DollarText(_) => Some("a text in dollar quotes"),
+            LexerContext::Text { .. } => Some("a string"),
+            LexerContext::Name => Some("a quoted identifier"),
+            LexerContext::DollarText(_) => Some("a dollar-quoted string"),
             LexerContext::Comment { .. } => Some("a comment"),
         }
     }

@@ -131,14 +131,14 @@ impl ScriptReader {
                     self.statement.text.clear();
                 }
                 InsertStart::Unfinished if is_whole => {
-                    return Err(SourceError::new("an INSERT names no table"));
+                    return Err(SourceError::new("an INSERT has no table name"));
                 }
                 InsertStart::Unfinished => {}
                 InsertStart::Other => self.statement.is_query = true,
             }
         }
         if self.statement.text.len() > STATEMENT_BYTES_MAX {
-            return Err(SourceError::new("a statement has more than 64 MiB"));
+            return Err(SourceError::new("a statement exceeds 64 MiB"));
         }
         Ok(())
     }
@@ -156,14 +156,14 @@ impl ScriptReader {
         }
         self.last_insert = None;
         let text = String::from_utf8(statement.text).map_err(|_| {
-            SourceError::new("a statement is not UTF-8")
+            SourceError::new("a statement is not valid UTF-8")
                 .advise("dump the database again with `pg_dump --encoding=UTF8`")
         })?;
         let text = if self.settings.has_crlf { text.replace("\r\n", "\n") } else { text };
         let text = text.trim_end();
         if is_copy && let Some((target, options)) = copy_target(text) {
             if !options.is_empty() {
-                return Err(SourceError::new(format!("rows with `{options}` are not read"))
+                return Err(SourceError::new(format!("rows with `{options}` are not supported"))
                     .advise("dump the table with pg_dump"));
             }
             return Ok(Some(target));
@@ -180,8 +180,9 @@ impl ScriptReader {
                 kind: NoteKind::Missing,
                 subject: "an INSERT".to_owned(),
                 place: place.clone(),
-                text: "its rows are not written as plain values, and stay behind".to_owned(),
-                advice: "load the file into a database, and move from its address".to_owned(),
+                text: "its rows are not literal values and are not migrated".to_owned(),
+                advice: "load the file into a database, then migrate from its connection string"
+                    .to_owned(),
             });
         }
         self.content.statements.push(SqlStatement { text: text.to_owned(), place });
@@ -276,37 +277,38 @@ impl ScriptReader {
                 kind: NoteKind::Differs,
                 subject: "texts".to_owned(),
                 place: self.file.name.clone(),
-                text: "Windows PowerShell, whose `>` writes such files, may have spoilt letters \
-                       other than A to Z"
+                text: "the file looks like output of `>` in Windows PowerShell, which can corrupt \
+                     non-ASCII characters"
                     .to_owned(),
-                advice: "dump with `--file`, not `>`, if `é` is something else in the file"
+                advice: "if characters such as `é` are garbled in the file, dump with `--file` \
+                     instead of `>`"
                     .to_owned(),
             });
         }
-        let advice = "dump the database again, and look at the messages and the exit code of \
-                      pg_dump";
+        let advice = "dump the database again, and check the output and exit code of pg_dump";
         let begun = self.statement.line;
         let is_sql = self.settings.open_dump.is_some()
             || !self.content.statements.is_empty()
             || !self.content.rows.is_empty()
             || !self.others.is_empty();
         if self.statement.has_begun && !is_sql && !self.lexer.begins_with_definition() {
-            return Err(no_dump("a text without statements of SQL").at(&self.file.name));
+            return Err(no_dump("a text file without SQL statements").at(&self.file.name));
         }
         if self.statement.has_begun {
             let what = self.lexer.open_context().unwrap_or("a statement");
             return Err(self.error(format!(
-                "the file ends within {what}, in the statement of line {begun}: the dump is not \
-                 complete"
+                "the file ends inside {what}, in the statement that starts on line {begun}: the \
+                 dump is incomplete"
             ))
             .advise(advice));
         }
         if let Some(line) = self.settings.open_dump {
-            return Err(self.error(format!(
-                "the file ends without `PostgreSQL database dump complete`, which belongs to the \
-                 dump that begins in line {line}: it is not complete"
-            ))
-            .advise(advice));
+            return Err(self
+                .error(format!(
+                    "the dump that starts on line {line} is incomplete: the file ends without \
+                 `PostgreSQL database dump complete`"
+                ))
+                .advise(advice));
         }
         Ok(())
     }

@@ -84,8 +84,8 @@ impl ScriptSettings {
                 let is_decoded = self.encoding == named
                     || [Some(UTF_16LE), Some(UTF_16BE)].contains(&self.encoding);
                 if named.is_some() && !is_decoded {
-                    return Err(SourceError::new("the file changes its encoding here")
-                        .advise("dump each database for itself with `pg_dump --encoding=UTF8`"));
+                    return Err(SourceError::new("the encoding changes in the middle of the file")
+                        .advise("dump each database separately with `pg_dump --encoding=UTF8`"));
                 }
             }
             "standard_conforming_strings" => {

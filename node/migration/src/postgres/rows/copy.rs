@@ -79,8 +79,8 @@ pub(crate) fn skip_copy_rows(input: &mut impl BufRead) -> Result<(u64, u64), Sou
 }
 
 fn missing_end() -> SourceError {
-    SourceError::new("the rows end without `\\.`: the dump is not complete")
-        .advise("dump the database again, and look at the messages and the exit code of pg_dump")
+    SourceError::new("the rows end without `\\.`: the dump is incomplete")
+        .advise("dump the database again, and check the output and exit code of pg_dump")
 }
 
 /// Reads a line with its end; `false` at the end of the input.
@@ -88,7 +88,7 @@ pub(crate) fn read_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Res
     line.clear();
     let read = input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', line)?;
     if read as u64 == LINE_BYTES_MAX {
-        return Err(io::Error::other("a line has more than 2 GiB"));
+        return Err(io::Error::other("a line exceeds 2 GiB"));
     }
     Ok(read > 0)
 }
@@ -199,7 +199,7 @@ mod tests {
         let mut reader = CopyReader::new(&b"1\n"[..], 7, true);
         assert!(reader.read_row(&mut row).unwrap());
         assert_eq!(row.number, 7);
-        assert!(reader.read_row(&mut row).unwrap_err().to_string().contains("not complete"));
+        assert!(reader.read_row(&mut row).unwrap_err().to_string().contains("incomplete"));
     }
 
     #[test]

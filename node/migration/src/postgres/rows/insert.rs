@@ -152,9 +152,8 @@ impl<R: BufRead> InsertReader<R> {
         }
         let digits = String::from_utf8_lossy(&escape[1..]).into_owned();
         let character = u32::from_str_radix(&digits, 16).ok().and_then(char::from_u32);
-        let character = character.ok_or_else(|| {
-            SourceError::new(format!("the escape \\u{digits} stands for no character"))
-        })?;
+        let character = character
+            .ok_or_else(|| SourceError::new(format!("invalid Unicode escape \\u{digits}")))?;
         into.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
         Ok(())
     }
@@ -179,7 +178,7 @@ impl<R: BufRead> InsertReader<R> {
                     word.clear();
                     self.word(&mut word)?;
                     if word.is_empty() {
-                        return Err(SourceError::new("no rows follow where they should"));
+                        return Err(SourceError::new("expected a list of rows"));
                     }
                     if word.eq_ignore_ascii_case(b"values") && self.skip_blanks()? == Some(b'(') {
                         return Ok(true);
@@ -321,7 +320,7 @@ impl<R: BufRead> RowReader for InsertReader<R> {
         let next = self.skip_blanks()?;
         row.number = self.line;
         if next != Some(b'(') {
-            return Err(SourceError::new("a row in parentheses should follow"));
+            return Err(SourceError::new("expected a row in parentheses"));
         }
         self.take()?;
         let mut defaults = Vec::new();
@@ -362,13 +361,15 @@ fn is_plain(word: &[u8]) -> bool {
 
 fn expression(found: &[u8]) -> SourceError {
     let found = String::from_utf8_lossy(found).into_owned();
-    SourceError::new(format!("`{found}` begins an expression where a value should be"))
-        .advise("load the file into a database, and dump that with pg_dump")
+    SourceError::new(format!(
+        "expected a literal value, found an expression that starts with `{found}`"
+    ))
+    .advise("load the file into a database, then dump it with pg_dump")
 }
 
 fn unfinished() -> SourceError {
-    SourceError::new("the file ends within an INSERT: the dump is not complete")
-        .advise("dump the database again, and look at the messages and the exit code of pg_dump")
+    SourceError::new("the file ends inside an INSERT: the dump is incomplete")
+        .advise("dump the database again, and check the output and exit code of pg_dump")
 }
 
 #[cfg(test)]
@@ -432,7 +433,9 @@ mod tests {
         ] {
             let text = format!("INSERT INTO t VALUES (1, {value}, 2), (3, 'b', 4);");
             let rows = read(&text, false).unwrap();
-            let problem = format!("`{wanted}` begins an expression where a value should be");
+            let problem = format!(
+                "expected a literal value, found an expression that starts with `{wanted}`"
+            );
             assert_eq!(rows, [(1, problem), (1, "3|b|4".to_owned())], "{value}");
         }
     }
@@ -449,7 +452,7 @@ mod tests {
     fn early_ends_are_errors() {
         for values in ["(1, 'a", "(1)", "(now(", "(1 /* a"] {
             let error = read(&format!("INSERT INTO t VALUES {values}"), false).unwrap_err();
-            assert!(error.to_string().contains("not complete"), "{values}: {error}");
+            assert!(error.to_string().contains("incomplete"), "{values}: {error}");
         }
     }
 }

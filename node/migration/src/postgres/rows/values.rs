@@ -64,10 +64,10 @@ impl RowValues {
             Ok(text) => self.text = text,
             Err(error) => {
                 let bad = error.as_bytes()[error.utf8_error().valid_up_to()];
-                let problem = SourceError::new(format!("the byte 0x{bad:02x} is not UTF-8"));
+                let problem = SourceError::new(format!("the byte 0x{bad:02x} is not valid UTF-8"));
                 self.refuse(problem.advise(
-                    "dump the database again with `pg_dump --encoding=UTF8`, or correct the row in \
-                     it",
+                    "dump the database again with `pg_dump --encoding=UTF8`, or fix the row in \
+                     the dump",
                 ));
             }
         }
@@ -76,7 +76,7 @@ impl RowValues {
             !self.text.is_char_boundary(range.start) || !self.text.is_char_boundary(range.end)
         };
         if self.cells.iter().flatten().any(is_cut) {
-            self.refuse(SourceError::new("a value is not UTF-8"));
+            self.refuse(SourceError::new("a value is not valid UTF-8"));
         }
         Ok(())
     }

@@ -33,8 +33,11 @@ impl RuleScope<'_> {
             }
             _ if is_json => return None,
             _ => {
-                return Some(Err(Refusal::new(expression, "access tokens do not have this claim")
-                    .advise("write it into the users' app_metadata")));
+                return Some(Err(Refusal::new(
+                    expression,
+                    "access tokens do not include this claim",
+                )
+                .advise("store it in each user's app_metadata")));
             }
         }))
     }

@@ -83,7 +83,7 @@ impl RuleScope<'_> {
                     Refusal::new(whole, "values of these types cannot be compared in a policy")
                 })?;
                 let test = column_test(column, comparison, value)
-                    .ok_or_else(|| Refusal::new(whole, "texts have another order here"))?;
+                    .ok_or_else(|| Refusal::new(whole, "strings sort differently in AeroDB"))?;
                 let may_lack = matches!(right, PolicyOperand::Variable(_, true));
                 Ok(Formula::Test(FieldCondition { field: column.field.clone(), test, may_lack }))
             }
@@ -126,7 +126,7 @@ impl RuleScope<'_> {
                     (Comparison::Equal, [value]) => json!({ "$eq": value }),
                     (Comparison::Equal, _) => json!({ "$in": values }),
                     (Comparison::Different, _) => json!({ "$nin": values }),
-                    _ => return Err(Refusal::new(whole, "texts have another order here")),
+                    _ => return Err(Refusal::new(whole, "strings sort differently in AeroDB")),
                 };
                 if name.contains("_metadata.") && comparison == Comparison::Equal {
                     // A list would match if one of its elements did.
@@ -141,12 +141,11 @@ impl RuleScope<'_> {
             | (PolicyOperand::Variable(..), PolicyOperand::Column(_)) => {
                 self.relate(whole, right, comparison.mirrored(), left, row)
             }
-            (PolicyOperand::Column(_), PolicyOperand::Column(_)) => Err(Refusal::new(
-                whole,
-                "a policy compares a field with a value, not with another field",
-            )
-            .advise("keep the result of the comparison in a field of its own")),
-            _ => Err(Refusal::new(whole, "it has no counterpart in a policy")),
+            (PolicyOperand::Column(_), PolicyOperand::Column(_)) => {
+                Err(Refusal::new(whole, "a policy cannot compare a field with another field")
+                    .advise("store the result of the comparison in a separate field"))
+            }
+            _ => Err(Refusal::new(whole, "it has no policy equivalent")),
         }
     }
 }

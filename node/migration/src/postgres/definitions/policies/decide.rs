@@ -92,9 +92,10 @@ impl RuleScope<'_> {
                 Some((scope, query)) => scope.decide_query(query, wanted, row),
                 None => Err(Refusal::new(
                     expression,
-                    "policies run no functions, and this one is not one query to take over",
+                    "policies cannot call functions, and this function is not a single query that \
+                     can be inlined",
                 )
-                .advise("write what the function checks as the condition of a policy")),
+                .advise("express the function's checks as a policy condition")),
             },
             other => {
                 let (value, yes) =
@@ -130,7 +131,7 @@ impl RuleScope<'_> {
             }
             PolicyOperand::Constant(_) | PolicyOperand::Variable(_, false) => Formula::ALWAYS,
             PolicyOperand::Variable(name, true) if !wanted => about_caller(&name, test, true),
-            _ => return Err(Refusal::new(value, "whether it is null cannot be asked in a policy")),
+            _ => return Err(Refusal::new(value, "a policy cannot test this value for null")),
         })
     }
 
@@ -155,8 +156,8 @@ impl RuleScope<'_> {
             PolicyOperand::Constant(_) | PolicyOperand::Variable(_, false) => {
                 self.decide(value, !expected, row)
             }
-            _ => Err(Refusal::new(value, "a policy cannot ask whether users lack this")
-                .advise("write it into the app_metadata of all users, and compare with that")),
+            _ => Err(Refusal::new(value, "a policy cannot test whether this claim is missing")
+                .advise("store it in every user's app_metadata, and compare with that value")),
         }
     }
 
@@ -183,7 +184,10 @@ impl RuleScope<'_> {
         let is_array = |side: &PolicyOperand| matches!(side, PolicyOperand::Column(column) if matches!(column.kind, ColumnKind::Array(_)));
         if is_array(&left) || is_array(&right) {
             // Here a field with an array equals what one of its elements equals.
-            return Err(Refusal::new(whole, "a policy asks for elements of arrays, not for all"));
+            return Err(Refusal::new(
+                whole,
+                "a policy can compare array elements, but not whole arrays",
+            ));
         }
         self.relate(whole, &left, comparison, &right, row)
     }
@@ -255,7 +259,7 @@ impl RuleScope<'_> {
                 let may_lack = matches!(value, PolicyOperand::Variable(_, true));
                 Ok(Formula::Test(FieldCondition { field: column.field, test, may_lack }))
             }
-            _ => Err(Refusal::new(whole, "it has no counterpart in a policy")),
+            _ => Err(Refusal::new(whole, "it has no policy equivalent")),
         }
     }
 
@@ -269,7 +273,7 @@ impl RuleScope<'_> {
         wanted: bool,
         row: usize,
     ) -> Result<Formula, Refusal> {
-        let unknown = || Refusal::new(whole, "the operator has no counterpart in a policy");
+        let unknown = || Refusal::new(whole, "the operator has no policy equivalent");
         if *operator == BinaryOperator::Question && wanted {
             return self
                 .is_in_metadata(&self.operand(left)?, &self.operand(right)?, row)
@@ -337,12 +341,7 @@ impl RuleScope<'_> {
         wanted: bool,
         row: usize,
     ) -> Result<Formula, Refusal> {
-        let unknown = || {
-            Refusal::new(
-                whole,
-                "a policy can ask how a text begins and what is in it, not for other patterns",
-            )
-        };
+        let unknown = || Refusal::new(whole, "policies support only prefix and substring patterns");
         let PolicyOperand::Column(column) = self.operand(value)? else { return Err(unknown()) };
         let PolicyOperand::Constant(pattern) = self.operand(pattern)? else {
             return Err(unknown());

@@ -34,7 +34,8 @@ pub(super) fn denied_policies(
                 subject,
                 reason,
                 advice:
-                    "PostgreSQL refuses these requests, too; write a policy if they need access"
+                    "PostgreSQL also rejects these requests; write a policy if these callers need \
+                     access"
                         .to_owned(),
                 place: policy.place.clone(),
             }),
@@ -92,8 +93,9 @@ impl DenialSearch<'_> {
     fn in_sql(&mut self, sql: &str, is_body: bool, depth: usize) -> Option<String> {
         let (schema, role, tokens) = (self.facts.schema, self.role, tokenize(sql));
         let lacks_usage = |name: &str| {
-            (is_body && !may_use_schema(schema, name, role))
-                .then(|| format!("it needs `USAGE` on the schema {name}, which `{role}` lacks"))
+            (is_body && !may_use_schema(schema, name, role)).then(|| {
+                format!("it requires `USAGE` on schema {name}, which `{role}` does not have")
+            })
         };
         for called in TokenCursor(&tokens).calls() {
             let routines = find_routines(schema, &called);

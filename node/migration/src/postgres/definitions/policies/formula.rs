@@ -145,7 +145,10 @@ impl Formula {
     pub(in crate::postgres::definitions) fn too_long(&self) -> Option<String> {
         let tests = self.tests();
         (tests > TESTS_MAX).then(|| {
-            format!("it has {tests} tests and listed values, and a policy has up to {TESTS_MAX}")
+            format!(
+                "it has {tests} comparisons and list values, but a policy can have at most \
+                 {TESTS_MAX}"
+            )
         })
     }
 

@@ -154,8 +154,10 @@ pub(in crate::postgres::definitions) fn open_table(
     let (kind, text, advice) = if open.is_empty() {
         (
             NoteKind::Missing,
-            "row-level security is off, and nothing is open to the callers of an app: only the service key and admins reach the collection".to_owned(),
-            "write a policy if users are to reach it",
+            "row-level security is disabled and nothing is granted to the app's callers: only the \
+             service key and admins can access the collection"
+                .to_owned(),
+            "write a policy if users need access",
         )
     } else {
         (
@@ -164,7 +166,7 @@ pub(in crate::postgres::definitions) fn open_table(
                 "ROW-LEVEL SECURITY IS OFF: {} all documents, as in the source",
                 who.join("; ")
             ),
-            "write policies for it, and delete those that begin with \"granted\"",
+            "write policies for it, then delete those whose names start with \"granted\"",
         )
     };
     let subject = format!("table {}.{}", table.schema, table.name);
@@ -181,17 +183,18 @@ pub(in crate::postgres::definitions) fn absent_grants(facts: &DatabaseFacts<'_>)
     };
     let closed = facts.collections.iter().filter(|(table, _)| is_closed(table));
     let closed: Vec<_> = closed.map(|(_, name)| name.as_str()).collect();
-    let mut text = "the dump has none. By default in Supabase, `anon` and `authenticated` may use \
-                    each table in `public`, and its policies decide"
+    let mut text = "the dump contains no grants, so Supabase's defaults are assumed: `anon` and \
+         `authenticated` can access every table in `public`, subject to its policies"
         .to_owned();
     if !closed.is_empty() {
         text.push_str(&format!(
-            ". Closed to users, as row-level security is off or the schema is another: {}",
+            ". Inaccessible to users, because row-level security is disabled or the table is in \
+             another schema: {}",
             closed.join(", ")
         ));
     }
-    let advice = "if less was granted there, dump the grants, too: with `supabase db dump`, or \
-                  `pg_dump` without `--no-privileges`, `--no-acl` and `-x`";
+    let advice = "if the source grants less, include the grants in the dump: use `supabase db dump`, or \
+         `pg_dump` without `--no-privileges`, `--no-acl` and `-x`";
     PlanNote {
         kind: NoteKind::Differs,
         subject: "grants".to_owned(),

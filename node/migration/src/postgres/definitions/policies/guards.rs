@@ -117,7 +117,7 @@ fn guard_effect(
     let routine = routines.find(|routine| routine.name == *name && routine.arguments == 0);
     let Some(routine) = routine.filter(|it| it.language == "plpgsql" && !it.is_uncertain) else {
         return (!HARMLESS_FUNCTIONS.contains(&name.1.as_str()))
-            .then(|| format!("what its function {} does is unknown", name.1));
+            .then(|| format!("the behavior of its function {} is unknown", name.1));
     };
     let tokens = reachable_code(&tokenize(&routine.body), operation);
     let body = TokenCursor(&tokens);

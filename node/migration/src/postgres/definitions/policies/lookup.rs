@@ -136,9 +136,9 @@ impl<'s> RuleScope<'s> {
             };
             return self.relate(value, linked, comparison, &self.operand(value)?, row);
         }
-        let simple = "a policy lists one field of one other collection";
-        let advice =
-            "keep in that collection what the policy needs, or decide it in a function that reads";
+        let simple = "a policy lookup can select only one field from one other collection";
+        let advice = "store the data that the policy needs in that collection, or check access in a \
+             function";
         let select = plain_select(query).ok_or_else(|| refused(simple).advise(advice))?;
         let one_table = without_joins(query, select, self.facts.schema);
         let select = one_table.as_ref().unwrap_or(select);
@@ -148,18 +148,17 @@ impl<'s> RuleScope<'s> {
         let table = schema.tables.iter().find(|it| (&it.schema, &it.name) == (&table.0, &table.1));
         let (Some(table), Some(collection)) = (table, collection.filter(|name| name != "_users"))
         else {
-            return Err(refused("it reads a table that does not become a collection").advise(
-                "what is known of the user is in `$auth`: id, address, role and metadata",
-            ));
+            return Err(refused("it reads a table that is not migrated to a collection")
+                .advise("use `$auth` for the user's ID, email address, role and metadata"));
         };
         let takes_first = takes_first(query, select)
-            .ok_or_else(|| refused("which of several rows it takes cannot be told in a policy"))?;
+            .ok_or_else(|| refused("a policy cannot determine which of several rows it selects"))?;
         if link.is_none() && select.projection.iter().any(is_call) {
-            return Err(refused("a function can have a result where there is no row"));
+            return Err(refused("a function call can return a result even when no row matches"));
         }
         let inner = self.last_row + 1;
         if inner > ROWS_MAX {
-            return Err(refused("there are too many queries within each other"));
+            return Err(refused("subqueries are nested too deeply"));
         }
         let is_negated = self.is_negated || !wanted;
         let mut scope = RuleScope { last_row: inner, is_negated, ..self.clone() };
@@ -170,7 +169,7 @@ impl<'s> RuleScope<'s> {
             let [SelectItem::UnnamedExpr(value) | SelectItem::ExprWithAlias { expr: value, .. }] =
                 &select.projection[..]
             else {
-                return Err(refused("it has no single column"));
+                return Err(refused("it does not select exactly one column"));
             };
             let listed = scope.operand(value)?;
             is_never_null = [&listed, linked].into_iter().all(|value| match value {
@@ -179,7 +178,7 @@ impl<'s> RuleScope<'s> {
                 _ => true,
             });
             if !wanted && *linked == PolicyOperand::Null {
-                return Err(refused("null is not in a list only if that is empty"));
+                return Err(refused("`NULL NOT IN` is true only for an empty list"));
             }
             scope.add(&mut found, value, (linked, comparison, &listed), (inner, row))?;
         }
@@ -201,8 +200,10 @@ impl<'s> RuleScope<'s> {
         }
         let has_rows = !found.conditions.contains(&Formula::NEVER);
         if link.is_some() && takes_first && has_rows && !found.is_one_row(table, of_link) {
-            return Err(refused("it takes one of several rows, and a policy takes all")
-                .advise("make what it asks for unique, or drop the limit"));
+            return Err(refused(
+                "it selects one of several rows, but a policy would use all of them",
+            )
+            .advise("add a unique constraint on the queried columns, or remove the limit"));
         }
         let mut conditions = Formula::all(found.conditions);
         if !self.is_definer && table.row_security {
@@ -228,26 +229,27 @@ impl<'s> RuleScope<'s> {
             return Err(refused("too many collections depend on each other").advise(advice));
         }
         if is_negated && found.ignores_case {
-            return Err(refused("such texts can be equal there and different here"));
+            return Err(refused(
+                "these strings can be equal in PostgreSQL but different in AeroDB",
+            ));
         }
         if !wanted && (!is_never_null || conditions.may_lack() || own != Formula::ALWAYS) {
-            return Err(refused("what is not in such a list can differ where a value is null")
-                .advise("ask for what is in a list instead"));
+            return Err(refused(
+                "the negated lookup can give a different result when a value is null",
+            )
+            .advise("use `IN` instead of a negated lookup"));
         }
         let may_lack = conditions.may_lack();
         let (field, listed) = match &found.links[..] {
             [(field, listed)] => (field.clone(), listed.clone()),
             [] => (
                 "$auth.uid".to_owned(),
-                own_field(&conditions).ok_or_else(|| {
-                    refused("it does not depend on the document, and not on the id of the user")
-                })?,
+                own_field(&conditions)
+                    .ok_or_else(|| refused("it depends on neither the document nor the user ID"))?,
             ),
             _ => {
-                return Err(refused(
-                    "a policy compares one field with those of another collection",
-                )
-                .advise(advice));
+                return Err(refused("a policy can compare only one field with another collection")
+                    .advise(advice));
             }
         };
         let list = json!({ "$from": collection, "field": listed, "where": conditions.to_filter() });
@@ -273,10 +275,7 @@ impl<'s> RuleScope<'s> {
                 // A field with an array equals what one of its elements equals.
                 let is_array = matches!(own.kind, ColumnKind::Array(_));
                 if is_array || listed.kind != own.kind {
-                    return Err(Refusal::new(
-                        whole,
-                        "the two fields have values of different types",
-                    ));
+                    return Err(Refusal::new(whole, "the two fields have different types"));
                 }
                 found.ignores_case |= own.kind == ColumnKind::Text
                     && ![own, listed]
@@ -307,7 +306,7 @@ impl<'s> RuleScope<'s> {
         let hidden = || {
             Refusal::of(
                 &table.name,
-                "which of its rows the caller sees there depends on its own policies",
+                "the rows that the caller can see in that table depend on its own policies",
             )
             .advise(
                 "read it in a function with `security definer`, or write a simpler policy for it",

@@ -129,14 +129,15 @@ pub(super) fn policies(
             kind: NoteKind::Differs,
             subject: format!("policies of {}", table.name),
             place: table.place.clone(),
-            text: "nothing on the table is granted to the callers of an app, so they open nothing"
+            text: "nothing on the table is granted to the app's callers, so its policies allow no \
+                 access"
                 .to_owned(),
-            advice: "write policies for it if users are to reach it".to_owned(),
+            advice: "write policies for it if users need access".to_owned(),
         });
     }
     if bodies.len() > POLICIES_MAX {
         let text = format!(
-            "{} policies, and a collection has up to {POLICIES_MAX}: none is set",
+            "{} policies exceed the limit of {POLICIES_MAX} per collection, so none are created",
             bodies.len()
         );
         notes.push(PlanNote {
@@ -144,7 +145,7 @@ pub(super) fn policies(
             subject: format!("policies of {}", table.name),
             place: table.place.clone(),
             text,
-            advice: "join policies of the same operation into one".to_owned(),
+            advice: "merge policies for the same operation".to_owned(),
         });
         bodies.clear();
     }
@@ -214,18 +215,18 @@ pub(super) fn user_roles(schema: &DatabaseSchema) -> (BTreeSet<String>, Vec<Plan
         } else {
             note(
                 role,
-                "nobody can have it here: they are users like others, and all policies for \
-                 `authenticated` hold for them",
-                "give them another role there before you move, or ban them here",
+                "this role is not valid in AeroDB: they become ordinary users, and all policies \
+                 for `authenticated` apply to them",
+                "assign them another role in the source before you migrate, or ban them in AeroDB",
             );
         }
     }
     for role in &roles {
         note(
             role,
-            "policies for `authenticated` do not hold for them",
-            "if the role was granted `authenticated` there, take `$auth.role` out of these \
-             policies",
+            "policies for `authenticated` do not apply to them",
+            "if the role is a member of `authenticated` in the source, remove `$auth.role` from \
+             these policies",
         );
     }
     (roles, notes)
@@ -254,11 +255,13 @@ fn callers(policy: &PolicyStatement, notes: &mut Vec<PlanNote>) -> Vec<CallerCla
                 // Its users are among all others here.
                 callers.push(users);
             }
-            let text = format!("it is for the role {role:?}, which users cannot have here");
+            let text = format!(
+                "it applies to the role {role:?}, which is not a valid user role in AeroDB"
+            );
             notes.push(note(
                 policy,
                 &text,
-                "give these users another role, and name it in the policy",
+                "assign these users another role, and list it in the policy",
             ));
         }
     }
@@ -278,7 +281,7 @@ fn translated(
     let rule = |text: &Option<String>| {
         let Some(text) = text else { return Ok(None) };
         let expression = parse_expression(text)
-            .map_err(|error| Refusal::of(text, &format!("it cannot be read: {error}")))?;
+            .map_err(|error| Refusal::of(text, &format!("cannot read the file: {error}")))?;
         let formula = scope.decide(&expression, true, 0)?;
         match formula.too_long() {
             Some(reason) => Err(Refusal::of(text, &reason)),
@@ -299,7 +302,7 @@ fn translated(
     let too_many = || {
         Refusal::of(
             &policy.name,
-            "callers can lack some of its variables, such as their metadata, in too many places",
+            "it has too many conditions on variables that a caller may not have, such as metadata",
         )
     };
     let branches = |rule: Option<Formula>| match rule {
@@ -368,10 +371,14 @@ fn lost(policy: &PolicyStatement, refusal: &Refusal, roles: &[String]) -> PlanNo
         "delete" => "delete",
         _ => "read or write",
     };
-    let allowed = if policy.restrictive { "nothing here" } else { "only what other policies open" };
-    let text = format!("{}. So {callers} can {action} {allowed}", refusal.text);
+    let allowed = if policy.restrictive {
+        "nothing in this collection"
+    } else {
+        "only what other policies allow"
+    };
+    let text = format!("{}. As a result, {callers} can {action} {allowed}", refusal.text);
     let advice = match refusal.advice.as_str() {
-        "" => "write a policy that says it in another way, and try it with `aerodb policy test`",
+        "" => "write an equivalent policy, and test it with `aerodb policy test`",
         advice => advice,
     };
     note(policy, &text, advice)
@@ -380,7 +387,7 @@ fn lost(policy: &PolicyStatement, refusal: &Refusal, roles: &[String]) -> PlanNo
 /// What the report calls the callers with a role.
 fn describe_callers(role: &str) -> String {
     match role {
-        "anon" => "callers who are not signed in".to_owned(),
+        "anon" => "unauthenticated callers".to_owned(),
         "authenticated" => "users".to_owned(),
         other => format!("users with the role {other:?}"),
     }

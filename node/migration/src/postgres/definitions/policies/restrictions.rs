@@ -43,16 +43,16 @@ pub(in crate::postgres::definitions) fn restricted_access(
 
 fn note(restriction: &AccessRestriction) -> PlanNote {
     let operations = match &restriction.operations[..] {
-        all if all.len() == ROW_OPERATIONS.len() => "all operations stay".to_owned(),
-        [one] => format!("{one} stays"),
-        several => format!("{} stay", several.join(" and ")),
+        all if all.len() == ROW_OPERATIONS.len() => "all operations are".to_owned(),
+        [one] => format!("{one} is"),
+        several => format!("{} are", several.join(" and ")),
     };
     let callers = restriction.role.as_deref().map_or("the app's callers".into(), describe_callers);
     PlanNote {
         kind: NoteKind::Missing,
         subject: restriction.subject.clone(),
         place: restriction.place.clone(),
-        text: format!("{}, so {operations} closed to {callers}", restriction.reason),
+        text: format!("{}, so {operations} denied to {callers}", restriction.reason),
         advice: restriction.advice.clone(),
     }
 }

@@ -106,13 +106,13 @@ impl SchemaReader {
             }
             AlterTableOperation::AttachPartitionOf { partition, .. } => {
                 let (_, part) = table_name(&partition);
-                let text = format!("{part} is a part of it, and becomes a collection of its own");
+                let text = format!("its partition {part} becomes a separate collection");
                 let subject = format!("table {}.{}", table.schema, table.name);
                 self.note(
                     source,
                     &subject,
                     &text,
-                    "write its documents into this collection, if the app reads them here",
+                    "copy its documents into this collection if the app reads them from it",
                 );
             }
             _ => {}

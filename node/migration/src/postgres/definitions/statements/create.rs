@@ -34,8 +34,8 @@ impl SchemaReader {
             self.note(
                 source,
                 &subject,
-                "its columns are those of another table or a query, and are not known here",
-                "read a dump of the database, in which the columns stand",
+                "its columns come from another table or a query and cannot be determined",
+                "use a dump of the database, which lists the columns",
             );
         }
         for parent in create.inherits.iter().flatten().chain(&create.partition_of) {
@@ -43,8 +43,11 @@ impl SchemaReader {
             self.note(
                 source,
                 &subject,
-                &format!("it is a part of {schema}.{parent}, and becomes a collection of its own"),
-                "write its documents into the other collection, if the app reads them there",
+                &format!(
+                    "it is a partition or child table of {schema}.{parent} and becomes a separate \
+                     collection"
+                ),
+                "copy its documents into the parent collection if the app reads them from it",
             );
             let parent =
                 self.schema.tables.iter().find(|it| it.schema == schema && it.name == parent);
@@ -164,8 +167,8 @@ impl SchemaReader {
             other => self.note(
                 source,
                 &format!("table {}.{}", table.schema, table.name),
-                &format!("a constraint does not come: {}", readable(&other.to_string())),
-                "check it in a function that writes",
+                &format!("a constraint is not migrated: {}", readable(&other.to_string())),
+                "enforce it in a function that performs the write",
             ),
         }
     }
@@ -266,7 +269,7 @@ impl SchemaReader {
             None => self.note(
                 source,
                 &format!("policy {:?}", policy.name),
-                &format!("there is no table {schema}.{table}"),
+                &format!("table {schema}.{table} does not exist"),
                 "",
             ),
         }

@@ -191,7 +191,7 @@ impl SchemaReader {
                 let text = "a statement that was skipped may create it, so it is enforced";
                 self.note_on_table(&table, source, &subject, text);
             } else if !is_restrictive {
-                let text = "a statement that was skipped creates it, so it opens nothing here";
+                let text = "a statement that was skipped creates it, so it allows no access";
                 self.note_on_table(&table, source, &subject, text);
             } else if let Some(table) = self.table_or_objects(&table, &source.place) {
                 table.restrictions.push(AccessRestriction {

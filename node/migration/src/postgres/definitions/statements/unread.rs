@@ -23,7 +23,7 @@ const DEFINITIONS: [&[&str]; 8] = [
 
 /// Keywords of statements in a block that are applied like those outside of it.
 const UNCONDITIONAL: [&str; 6] = ["create", "alter", "drop", "grant", "revoke", "comment"];
-const SIMPLIFY: &str = "write it in a simpler form, or define it in AeroDB";
+const SIMPLIFY: &str = "simplify the statement, or define it in AeroDB";
 
 impl SchemaReader {
     /// Keeps a statement, with a note if it is about tables. Of a table comes what can be read.
@@ -32,7 +32,7 @@ impl SchemaReader {
             let (schema, name) = table_name(&table.name);
             let subject = format!("table {schema}.{name}");
             for part in &lost {
-                let problem = format!("this part cannot be read, and does not come: {part}");
+                let problem = format!("this part cannot be parsed and is not migrated: {part}");
                 self.note(source, &subject, &problem, "define it in AeroDB");
             }
             self.create_table(table, source);
@@ -67,7 +67,7 @@ impl SchemaReader {
             return;
         }
         let problem =
-            format!("this statement cannot be read, and what it defines is missing: {error}");
+            format!("this statement cannot be parsed, so what it defines is not migrated: {error}");
         self.note(source, &beginning(text), &problem, SIMPLIFY);
     }
 
@@ -101,7 +101,7 @@ impl SchemaReader {
             return self.assume_restrictions(&body[offset(rest)..], source);
         }
         self.assume_restrictions(body, source);
-        let problem = "a block of code may create tables and rules, and is not run";
+        let problem = "a code block may create tables and rules, but it is not executed";
         self.note(source, &beginning(text), problem, SIMPLIFY);
     }
 }

@@ -1,5 +1,5 @@
-//! The harness of AeroDB's cluster tests: it starts real processes of the real binary and hurts
-//! them.
+//! The harness for AeroDB's cluster tests. It runs the `aerodb` binary as real processes and
+//! injects faults.
 //!
 //! ```no_run
 //! # async fn demo() -> anyhow::Result<()> {
@@ -17,19 +17,19 @@
 //! # }
 //! ```
 //!
-//! What it promises to the tests:
+//! The harness provides:
 //!
-//! - **Nothing waits by sleeping.** [`wait_until`] polls a condition up to a deadline and says,
-//!   when it gives up, what it last saw.
-//! - **Nothing outlives a test.** Nodes die with the [`Cluster`], and with the test's process
-//!   however that ends.
-//! - **Nothing collides.** Ports are leased through file locks, so tests may run side by side
-//!   ([`PortLease`]).
-//! - **A failure leaves its evidence.** When a test panics, or a wait gives up, the tails of all
-//!   logs are printed and the folder stays. So prefer panics (`unwrap`, `assert!`) to an `Err`
-//!   returned from the test itself.
+//! - **Condition-based waits.** [`wait_until`] polls a condition until a deadline and reports the
+//!   last observed state on timeout.
+//! - **Process cleanup.** Nodes are killed when the [`Cluster`] is dropped or the test process
+//!   exits for any reason.
+//! - **Port isolation.** Ports are leased through file locks ([`PortLease`]), so tests can run in
+//!   parallel.
+//! - **Failure diagnostics.** When a test panics or a wait times out, the harness prints the tail
+//!   of each log and keeps the test directory. Prefer panics (`unwrap`, `assert!`) to returning an
+//!   `Err` from the test.
 //!
-//! The harness knows the binary and its public HTTP API, never the insides of the crates.
+//! The harness uses only the binary and its public HTTP API, never crate internals.
 
 // The harness stands outside of what is simulated: it waits in real time and picks free ports by
 // chance.

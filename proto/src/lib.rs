@@ -1,8 +1,8 @@
-//! Everything that AeroDB writes to disk or sends between nodes: commands, log records, effects,
-//! snapshot manifests and peer messages, as protobuf that this project owns. The text of the format
-//! is in `proto/aerodb/v1/*.proto`.
+//! AeroDB's on-disk and wire formats: commands, log records, effects, snapshot manifests and peer
+//! messages. They are defined in the project's own protobuf files, `proto/aerodb/v1/*.proto`.
 //!
-//! Nothing here knows a database, a network or a consensus library; see A9 in ARCHITECTURE.md.
+//! This crate does not depend on a database, networking or consensus library. See invariant A9 in
+//! ARCHITECTURE.md for the compatibility rules.
 
 /// Version 1 of the formats. Fields are only ever added and numbers never used again.
 #[allow(missing_docs, unreachable_pub, clippy::all)]

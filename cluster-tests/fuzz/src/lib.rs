@@ -1,10 +1,9 @@
-//! Fuzz targets for all parsers of external input: each is a function of bytes that panics where a
-//! promise is broken. `deploy/fuzz` builds them with libFuzzer and looks for such bytes;
-//! `tests/corpus.rs` calls them with what was found before, and with examples, on every run of the
-//! tests (`corpus/TARGET/`).
+//! Fuzz targets for parsers of external input. Each target takes a byte slice and panics if an
+//! invariant is violated. `deploy/fuzz` runs the targets with libFuzzer. On every test run,
+//! `tests/corpus.rs` replays the examples and earlier findings in `corpus/TARGET/`.
 //!
-//! The promises of a function are written as laws (a value that is written reads back) or by a
-//! second, naive way to the same answer, so that more is found than panics.
+//! Targets check properties (such as round trips) or compare results with a simple reference
+//! implementation, so they find incorrect results as well as panics.
 
 // A broken promise is told by a panic: that is what a fuzzer looks for.
 #![allow(clippy::unwrap_used)]

@@ -1,9 +1,9 @@
-//! The rules of deciding ahead of the log ("The nine rules" in docs/design/replication.md), as a
-//! model of which every state is visited. It is the specification: the code's names are its names.
-//! README.md beside it says what is left out.
+//! An exhaustively checked model of how the leader decides writes before earlier log entries are
+//! applied ("The nine rules" in docs/design/replication.md). The model is the specification, and
+//! the implementation uses the same names. The crate's README.md lists what is not modeled.
 //!
-//! `action` lists what may happen next and lets it happen, `properties` says what must hold,
-//! [`rules`] what can be left out.
+//! `action` defines the state transitions, `properties` the invariants, and [`rules`] the rules
+//! that can be disabled.
 
 // Nothing here runs in a simulation: the clock says how long a check took.
 #![allow(clippy::disallowed_methods)]

@@ -14,7 +14,7 @@ async function ask(method, path, body) {
   const answer = await fetch(path, sent)
   const said = answer.status === 204 ? {} : await answer.json()
   if (!answer.ok) {
-    const message = said.message ?? `Something went wrong (${answer.status}): try again.`
+    const message = said.message ?? `Something went wrong (${answer.status}). Try again.`
     throw Object.assign(new Error(message), { code: said.code })
   }
   return said
@@ -69,9 +69,9 @@ async function setPassword(password, code) {
 async function askForFactor() {
   const { factors = [] } = await ask('GET', 'user')
   session.factors = factors.filter(({ status }) => status === 'verified')
-  if (ofApps().length === 0) return 'Press the button again, and use your security key.'
-  const other = session.factors.some(isKey) ? ' Without a code, your security key is asked for.' : ''
-  return `Enter the code that your authenticator app shows, too.${other}`
+  if (ofApps().length === 0) return 'Submit the form again to verify with your security key.'
+  const other = session.factors.some(isKey) ? ' Leave it empty to use your security key.' : ''
+  return `Enter the code from your authenticator app.${other}`
 }
 
 // Shows a form, and says what came of it.
@@ -117,17 +117,17 @@ const came = new URLSearchParams(location.hash.slice(1))
 history.replaceState(null, '', location.pathname + location.search)
 session.token = came.get('access_token') ?? undefined
 if (came.get('error')) {
-  say(came.get('error_description') ?? 'The link does not work.')
+  say(came.get('error_description') ?? 'This link is invalid or has expired.')
 } else if (session.token && ['recovery', 'invite'].includes(came.get('type'))) {
   form('others').hidden = true
   open('new', async ({ password, code }) => {
     await setPassword(password, code)
-    return 'Your password is set.'
+    return 'Your password has been set.'
   })
 } else if (session.token) {
   form('others').hidden = true
   leave()
-  say('Your address is confirmed.')
+  say('Your email address has been confirmed.')
 } else if (asked.get('page') === 'change') {
   open('change', async ({ email, current, password, code }) => {
     const user = JSON.stringify([email, current])
@@ -137,13 +137,13 @@ if (came.get('error')) {
       session = { token: begun.access_token, user }
     }
     await setPassword(password, code)
-    return 'Your password is changed.'
+    return 'Your password has been changed.'
   })
 } else {
   open('forgotten', async ({ email }) => {
     // Links in mails begin with the cluster's own address, which may not be the one of this page.
     const here = document.querySelector('main').dataset.page || location.origin + location.pathname
     await ask('POST', `recover?redirect_to=${encodeURIComponent(here)}`, { email })
-    return 'If there is an account with this address, a mail is on its way.'
+    return 'If an account exists for this email address, you will receive a password reset link.'
   })
 }

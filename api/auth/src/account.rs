@@ -374,7 +374,8 @@ fn merge(into: &mut Map<String, Value>, changes: &Map<String, Value>) -> Result<
     let bytes = json_bytes(into);
     if bytes > METADATA_BYTES_MAX {
         let message = format!(
-            "Metadata may take {METADATA_BYTES_MAX} bytes, not {bytes}: access tokens carry it"
+            "Metadata is {bytes} bytes, but the limit is {METADATA_BYTES_MAX} because \
+             it is included in access tokens"
         );
         return Err(AuthError::invalid(message));
     }

@@ -18,11 +18,12 @@ const CONTENT_SECURITY_POLICY: HeaderValue = HeaderValue::from_static(
      base-uri 'none'; frame-ancestors 'none'",
 );
 
-/// The page: confirms an address, and sets or changes a password.
+/// Serves the account page, where users confirm their email address and set or change their
+/// password.
 #[utoipa::path(
     get, path = "/auth/v1/account", tag = "auth", operation_id = "showAccountPage", security(()),
     params(("page" = Option<String>, Query, description = "`forgotten` (default) or `change`")),
-    responses((status = 200, description = "A page for people", content_type = "text/html", body = String))
+    responses((status = 200, description = "The HTML page", content_type = "text/html", body = String))
 )]
 pub(crate) async fn show(State(state): State<ApiState>) -> Result<Response, AuthFailure> {
     let settings = AuthSettings::of(&*state.local()?)?;
@@ -37,7 +38,7 @@ pub(crate) async fn show(State(state): State<ApiState>) -> Result<Response, Auth
     Ok(sent_page("text/html; charset=utf-8", page))
 }
 
-/// The script of the page.
+/// Serves the script for the account page.
 #[utoipa::path(
     get, path = "/auth/v1/account.js", tag = "auth", operation_id = "readAccountScript", security(()),
     responses((status = 200, description = "JavaScript", content_type = "text/javascript", body = String))

@@ -43,28 +43,28 @@ const ATTEMPTS: usize = 8;
 /// The longest ban: a hundred years.
 const BAN_SECONDS_MAX: f64 = 100.0 * 366.0 * 86_400.0;
 
-/// Attributes that an operator sets; absent ones stay unchanged.
+/// User attributes that an operator can set. Omitted attributes are unchanged.
 #[derive(Clone, Default, Deserialize, utoipa::ToSchema)]
 #[schema(as = Attributes)]
 pub(crate) struct UserAttributes {
-    /// The id of a new user, for people who move from elsewhere: a UUID, or up to 64 letters,
-    /// digits and `-`.
+    /// The ID of a new user, for migrating existing accounts: a UUID, or up to 64 letters, digits
+    /// and `-`.
     id: Option<String>,
     email: Option<String>,
     password: Option<String>,
-    /// Instead of a password: its bcrypt or Argon2 hash.
+    /// A bcrypt or Argon2 hash to use instead of `password`.
     password_hash: Option<String>,
-    /// The address counts as confirmed.
+    /// Whether to mark the email address as confirmed.
     email_confirm: Option<bool>,
     #[schema(value_type = Option<Object>)]
     user_metadata: Option<Map<String, Value>>,
     #[schema(value_type = Option<Object>)]
     app_metadata: Option<Map<String, Value>>,
-    /// `authenticated`, `admin`, or one of the app's.
+    /// `authenticated`, `admin` or a custom role.
     role: Option<String>,
-    /// Of an admin: `owner` (default), `developer`, `support` or `viewer`.
+    /// For admins: `owner` (default), `developer`, `support` or `viewer`.
     operator_role: Option<String>,
-    /// Such as `24h`; `none` ends a ban.
+    /// How long to ban the user, such as `24h`. `none` lifts the ban.
     ban_duration: Option<String>,
 }
 
@@ -72,11 +72,11 @@ pub(crate) struct UserAttributes {
 #[serde(default)]
 #[schema(as = Deletion)]
 pub(crate) struct DeletionOptions {
-    /// Keeps an empty account, so that documents may still refer to it.
+    /// Keeps an empty account so that references to the user remain valid.
     should_soft_delete: bool,
 }
 
-/// Creates a user, whose address needs no mail.
+/// Creates a user without sending a confirmation email.
 #[utoipa::path(
     post, path = "/auth/v1/admin/users", tag = "auth", operation_id = "createUser", request_body = UserAttributes,
     responses((status = 200, description = "The user", body = Object), ProblemResponses)
@@ -90,16 +90,16 @@ pub(crate) async fn create(
     Ok(serialized(StatusCode::OK, &service.create_user(wanted).await?)?)
 }
 
-/// Lists users, the newest first.
+/// Lists users, newest first.
 #[utoipa::path(
     get, path = "/auth/v1/admin/users", tag = "auth", operation_id = "listUsers",
     params(
         ("page" = Option<u64>, Query, description = "From 1"),
-        ("per_page" = Option<u64>, Query, description = "50 unless said otherwise, 1000 at most"),
-        ("filter" = Option<String>, Query, description = "A part of the address, or a whole id"),
+        ("per_page" = Option<u64>, Query, description = "Page size (default 50, maximum 1000)"),
+        ("filter" = Option<String>, Query, description = "A substring of the email address, or an exact user ID"),
         ("role" = Option<String>, Query, description = "Only users with this role, such as `admin`"),
     ),
-    responses((status = 200, description = "`users`, and how many there are in `X-Total-Count`", body = Object), ProblemResponses)
+    responses((status = 200, description = "A page of `users`. `X-Total-Count` contains the total", body = Object), ProblemResponses)
 )]
 pub(crate) async fn list(service: AuthService, request: Request) -> Result<Response, AuthFailure> {
     let mut params = QueryParams::parse(request.uri().query())?;
@@ -115,10 +115,10 @@ pub(crate) async fn list(service: AuthService, request: Request) -> Result<Respo
     service.list_users(page, size, wanted, role).await
 }
 
-/// A user.
+/// Retrieves a user.
 #[utoipa::path(
     get, path = "/auth/v1/admin/users/{user}", tag = "auth", operation_id = "describeUser",
-    params(("user" = String, Path, description = "The user's id")),
+    params(("user" = String, Path, description = "The user ID")),
     responses((status = 200, description = "The user", body = Object), ProblemResponses)
 )]
 pub(crate) async fn get(
@@ -129,10 +129,10 @@ pub(crate) async fn get(
     Ok(serialized(StatusCode::OK, &account.user_json())?)
 }
 
-/// Changes a user: role, metadata, address, password, ban.
+/// Updates a user's role, metadata, email address, password or ban.
 #[utoipa::path(
     put, path = "/auth/v1/admin/users/{user}", tag = "auth", operation_id = "changeUser", request_body = UserAttributes,
-    params(("user" = String, Path, description = "The user's id")),
+    params(("user" = String, Path, description = "The user ID")),
     responses((status = 200, description = "The user", body = Object), ProblemResponses)
 )]
 pub(crate) async fn put(
@@ -145,11 +145,11 @@ pub(crate) async fn put(
     Ok(serialized(StatusCode::OK, &service.change_user(&id, wanted).await?)?)
 }
 
-/// Deletes a user, and signs it out everywhere.
+/// Deletes a user and revokes all of their sessions.
 #[utoipa::path(
     delete, path = "/auth/v1/admin/users/{user}", tag = "auth", operation_id = "deleteUser", request_body = DeletionOptions,
-    params(("user" = String, Path, description = "The user's id")),
-    responses((status = 200, description = "The user as it was", body = Object), ProblemResponses)
+    params(("user" = String, Path, description = "The user ID")),
+    responses((status = 200, description = "The deleted user", body = Object), ProblemResponses)
 )]
 pub(crate) async fn delete(
     State(state): State<ApiState>,
@@ -204,7 +204,7 @@ impl AuthService {
             Err(problem) if problem.code() == Code::AlreadyExists => Err(AuthError::new(
                 422,
                 "user_already_exists",
-                "There is a user with this id already",
+                "A user with this ID already exists",
             )
             .into()),
             Err(problem) => Err(problem.into()),
@@ -383,7 +383,7 @@ impl AuthService {
     pub(super) fn check_may_manage(&self, account: &UserAccount) -> Result<(), AuthError> {
         match account.role != ADMIN || self.caller.is_owner() {
             true => Ok(()),
-            false => Err(AuthError::new(403, "not_admin", "Only owners manage admins")),
+            false => Err(AuthError::new(403, "not_admin", "Only owners can manage admins")),
         }
     }
 
@@ -396,7 +396,7 @@ impl AuthService {
     ) -> Result<Option<String>, AuthFailure> {
         self.check_may_manage(account)?;
         if account.role != ADMIN {
-            let message = "operator_role: only users with the role `admin` have one";
+            let message = "operator_role: can be set only for users with the role `admin`";
             return Err(AuthError::invalid(message).into());
         }
         let Some(known) = OperatorRole::ALL.into_iter().find(|known| known.name() == role) else {
@@ -407,7 +407,7 @@ impl AuthService {
             return Ok(None);
         }
         // For an older program each admin is an owner.
-        levels::check(view.feature_level(), proto::FEATURE_LEVEL_7, "A role for an admin")
+        levels::check(view.feature_level(), proto::FEATURE_LEVEL_7, "Assigning an operator role")
             .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
         Ok(Some(known.name().to_owned()))
     }
@@ -421,7 +421,7 @@ impl AuthService {
     ) -> Result<Option<String>, AuthFailure> {
         match (&wanted.password, &wanted.password_hash) {
             (Some(_), Some(_)) => {
-                Err(AuthError::invalid("give password or password_hash, not both").into())
+                Err(AuthError::invalid("Specify either password or password_hash, not both").into())
             }
             (Some(password), None) => {
                 settings.password.check(password, account.email.as_deref())?;
@@ -483,7 +483,7 @@ impl AuthService {
 }
 
 fn bad_duration() -> AuthError {
-    AuthError::invalid("ban_duration: a time such as `24h` or `1h30m`, or `none`")
+    AuthError::invalid("ban_duration: expected a duration such as `24h` or `1h30m`, or `none`")
 }
 
 /// The id that a user had elsewhere, which documents refer to.
@@ -494,7 +494,7 @@ fn id_from_elsewhere(id: &str) -> Result<String, AuthError> {
     let is_word = id.starts_with(|one: char| one.is_ascii_alphanumeric())
         && id.len() <= 64
         && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    let message = "id: a UUID, or up to 64 letters, digits and `-`";
+    let message = "id: expected a UUID, or up to 64 letters, digits and `-`";
     if is_word { Ok(id.to_owned()) } else { Err(AuthError::invalid(message)) }
 }
 
@@ -508,12 +508,13 @@ pub(super) fn checked_role(role: &str) -> Result<String, AuthError> {
     match role {
         "" => Ok(AUTHENTICATED.to_owned()),
         // These are no users.
-        "anon" | "service_role" | "service" => {
-            Err(AuthError::invalid(format!("role: no user can be {role:?}")))
-        }
+        "anon" | "service_role" | "service" => Err(AuthError::invalid(format!(
+            "role: {role:?} is reserved and cannot be assigned to a user"
+        ))),
         _ if is_word => Ok(role.to_owned()),
         _ => Err(AuthError::invalid(
-            "role: small letters, digits, `_` and `-`, beginning with a letter",
+            "role: must start with a letter and contain only lowercase letters, digits, \
+             `_` and `-`",
         )),
     }
 }

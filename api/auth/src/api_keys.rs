@@ -30,44 +30,45 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 const KEYS_MAX: usize = 1_000;
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-/// Kind of a key.
+/// The type of an API key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = KeyKind)]
 pub(crate) enum ApiKeyType {
-    /// For web pages and apps: its holder is an anonymous caller.
+    /// Safe to embed in web pages and apps. Grants anonymous access.
     Publishable,
-    /// For some collections and operations.
+    /// Restricted to specific collections and operations.
     Scoped,
-    /// May do everything.
+    /// Grants full access.
     #[default]
     Service,
 }
 
-/// A key to be made.
+/// Parameters for creating an API key.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewKey)]
 pub(crate) struct NewApiKey {
-    /// Name for people.
+    /// A display name.
     name: String,
     kind: ApiKeyType,
-    /// Of a scoped key: the collections that it is for; all without them.
+    /// For scoped keys: the allowed collections. Defaults to all.
     collections: Option<Vec<String>>,
-    /// Of a scoped key: `select`, `insert`, `update`, `delete`; all without them.
+    /// For scoped keys: the allowed operations (`select`, `insert`, `update`, `delete`). Defaults
+    /// to all.
     operations: Option<Vec<String>>,
-    /// When it ends, RFC 3339; not of a service key.
+    /// The expiration time (RFC 3339). Not allowed for service keys.
     expires_at: Option<String>,
 }
 
-/// A key. Secret ones are listed without the key itself.
+/// An API key. The values of secret keys are omitted.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Key)]
 pub(crate) struct ApiKeyInfo {
     id: String,
     name: String,
     kind: ApiKeyType,
-    /// The key itself, of a publishable one; missing where an earlier version has created it.
+    /// The value of a publishable key. Omitted for keys created by earlier versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -76,27 +77,27 @@ pub(crate) struct ApiKeyInfo {
     operations: Option<Vec<String>>,
     created_at: String,
     expires_at: Option<String>,
-    /// Its last use. Of several within an hour of the clock, the first is noted.
+    /// When the key was last used. Only the first use in each clock hour is recorded.
     last_used_at: Option<String>,
 }
 
-/// A new key.
+/// A newly created API key.
 #[derive(Serialize, ToSchema)]
 #[schema(as = MadeKey)]
 pub(crate) struct CreatedApiKey {
     id: String,
-    /// A secret key is shown here only.
+    /// The key value. A secret key cannot be retrieved again.
     key: String,
     name: String,
     kind: ApiKeyType,
 }
 
-/// All keys.
+/// A list of API keys.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Keys)]
 pub(crate) struct ApiKeyList {
     items: Vec<ApiKeyInfo>,
-    /// Always null: the list is whole.
+    /// Always null, because the list is not paginated.
     next_cursor: Option<String>,
     revision: u64,
 }
@@ -146,10 +147,10 @@ impl ApiKeyType {
     }
 }
 
-/// Creates a key.
+/// Creates an API key.
 #[utoipa::path(
     post, path = "/admin/api-keys", tag = "admin", operation_id = "createApiKey", request_body = NewApiKey,
-    responses((status = 201, description = "The key. A secret one is shown here only", body = CreatedApiKey), ProblemResponses)
+    responses((status = 201, description = "The new key. A secret key cannot be retrieved again", body = CreatedApiKey), ProblemResponses)
 )]
 pub(crate) async fn create(
     State(state): State<ApiState>,
@@ -163,7 +164,7 @@ pub(crate) async fn create(
         let advice = r#"such as {"name":"web","kind":"publishable"}"#;
         Problem::new(
             Code::InvalidParameter,
-            format!("a key is described as an object, {advice}: {error}"),
+            format!("invalid request body: expected an object {advice}: {error}"),
         )
     })?;
     check(&new)?;
@@ -173,7 +174,7 @@ pub(crate) async fn create(
     if stored(&view, new.kind.collection())?.len() >= KEYS_MAX {
         return Err(Problem::new(
             Code::TooLarge,
-            format!("there are {KEYS_MAX} keys: revoke some first"),
+            format!("the limit of {KEYS_MAX} API keys has been reached: revoke unused keys first"),
         ));
     }
     let document = ApiKeyDocument {
@@ -208,9 +209,9 @@ pub(crate) async fn create(
 /// When this is no id of a key, or the cluster cannot write.
 pub async fn add_service_key(state: &ApiState, id: &str) -> Result<(), Problem> {
     if id.len() != api_key_id("").len() || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Err(Problem::new(Code::InvalidParameter, "this is not the id of a key"));
+        return Err(Problem::new(Code::InvalidParameter, "invalid API key ID"));
     }
-    let name = "made on the machine of a node";
+    let name = "created locally on a node";
     let document = json!({ "name": name, "kind": ApiKeyType::Service });
     let write = SystemWrite::new().insert(&SERVICE_KEYS, id, &document)?;
     let detail = json!({ "name": name, "kind": ApiKeyType::Service });
@@ -222,7 +223,7 @@ pub async fn add_service_key(state: &ApiState, id: &str) -> Result<(), Problem> 
     }
 }
 
-/// Lists all keys: publishable ones whole, the others without the key itself.
+/// Lists API keys. Only the values of publishable keys are included.
 #[utoipa::path(
     get, path = "/admin/api-keys", tag = "admin", operation_id = "listApiKeys",
     responses((status = 200, body = ApiKeyList), ProblemResponses)
@@ -255,11 +256,11 @@ pub(crate) async fn list(
     serialized(StatusCode::OK, &keys)
 }
 
-/// Revokes a key: from then on nobody gets in with it, at any node.
+/// Revokes an API key. All nodes reject it immediately.
 #[utoipa::path(
     delete, path = "/admin/api-keys/{key}", tag = "admin", operation_id = "revokeApiKey",
-    params(("key" = String, Path, description = "The key's id, as the list has it")),
-    responses((status = 204, description = "It is revoked"), ProblemResponses)
+    params(("key" = String, Path, description = "The API key ID")),
+    responses((status = 204, description = "The key was revoked"), ProblemResponses)
 )]
 pub(crate) async fn revoke(
     State(state): State<ApiState>,
@@ -275,7 +276,7 @@ pub(crate) async fn revoke(
             let other = service.iter().find(|key| key.id != id).ok_or_else(|| {
                 Problem::new(
                     Code::LastServiceKey,
-                    "this is the only service key: create another one first",
+                    "cannot revoke the only service key: create another one first",
                 )
             })?;
             let write =
@@ -292,7 +293,7 @@ pub(crate) async fn revoke(
     {
         Err(problem) if problem.code() == Code::NotFound => Err(Problem::new(
             Code::KeyNotFound,
-            "there is no key with this id: `GET /admin/api-keys` lists them",
+            "API key not found: list keys with `GET /admin/api-keys`",
         )),
         other => other.map(|_| StatusCode::NO_CONTENT.into_response()),
     }
@@ -313,10 +314,16 @@ fn check(new: &NewApiKey) -> Result<(), Problem> {
             .with_mistake(format!("/{path}"), message))
     };
     if new.name.trim().is_empty() || new.name.len() > 200 {
-        return refused("name", "1 to 200 characters that say what the key is for".to_owned());
+        return refused(
+            "name",
+            "expected 1 to 200 characters that describe the key's purpose".to_owned(),
+        );
     }
     if new.kind != ApiKeyType::Scoped && (new.collections.is_some() || new.operations.is_some()) {
-        return refused("kind", "only a `scoped` key has collections and operations".to_owned());
+        return refused(
+            "kind",
+            "collections and operations can be set only for `scoped` keys".to_owned(),
+        );
     }
     for name in new.collections.iter().flatten() {
         check_collection_name(name)?;
@@ -325,17 +332,23 @@ fn check(new: &NewApiKey) -> Result<(), Problem> {
         if !AccessOperation::ALL.iter().any(|operation| operation.name() == name) {
             return refused(
                 "operations",
-                format!("{name:?} is none of select, insert, update, delete"),
+                format!("unknown operation {name:?}: expected select, insert, update or delete"),
             );
         }
     }
     let Some(text) = &new.expires_at else { return Ok(()) };
     if new.kind == ApiKeyType::Service {
-        return refused("expires_at", "a service key does not end by itself: revoke it".to_owned());
+        return refused(
+            "expires_at",
+            "service keys cannot expire: revoke the key when it is no longer needed".to_owned(),
+        );
     }
     match text.parse::<jiff::Timestamp>() {
         Ok(time) if time > jiff::Timestamp::now() => Ok(()),
-        Ok(_) => refused("expires_at", "this time is over".to_owned()),
-        Err(_) => refused("expires_at", "a time such as 2027-01-31T12:00:00Z".to_owned()),
+        Ok(_) => refused("expires_at", "must be in the future".to_owned()),
+        Err(_) => refused(
+            "expires_at",
+            "expected an RFC 3339 timestamp such as 2027-01-31T12:00:00Z".to_owned(),
+        ),
     }
 }

@@ -21,18 +21,18 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 const PAGE: u64 = 100;
 const PAGE_MAX: u64 = 1_000;
 
-/// Lists sign-ins and changes of users, permissions, keys, functions, buckets and collections, the
-/// newest first.
+/// Lists audit log entries, newest first. The log records sign-ins and changes to users,
+/// permissions, keys, functions, buckets and collections.
 #[utoipa::path(
     get, path = "/admin/audit", tag = "admin", operation_id = "listAudit",
     params(
-        ("action" = Option<String>, Query, description = "Only this action, such as `sign_in`"),
-        ("actor" = Option<String>, Query, description = "Only what this caller did: `user` and an id, or the id of a key"),
-        ("target" = Option<String>, Query, description = "Only what was done to the user, key or collection with this id or name"),
-        ("since" = Option<String>, Query, description = "Not before this time, RFC 3339"),
-        ("until" = Option<String>, Query, description = "Before this time, RFC 3339"),
-        ("limit" = Option<u64>, Query, description = "100 unless said otherwise, 1000 at most"),
-        ("cursor" = Option<String>, Query, description = "`next_cursor` of the page before"),
+        ("action" = Option<String>, Query, description = "Filter by action, such as `sign_in`"),
+        ("actor" = Option<String>, Query, description = "Filter by actor: `user` followed by a user ID, or an API key ID"),
+        ("target" = Option<String>, Query, description = "Filter by the ID or name of the affected user, key or collection"),
+        ("since" = Option<String>, Query, description = "Only entries at or after this time (RFC 3339)"),
+        ("until" = Option<String>, Query, description = "Only entries before this time (RFC 3339)"),
+        ("limit" = Option<u64>, Query, description = "Maximum number of results (default 100, maximum 1000)"),
+        ("cursor" = Option<String>, Query, description = "The `next_cursor` from the previous page"),
     ),
     responses((status = 200, description = "A page of entries", body = Object), ProblemResponses)
 )]
@@ -51,9 +51,12 @@ pub(crate) async fn list(
     let mut bounds = Vec::new();
     for (name, operator) in [("since", "$gte"), ("until", "$lt")] {
         if let Some(text) = params.take(name) {
-            let time: jiff::Timestamp = text
-                .parse()
-                .map_err(|_| Problem::parameter(name, "a time such as 2026-12-20T12:00:00Z"))?;
+            let time: jiff::Timestamp = text.parse().map_err(|_| {
+                Problem::parameter(
+                    name,
+                    "expected an RFC 3339 timestamp such as 2026-12-20T12:00:00Z",
+                )
+            })?;
             let ms = u64::try_from(time.as_millisecond()).unwrap_or(0);
             bounds.push((operator.to_owned(), json::Value::from(aerodb_engine::rfc3339(ms))));
         }

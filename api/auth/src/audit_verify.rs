@@ -27,29 +27,29 @@ const ENTRIES_MAX: u64 = 50_000;
 /// Expiry runs behind: entries that have a day left may be gone.
 const EXPIRY_SLACK_SECONDS: u64 = 86_400;
 
-/// What a part of the audit log is like.
+/// The result of verifying a range of the audit log.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct AuditVerification {
-    /// Entries that were read.
+    /// The number of entries checked.
     entries: u64,
-    /// The number of the last one.
+    /// The sequence number of the last entry checked.
     #[serde(skip_serializing_if = "Option::is_none")]
     last: Option<u64>,
-    /// Its hash, which stands for all entries up to it. Kept elsewhere, it shows later that none of
-    /// them was replaced.
+    /// The hash of the last entry, which covers all earlier entries. Store it outside the cluster
+    /// to detect later tampering.
     #[serde(skip_serializing_if = "Option::is_none")]
     hash: Option<String>,
-    /// `after` of the next part; null at the end of the log.
+    /// The `after` value for the next range, or null at the end of the log.
     next: Option<u64>,
-    /// The first entry that is not what it was; null if there is none.
+    /// The first entry that failed verification, or null.
     fault: Option<AuditFault>,
 }
 
-/// Checks that no entry of the audit log was changed or removed. It begins at the oldest entry.
+/// Verifies that no audit log entry was modified or removed, starting from the oldest entry.
 #[utoipa::path(
     get, path = "/admin/audit/verify", tag = "admin", operation_id = "verifyAudit",
     params(
-        ("after" = Option<u64>, Query, description = "`next` of the part before"),
+        ("after" = Option<u64>, Query, description = "The `next` value from the previous response"),
     ),
     responses((status = 200, body = AuditVerification), ProblemResponses)
 )]

@@ -32,18 +32,19 @@ const ID_BYTES_MAX: usize = 1_023;
 /// Bytes of a public key: one for RSA has 8,192 bits at most.
 const KEY_BYTES_MAX: usize = 2_048;
 
-/// What `navigator.credentials` returns, in its form for JSON. Bytes are in base64url.
+/// The JSON form of a credential returned by `navigator.credentials`. Binary values are
+/// base64url-encoded.
 #[derive(Default, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default)]
 #[schema(as = PublicKeyCredential)]
 pub(crate) struct SentCredential {
-    /// What the authenticator calls the credential.
+    /// The credential ID assigned by the authenticator.
     pub(super) id: String,
     response: AuthenticatorResponse,
 }
 
-/// What the authenticator and the browser say. A new credential comes with `attestationObject`, a
-/// known one with the other members.
+/// The authenticator's response. Registration uses `attestationObject`; authentication uses the
+/// other fields.
 #[derive(Default, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct AuthenticatorResponse {

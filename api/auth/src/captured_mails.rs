@@ -23,11 +23,11 @@ const MAILS: SystemCollection = SystemCollection {
     history_seconds: 0,
 };
 
-/// A mail that was not sent.
+/// An email that was captured instead of sent.
 #[derive(Serialize, utoipa::ToSchema)]
 #[schema(as = KeptMail)]
 pub(super) struct CapturedMail {
-    /// RFC 3339.
+    /// When the email was captured (RFC 3339).
     pub(super) time: String,
     pub(super) to: String,
     pub(super) subject: String,
@@ -42,14 +42,14 @@ impl CapturedMail {
     }
 }
 
-/// Lists the mails of the last day that were kept instead of sent, the newest first.
+/// Lists the emails captured in the last 24 hours, newest first.
 #[utoipa::path(
     get, path = "/admin/mails", tag = "admin", operation_id = "listKeptMails",
     params(
-        ("limit" = Option<u64>, Query, description = "100 unless said otherwise, 1000 at most"),
-        ("cursor" = Option<String>, Query, description = "`next_cursor` of the page before"),
+        ("limit" = Option<u64>, Query, description = "Maximum number of results (default 100, maximum 1000)"),
+        ("cursor" = Option<String>, Query, description = "The `next_cursor` from the previous page"),
     ),
-    responses((status = 200, description = "A page of mails: `time`, `to`, `subject`, `text`, `html`", body = Object), ProblemResponses)
+    responses((status = 200, description = "A page of emails, each with `time`, `to`, `subject`, `text` and `html`", body = Object), ProblemResponses)
 )]
 pub(crate) async fn list(
     State(state): State<ApiState>,

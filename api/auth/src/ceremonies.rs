@@ -204,7 +204,7 @@ impl AuthService {
         sent: &SentCredential,
         settings: &AuthSettings,
     ) -> Result<String, AuthFailure> {
-        let unreadable = || ceremony.refused("The credential has no clientDataJSON");
+        let unreadable = || ceremony.refused("The credential is missing clientDataJSON");
         let client = sent.client_data().ok_or_else(unreadable)?;
         let signed = URL_SAFE_NO_PAD.decode(&client.challenge).unwrap_or_default();
         let keys = self.state.token_keys().await?;
@@ -216,7 +216,9 @@ impl AuthService {
             return Err(ceremony.expired_challenge().into());
         }
         if client.r#type != ceremony.browser_name() || client.cross_origin {
-            return Err(ceremony.refused("The credential is of another ceremony or page").into());
+            return Err(ceremony
+                .refused("The credential was created for a different WebAuthn ceremony or origin")
+                .into());
         }
         Ok(self.credential_domain(&client.origin, settings)?)
     }

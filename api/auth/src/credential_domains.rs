@@ -73,8 +73,8 @@ impl AuthService {
         settings.credential_domain(origin, &self.page.host).ok_or_else(|| {
             let shown: String = origin.chars().take(200).collect();
             AuthError::invalid(format!(
-                "Passkeys work at pages that site_url or redirect_urls names, and that have a \
-                 domain: not at {shown:?}"
+                "Passkeys are not available for the origin {shown:?}: it must have a \
+                 domain name and match site_url or redirect_urls"
             ))
         })
     }

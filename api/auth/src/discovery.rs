@@ -102,7 +102,10 @@ async fn ask_provider(name: String, issuer: String) -> Result<ProviderMetadata, 
     let address = format!("{issuer}/.well-known/openid-configuration");
     let endpoints: ProviderEndpoints = ask(&name, HTTP.get(address)).await?;
     if endpoints.issuer.trim_end_matches('/') != issuer {
-        let what = format!("it calls itself {:?}, and not {issuer:?}", endpoints.issuer);
+        let what = format!(
+            "the discovery document has issuer {:?}, expected {issuer:?}",
+            endpoints.issuer
+        );
         return Err(failed(&name, what));
     }
     let keys: JwkSet = ask(&name, HTTP.get(&endpoints.jwks_uri)).await?;

@@ -54,18 +54,18 @@ pub(super) struct TotpFactor {
     last_step: u64,
 }
 
-/// A factor to be added.
+/// Parameters for enrolling an MFA factor.
 #[derive(Deserialize, utoipa::ToSchema)]
 #[schema(as = NewFactor)]
 pub(crate) struct FactorEnrollment {
     friendly_name: Option<String>,
     /// `totp` or `webauthn`
     factor_type: String,
-    /// How an app that shows codes calls this one.
+    /// The issuer name shown in the authenticator app.
     issuer: Option<String>,
 }
 
-/// A code out of the app, or what an authenticator has answered.
+/// A TOTP code or a WebAuthn response.
 #[derive(Deserialize, utoipa::ToSchema)]
 #[schema(as = Shown)]
 pub(crate) struct FactorProof {
@@ -85,11 +85,11 @@ pub(super) struct ShownFactor {
     pub(super) write: SystemWrite,
 }
 
-/// Adds a second factor. It counts once it was shown.
+/// Enrolls an MFA factor. The factor becomes active after it is verified.
 #[utoipa::path(
     post, path = "/auth/v1/factors", tag = "auth", operation_id = "enrollFactor", request_body = FactorEnrollment,
     security(("bearer" = ["user"])),
-    responses((status = 200, description = "The factor; one of an app with its secret as text, URI and QR code", body = Object), ProblemResponses)
+    responses((status = 200, description = "The factor. A TOTP factor includes its secret as a string, a URI and a QR code", body = Object), ProblemResponses)
 )]
 pub(crate) async fn enroll(
     State(state): State<ApiState>,
@@ -100,12 +100,12 @@ pub(crate) async fn enroll(
     Ok(serialized(StatusCode::OK, &service.enroll(new).await?)?)
 }
 
-/// Asks for a code, or for an answer of an authenticator.
+/// Creates a challenge for an MFA factor.
 #[utoipa::path(
     post, path = "/auth/v1/factors/{factor}/challenge", tag = "auth", operation_id = "challengeFactor",
     security(("bearer" = ["user"])),
-    params(("factor" = String, Path, description = "The factor's id")),
-    responses((status = 200, description = "The challenge, and when it ends", body = Object), ProblemResponses)
+    params(("factor" = String, Path, description = "The factor ID")),
+    responses((status = 200, description = "The challenge and its expiration time", body = Object), ProblemResponses)
 )]
 pub(crate) async fn challenge(
     service: AuthService,
@@ -128,11 +128,11 @@ pub(crate) async fn challenge(
     Ok(serialized(StatusCode::OK, &shown)?)
 }
 
-/// Shows a factor: the session then has `aal2`.
+/// Verifies an MFA challenge and upgrades the session to `aal2`.
 #[utoipa::path(
     post, path = "/auth/v1/factors/{factor}/verify", tag = "auth", operation_id = "verifyFactor", request_body = FactorProof,
     security(("bearer" = ["user"])),
-    params(("factor" = String, Path, description = "The factor's id")),
+    params(("factor" = String, Path, description = "The factor ID")),
     responses((status = 200, description = "The session, with new tokens", body = Object), ProblemResponses)
 )]
 pub(crate) async fn verify(
@@ -148,12 +148,12 @@ pub(crate) async fn verify(
     Ok(serialized(StatusCode::OK, &session)?)
 }
 
-/// Takes a factor away. One that counts is taken away only by a session that has shown it.
+/// Unenrolls an MFA factor. Removing a verified factor requires an `aal2` session.
 #[utoipa::path(
     delete, path = "/auth/v1/factors/{factor}", tag = "auth", operation_id = "unenrollFactor",
     security(("bearer" = ["user"])),
-    params(("factor" = String, Path, description = "The factor's id")),
-    responses((status = 200, description = "Its id", body = Object), ProblemResponses)
+    params(("factor" = String, Path, description = "The factor ID")),
+    responses((status = 200, description = "The ID of the removed factor", body = Object), ProblemResponses)
 )]
 pub(crate) async fn unenroll(
     service: AuthService,
@@ -178,18 +178,18 @@ pub(super) fn check_level(account: &UserAccount, session: &AuthSession) -> Resul
         false => Err(AuthError::new(
             401,
             "insufficient_aal",
-            "AAL2 session is required: show your second factor first",
+            "AAL2 session is required: complete multi-factor authentication first",
         )),
     }
 }
 
 fn totp(secret: &str) -> Result<Totp, Problem> {
     let secret = Secret::try_from_base32(secret)
-        .map_err(|_| Problem::internal("a stored factor is damaged"))?;
+        .map_err(|_| Problem::internal("a stored MFA factor is corrupt"))?;
     Builder::new()
         .with_secret(secret)
         .build()
-        .map_err(|_| Problem::internal("a stored factor is damaged"))
+        .map_err(|_| Problem::internal("a stored MFA factor is corrupt"))
 }
 
 /// `text` as a picture that a camera reads.
@@ -224,7 +224,7 @@ impl AuthService {
             let view = self.fresh().await?;
             if !has_code {
                 // An older node would drop it with the next new password.
-                levels::check(view.feature_level(), proto::FEATURE_LEVEL_7, "Such a factor")
+                levels::check(view.feature_level(), proto::FEATURE_LEVEL_7, "This MFA factor type")
                     .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
             }
             let (mut account, session) = self.signed_in(&view)?;

@@ -51,7 +51,8 @@ impl FlowInitiator {
         if self.is_signed_in(view, now_ms)? {
             return Ok(());
         }
-        let message = "The session that began this has ended: sign in again";
+        let message =
+            "The session that started this flow has expired or was revoked: sign in again";
         Err(AuthError::new(401, "session_not_found", message).into())
     }
 

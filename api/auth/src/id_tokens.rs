@@ -36,7 +36,9 @@ pub(super) enum IdTokenError {
 impl From<IdTokenError> for AuthError {
     fn from(error: IdTokenError) -> Self {
         match error {
-            IdTokenError::UnknownKey => bad_token("none of the provider's keys has signed it"),
+            IdTokenError::UnknownKey => {
+                bad_token("the signature does not match any of the provider's keys")
+            }
             IdTokenError::Refused(error) => error,
         }
     }
@@ -57,10 +59,11 @@ pub(super) fn profile_in(
     clients: &[&str],
     nonce: Option<&str>,
 ) -> Result<ProviderProfile, IdTokenError> {
-    let header = jsonwebtoken::decode_header(token).map_err(|_| refused("it is damaged"))?;
+    let header =
+        jsonwebtoken::decode_header(token).map_err(|_| refused("the token is malformed"))?;
     // Not what the token says: a secret of the provider's must not be taken for a signature.
     if matches!(header.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512) {
-        return Err(refused("it is not signed with a public key"));
+        return Err(refused("the token is not signed with an asymmetric algorithm"));
     }
     let mut validation = Validation::new(header.alg);
     validation.set_audience(clients);
@@ -74,9 +77,9 @@ pub(super) fn profile_in(
         .find_map(|key| signed_claims(token, &key, &validation))
         .ok_or(IdTokenError::UnknownKey)??;
     match (claims.get("nonce").and_then(Value::as_str), nonce) {
-        (Some(_), None) => return Err(refused("it has a nonce, and the request has none")),
-        (None, Some(_)) => return Err(refused("the request has a nonce, and it has none")),
-        (found, nonce) if found != nonce => return Err(refused("its nonce is another one")),
+        (Some(_), None) => return Err(refused("the token has a nonce but the request does not")),
+        (None, Some(_)) => return Err(refused("the request has a nonce but the token does not")),
+        (found, nonce) if found != nonce => return Err(refused("the nonce does not match")),
         _ => {}
     }
     Ok(profile_of(claims))

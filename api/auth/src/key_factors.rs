@@ -27,7 +27,7 @@ pub(super) struct KeyFactor {
     credential: StoredCredential,
 }
 
-/// What an authenticator has answered. Domain and origins are those that the browser has signed.
+/// A WebAuthn response. The relying party ID and origins are taken from the signed client data.
 #[derive(Deserialize, utoipa::ToSchema)]
 pub(crate) struct KeyProof {
     credential_response: SentCredential,

@@ -1,8 +1,8 @@
-//! `/auth/v1`: users, sign-in and sessions. The protocol is that of GoTrue, which supabase-js and
-//! its siblings speak.
+//! The `/auth/v1` service: users, sign-in and sessions. It implements the GoTrue protocol used by
+//! supabase-js and the other Supabase clients.
 //!
-//! An access token proves which session asks. Everything else (the user, its role, a ban) is read
-//! from documents, so it holds on every node at once (`aerodb_engine::credential`).
+//! An access token only identifies a session. The user, role and ban status are read from
+//! documents, so changes take effect on all nodes immediately (see `aerodb_engine::credential`).
 
 // This crate stands outside of what replicas decide: it reads the clock and draws ids.
 #![allow(clippy::disallowed_methods)]
@@ -183,13 +183,13 @@ pub fn with_layers(state: &ApiState, routes: Router<ApiState>) -> Router<ApiStat
         .route_layer(from_fn(error::format_errors))
 }
 
-/// Makes a new key for access tokens. It is published at once and signs a quarter of an hour later;
-/// the two before it are kept for the tokens that they signed.
+/// Rotates the JWT signing key. The new key is published immediately and starts signing after 15
+/// minutes. The two previous keys are kept to verify existing tokens.
 #[utoipa::path(
     post, path = "/admin/signing-keys", tag = "admin", operation_id = "rotateSigningKeys",
     responses(
-        (status = 201, description = "The public keys, as `/auth/v1/.well-known/jwks.json` has them", body = Object),
-        (status = 200, description = "The same: the newest key does not sign yet, and stays the newest", body = Object),
+        (status = 201, description = "The public keys, in the format of `/auth/v1/.well-known/jwks.json`", body = Object),
+        (status = 200, description = "The public keys. No key was created, because the newest key is not yet in use", body = Object),
         ProblemResponses,
     )
 )]
@@ -198,16 +198,16 @@ async fn rotate_keys(State(state): State<ApiState>, caller: Caller) -> Result<Re
     serialized(if is_new { StatusCode::CREATED } else { StatusCode::OK }, &keys.published())
 }
 
-/// Whether what the former secret has made ends at once.
+/// Options for rotating the token secret.
 #[derive(Default, Deserialize, utoipa::ToSchema)]
 #[serde(default, deny_unknown_fields)]
 struct TokenSecretRotation {
-    /// Ends all sessions, mailed links and signed URLs: after a leak.
+    /// Invalidates all sessions, email links and signed URLs. Use this after a leak.
     revoke: bool,
 }
 
-/// Makes a new secret for refresh tokens, mailed links and signed URLs. What the two before it have
-/// made stays good, unless they are revoked.
+/// Rotates the secret for refresh tokens, email links and signed URLs. Those issued with the two
+/// previous secrets remain valid unless `revoke` is set.
 #[utoipa::path(
     post, path = "/admin/token-secret", tag = "admin", operation_id = "rotateTokenSecret", request_body = TokenSecretRotation,
     responses((status = 204, description = "The new secret is in use"), ProblemResponses)
@@ -228,11 +228,11 @@ async fn rotate_secret(
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Settings that clients need before sign-in.
+/// Returns the public settings that clients need before sign-in.
 #[utoipa::path(
     get, path = "/auth/v1/settings", tag = "auth", operation_id = "readSignInSettings",
     security((), ("bearer" = ["user", "scoped"])),
-    responses((status = 200, description = "Ways to sign in, and what passwords must be like", body = Object), ProblemResponses)
+    responses((status = 200, description = "The enabled sign-in methods and the password policy", body = Object), ProblemResponses)
 )]
 async fn show_settings(State(state): State<ApiState>) -> Result<Response, AuthFailure> {
     let view = state.local()?;
@@ -252,17 +252,17 @@ async fn show_settings(State(state): State<ApiState>) -> Result<Response, AuthFa
     Ok(serialized(StatusCode::OK, &shown)?)
 }
 
-/// Whether this service is there.
+/// Checks the health of the auth service.
 #[utoipa::path(
     get, path = "/auth/v1/health", tag = "auth", operation_id = "authHealth", security(()),
-    responses((status = 200, description = "Its name and version", body = Object))
+    responses((status = 200, description = "The service name and version", body = Object))
 )]
 async fn health(State(state): State<ApiState>) -> Result<Response, AuthFailure> {
-    let shown = json!({ "name": "AeroDB", "version": state.options().version, "description": "Speaks GoTrue's protocol" });
+    let shown = json!({ "name": "AeroDB", "version": state.options().version, "description": "GoTrue-compatible authentication API" });
     Ok(serialized(StatusCode::OK, &shown)?)
 }
 
-/// The public keys of access tokens: with them, clients check a token by themselves.
+/// Returns the public keys that clients can use to verify access tokens locally.
 #[utoipa::path(
     get, path = "/auth/v1/.well-known/jwks.json", tag = "auth", operation_id = "readSigningKeys", security(()),
     responses((status = 200, description = "A JSON Web Key Set", body = Object))

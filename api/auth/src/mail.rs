@@ -22,20 +22,23 @@ use aerodb_api_http::error::Problem;
 /// The kind of job.
 pub(super) const MAIL: &str = "mail";
 /// What to do when a password cannot be sent over TLS.
-const PASSWORD_NEEDS_TLS: &str = "the password in smtp_url is only sent over TLS: use a server with STARTTLS or smtps://, \
-                                  or end smtp_url with ?tls=none to send it in the clear";
+const PASSWORD_NEEDS_TLS: &str = "the password in smtp_url is only sent over TLS: use a server with STARTTLS or \
+    smtps://, or append ?tls=none to smtp_url to send it unencrypted";
 
 /// Refuses what no mail could be sent with.
 pub(super) fn check_server(url: &str, sender: &str) -> Result<(), AuthError> {
     let refused = |what: &str, error: String| AuthError::invalid(format!("{what}: {error}"));
     sender.parse::<Mailbox>().map_err(|error| {
-        refused("mail_sender", format!("such as `App <no-reply@app.example>`: {error}"))
+        refused(
+            "mail_sender",
+            format!("expected a sender such as `App <no-reply@app.example>`: {error}"),
+        )
     })?;
     if url == KEEP {
         return Ok(());
     }
     transport(url).map(drop).map_err(|error| {
-        refused("smtp_url", format!("such as `smtps://user:password@host`: {error}"))
+        refused("smtp_url", format!("expected a URL such as `smtps://user:password@host`: {error}"))
     })
 }
 
@@ -99,7 +102,9 @@ pub(super) async fn send_now(
     if url == KEEP {
         let kept = keep(state, &id, mail, &to).await;
         kept.map_err(|problem| problem.detail().to_owned())?;
-        return Ok("The mail is not sent: the dashboard has it under Sent mails.".to_owned());
+        return Ok("The email was captured instead of sent. View it in the dashboard or with GET \
+            /admin/mails."
+            .to_owned());
     }
     let message = message(&id, mail, &to, settings)?;
     let (transport, insists_on_tls) = transport(url).map_err(|error| error.to_string())?;
@@ -118,7 +123,7 @@ async fn keep(state: &ApiState, id: &str, mail: OutgoingMail, to: &str) -> Resul
 pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOutcome> {
     async move {
         let Ok(mail) = serde_json::from_value::<OutgoingMail>(job.data) else {
-            return JobOutcome::Hopeless("the job holds no mail".to_owned());
+            return JobOutcome::Hopeless("the job does not contain an email".to_owned());
         };
         let Some(to) = mail.to.clone() else { return JobOutcome::Done };
         match sent(&state, &job.id, mail, &to).await {
@@ -158,7 +163,7 @@ fn message(
 ) -> Result<Message, String> {
     let from =
         settings.mail_sender.parse::<Mailbox>().map_err(|error| format!("mail_sender: {error}"))?;
-    let to = to.parse::<Mailbox>().map_err(|error| format!("the address: {error}"))?;
+    let to = to.parse::<Mailbox>().map_err(|error| format!("invalid recipient: {error}"))?;
     let parts = MultiPart::alternative_plain_html(mail.text, mail.html);
     let message = Message::builder().message_id(Some(format!("<{id}@aerodb>")));
     let message = message.from(from).to(to).subject(mail.subject).multipart(parts);
@@ -175,7 +180,7 @@ async fn sent(
     let settings = AuthSettings::of(&view)?;
     let Some(url) = AuthSecrets::of(&view)?.smtp_url else {
         return Ok(JobOutcome::Failed(
-            "no mail server is set: PATCH /admin/settings/auth with smtp_url".to_owned(),
+            "no SMTP server is configured: set smtp_url with PATCH /admin/settings/auth".to_owned(),
         ));
     };
     if url == KEEP {

@@ -26,24 +26,24 @@ const BODY_BYTES_MAX: usize = 16 << 10;
 /// How long the mail server may take for a trial mail: the operator's request waits for it.
 const TRIAL_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// A mail by which an operator tries the mail server.
+/// Parameters for sending a test email.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TrialMail {
-    /// Who gets it.
+    /// The recipient's email address.
     to: String,
-    /// A server to try before it is set; the one in force unless said otherwise.
+    /// An SMTP server to test before saving it. Defaults to the configured server.
     smtp_url: Option<String>,
-    /// A sender to try before it is set.
+    /// A sender to test before saving it.
     mail_sender: Option<String>,
 }
 
-/// What came of a trial mail.
+/// The result of sending a test email.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct TrialMailResult {
-    /// Whether the server has taken the mail.
+    /// Whether the SMTP server accepted the email.
     accepted: bool,
-    /// What the server said, or why it could not be asked.
+    /// The server's response, or the connection error.
     answer: String,
 }
 
@@ -70,7 +70,7 @@ pub(super) fn with_known_password(url: &str, former: Option<&str>) -> String {
     new.into()
 }
 
-/// Sends a mail at once, and tells what the mail server says to it.
+/// Sends a test email immediately and returns the SMTP server's response.
 #[utoipa::path(
     post, path = "/admin/mails", tag = "admin", operation_id = "sendTrialMail", request_body = TrialMail,
     responses((status = 200, body = TrialMailResult), ProblemResponses)
@@ -87,8 +87,8 @@ pub(crate) async fn send_trial(
     let wanted: TrialMail = serde_json::from_slice(&body.bytes)
         .map_err(|error| refused(format!(r#"such as {{"to":"you@app.example"}}: {error}"#)))?;
     if state.handle().holds_outside_effects() {
-        let detail =
-            "this cluster was restored from a backup, and sends no mail until it is released";
+        let detail = "this cluster was restored from a backup and does not send email until it \
+             is released";
         return Err(Problem::new(Code::Conflict, detail));
     }
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
@@ -98,23 +98,23 @@ pub(crate) async fn send_trial(
         Some(url) => Some(with_known_password(&url, stored.as_deref())),
         None => stored,
     };
-    let url = url.ok_or_else(|| refused("smtp_url: no mail server is set".to_owned()))?;
+    let url = url.ok_or_else(|| refused("smtp_url: no SMTP server is configured".to_owned()))?;
     if let Some(sender) = wanted.mail_sender {
         settings.mail_sender = sender;
     }
     check_server(&url, &settings.mail_sender)
         .map_err(|error| refused(error.message().to_owned()))?;
     let template = MailTemplate::of_text(
-        "This mail server works",
-        "AeroDB has sent this mail to try the mail server of {{ .SiteURL }}.",
-        "Nothing is to be done.",
+        "AeroDB test email",
+        "AeroDB sent this email to test the SMTP settings for {{ .SiteURL }}.",
+        "No action is required.",
     );
     let mail = template.written(&wanted.to, &[("SiteURL", &settings.site_url)]);
     let (accepted, answer) =
         match timeout(TRIAL_TIME_MAX, send_now(&state, &url, mail, &settings)).await {
             Ok(Ok(answer)) => (true, answer),
             Ok(Err(why)) => (false, why),
-            Err(_) => (false, format!("no answer within {} seconds", TRIAL_TIME_MAX.as_secs())),
+            Err(_) => (false, format!("no response within {} seconds", TRIAL_TIME_MAX.as_secs())),
         };
     serialized(StatusCode::OK, &TrialMailResult { accepted, answer })
 }

@@ -71,16 +71,16 @@ pub(super) enum PendingPassword {
     New(Option<String>),
 }
 
-/// A mail that is asked for.
+/// A request to send an authentication email.
 #[derive(Default, Deserialize, utoipa::ToSchema)]
 #[serde(default)]
 #[schema(as = Asked)]
 pub(crate) struct MailRequest {
     email: Option<String>,
     phone: Option<String>,
-    /// Of `resend`: `signup` or `email_change`.
+    /// For `resend`: `signup` or `email_change`.
     r#type: Option<String>,
-    /// Of `otp`: whether a user is made who is not there. True unless said otherwise.
+    /// For `otp`: whether to create the user if they do not exist. Defaults to true.
     create_user: Option<bool>,
     #[schema(value_type = Option<Object>)]
     data: Option<Map<String, Value>>,
@@ -88,11 +88,11 @@ pub(crate) struct MailRequest {
     code_challenge_method: Option<String>,
 }
 
-/// Mails a link and a code to sign in with.
+/// Sends a sign-in email with a magic link and a one-time code.
 #[utoipa::path(
     post, path = "/auth/v1/otp", tag = "auth", operation_id = "sendCode", request_body = MailRequest,
     security((), ("bearer" = ["user"])),
-    responses((status = 200, description = "`{}`, whether there is such a user or not", body = Object), ProblemResponses)
+    responses((status = 200, description = "`{}`, whether or not the user exists", body = Object), ProblemResponses)
 )]
 pub(crate) async fn otp(
     State(state): State<ApiState>,
@@ -103,11 +103,11 @@ pub(crate) async fn otp(
     service.mail(asked, params, TokenPurpose::Magiclink).await
 }
 
-/// The same, under its older name.
+/// Sends a magic link. This is a legacy alias of `/auth/v1/otp`.
 #[utoipa::path(
     post, path = "/auth/v1/magiclink", tag = "auth", operation_id = "sendMagicLink", request_body = MailRequest,
     security((), ("bearer" = ["user"])),
-    responses((status = 200, description = "`{}`, whether there is such a user or not", body = Object), ProblemResponses)
+    responses((status = 200, description = "`{}`, whether or not the user exists", body = Object), ProblemResponses)
 )]
 pub(crate) async fn magic_link(
     State(state): State<ApiState>,
@@ -117,11 +117,11 @@ pub(crate) async fn magic_link(
     otp(State(state), service, request).await
 }
 
-/// Mails a link with which a user sets a new password.
+/// Sends a password reset email.
 #[utoipa::path(
     post, path = "/auth/v1/recover", tag = "auth", operation_id = "recoverPassword", request_body = MailRequest,
     security((), ("bearer" = ["user"])),
-    responses((status = 200, description = "`{}`, whether there is such a user or not", body = Object), ProblemResponses)
+    responses((status = 200, description = "`{}`, whether or not the user exists", body = Object), ProblemResponses)
 )]
 pub(crate) async fn recover(
     State(state): State<ApiState>,
@@ -134,11 +134,11 @@ pub(crate) async fn recover(
         .await
 }
 
-/// Mails the link of a sign-up, or of a changed address, once more.
+/// Resends the confirmation email for a sign-up or an email change.
 #[utoipa::path(
     post, path = "/auth/v1/resend", tag = "auth", operation_id = "resendMail", request_body = MailRequest,
     security((), ("bearer" = ["user"])),
-    responses((status = 200, description = "`{}`, whether there is such a user or not", body = Object), ProblemResponses)
+    responses((status = 200, description = "`{}`, whether or not the user exists", body = Object), ProblemResponses)
 )]
 pub(crate) async fn resend(
     State(state): State<ApiState>,
@@ -152,7 +152,7 @@ pub(crate) async fn resend(
         Some("sms" | "phone_change") => {
             return Err(no_phone(400, "Unsupported phone provider").into());
         }
-        _ => return Err(AuthError::invalid("type is `signup` or `email_change`").into()),
+        _ => return Err(AuthError::invalid("type must be `signup` or `email_change`").into()),
     };
     service.mail(MailRequest { create_user: Some(false), ..asked }, params, purpose).await
 }
@@ -175,7 +175,8 @@ impl AuthService {
         let view = self.fresh().await?;
         let settings = AuthSettings::of(&view)?;
         if !settings.can_send_mail(&view)? {
-            let message = "This cluster sends no mails: an operator can set a mail server";
+            let message = "Email is not configured for this cluster: ask an operator to set an SMTP \
+                server";
             return Err(AuthError::new(422, "email_provider_disabled", message).into());
         }
         self.limit_requests("over_email_send_rate_limit", &settings.limits)?;

@@ -7,8 +7,8 @@ use super::one_time_tokens::{IssuedToken, TokenPurpose};
 use super::settings::AuthSettings;
 use super::url_query::query_of;
 
-/// A template: `{{ .ConfirmationURL }}`, `{{ .Token }}`, `{{ .TokenHash }}`, `{{ .Email }}` and `{{
-/// .SiteURL }}` are filled in.
+/// An email template. It can use the variables `{{ .ConfirmationURL }}`, `{{ .Token }}`, `{{
+/// .TokenHash }}`, `{{ .Email }}` and `{{ .SiteURL }}`.
 #[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 #[schema(as = Template)]
 pub(crate) struct MailTemplate {
@@ -108,32 +108,36 @@ pub(super) fn decoy_mail_job() -> serde_json::Value {
 }
 
 fn default(purpose: TokenPurpose) -> MailTemplate {
-    let end = "If you did not ask for this, you need not do anything.";
+    let end = "If you did not request this, you can ignore this email.";
     let (subject, says, does) = match purpose {
-        TokenPurpose::Signup => {
-            ("Confirm your address", "Follow this link to confirm your address:", "Confirm")
-        }
-        TokenPurpose::Invite => {
-            ("You are invited", "You are invited to {{ .SiteURL }}. Accept here:", "Accept")
-        }
-        TokenPurpose::Magiclink => {
-            ("Your link to sign in", "Follow this link to sign in:", "Sign in")
-        }
+        TokenPurpose::Signup => (
+            "Confirm your email address",
+            "Follow this link to confirm your email address:",
+            "Confirm",
+        ),
+        TokenPurpose::Invite => (
+            "You have been invited",
+            "You have been invited to {{ .SiteURL }}. Follow this link to accept:",
+            "Accept",
+        ),
+        TokenPurpose::Magiclink => ("Your sign-in link", "Follow this link to sign in:", "Sign in"),
         TokenPurpose::Recovery => {
             ("Set a new password", "Follow this link to set a new password:", "Set a password")
         }
-        TokenPurpose::EmailChange => {
-            ("Confirm your new address", "Follow this link to confirm your new address:", "Confirm")
-        }
+        TokenPurpose::EmailChange => (
+            "Confirm your new email address",
+            "Follow this link to confirm your new email address:",
+            "Confirm",
+        ),
         TokenPurpose::EmailChangeCurrent => (
-            "Confirm the change of your address",
-            "Follow this link if your account is to have the address {{ .NewEmail }} from now on:",
+            "Confirm your email address change",
+            "Follow this link to change your account's email address to {{ .NewEmail }}:",
             "Confirm",
         ),
         TokenPurpose::Reauthentication => {
             let says = "Enter this code to set a new password:";
             return MailTemplate {
-                subject: "Your code".to_owned(),
+                subject: "Your verification code".to_owned(),
                 text: format!("{says} {{{{ .Token }}}}\n\n{end}\n"),
                 html: format!("<p>{says} <strong>{{{{ .Token }}}}</strong></p>\n<p>{end}</p>\n"),
             };

@@ -23,11 +23,11 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 /// Attempts of a write that conflicts with other writes.
 const ATTEMPTS: usize = 8;
 
-/// Lists a user's sessions, the newest first: up to 1,000.
+/// Lists up to 1,000 of a user's sessions, newest first.
 #[utoipa::path(
     get, path = "/auth/v1/admin/users/{user}/sessions", tag = "auth", operation_id = "listSessions",
-    params(("user" = String, Path, description = "The user's id")),
-    responses((status = 200, description = "`items`: each with its id, times, user agent and level", body = Object), ProblemResponses)
+    params(("user" = String, Path, description = "The user ID")),
+    responses((status = 200, description = "The sessions in `items`, each with its ID, timestamps, user agent and assurance level", body = Object), ProblemResponses)
 )]
 pub(crate) async fn sessions(
     service: AuthService,
@@ -43,11 +43,11 @@ pub(crate) async fn sessions(
     )?)
 }
 
-/// Signs a user out everywhere.
+/// Revokes all of a user's sessions.
 #[utoipa::path(
     delete, path = "/auth/v1/admin/users/{user}/sessions", tag = "auth", operation_id = "endSessions",
-    params(("user" = String, Path, description = "The user's id")),
-    responses((status = 204, description = "No session is left"), ProblemResponses)
+    params(("user" = String, Path, description = "The user ID")),
+    responses((status = 204, description = "All sessions were revoked"), ProblemResponses)
 )]
 pub(crate) async fn end_sessions(
     service: AuthService,
@@ -74,21 +74,20 @@ pub(crate) async fn end_sessions(
     Err(contended().into())
 }
 
-/// Ends one session of a user.
+/// Revokes one of a user's sessions.
 #[utoipa::path(
     delete, path = "/auth/v1/admin/users/{user}/sessions/{id}", tag = "auth", operation_id = "endSession",
     params(
-        ("user" = String, Path, description = "The user's id"),
-        ("id" = String, Path, description = "The session's id"),
+        ("user" = String, Path, description = "The user ID"),
+        ("id" = String, Path, description = "The session ID"),
     ),
-    responses((status = 204, description = "It is over"), ProblemResponses)
+    responses((status = 204, description = "The session was revoked"), ProblemResponses)
 )]
 pub(crate) async fn end_session(
     service: AuthService,
     Path((id, session)): Path<(String, String)>,
 ) -> Result<Response, AuthFailure> {
-    let unknown =
-        || AuthError::new(404, "session_not_found", "The user has no session with this id");
+    let unknown = || AuthError::new(404, "session_not_found", "Session not found for this user");
     let view = service.fresh().await?;
     service.check_may_manage(&find_account(&view, &id)?.ok_or_else(unknown_user)?)?;
     find_session(&view, &session)?.filter(|found| found.user == id).ok_or_else(unknown)?;
@@ -107,10 +106,10 @@ pub(crate) async fn end_session(
     }
 }
 
-/// Lists a user's second factors.
+/// Lists a user's MFA factors.
 #[utoipa::path(
     get, path = "/auth/v1/admin/users/{user}/factors", tag = "auth", operation_id = "listFactors",
-    params(("user" = String, Path, description = "The user's id")),
+    params(("user" = String, Path, description = "The user ID")),
     responses((status = 200, description = "An array of factors, without their secrets", body = Object), ProblemResponses)
 )]
 pub(crate) async fn factors(
@@ -121,14 +120,14 @@ pub(crate) async fn factors(
     Ok(serialized(StatusCode::OK, &account.factors)?)
 }
 
-/// Removes a second factor of a user, who has lost it.
+/// Removes one of a user's MFA factors, for example after a device is lost.
 #[utoipa::path(
     delete, path = "/auth/v1/admin/users/{user}/factors/{factor}", tag = "auth", operation_id = "removeFactor",
     params(
-        ("user" = String, Path, description = "The user's id"),
-        ("factor" = String, Path, description = "The factor's id"),
+        ("user" = String, Path, description = "The user ID"),
+        ("factor" = String, Path, description = "The factor ID"),
     ),
-    responses((status = 200, description = "Its id", body = Object), ProblemResponses)
+    responses((status = 200, description = "The session ID", body = Object), ProblemResponses)
 )]
 pub(crate) async fn remove_factor(
     service: AuthService,

@@ -16,7 +16,7 @@ const PARTS: [(&str, &str, &str); 7] = [
     (
         "admin/custom-providers",
         "feature_disabled",
-        "Custom providers are disabled: `PATCH /admin/settings/auth` adds a provider",
+        "Custom providers are disabled: add providers with `PATCH /admin/settings/auth`",
     ),
 ];
 
@@ -27,7 +27,7 @@ const BASE: &str = "/auth/v1/";
 pub(super) async fn no_route(uri: Uri) -> AuthFailure {
     match part_at(uri.path()) {
         Some((code, message)) => AuthError::new(404, code, message).into(),
-        None => Problem::new(Code::RouteNotFound, "the path names nothing here").into(),
+        None => Problem::new(Code::RouteNotFound, "no route matches this path").into(),
     }
 }
 

@@ -41,28 +41,33 @@ impl AccountNotice<'_> {
     fn default_template(self) -> MailTemplate {
         match self {
             Self::EmailChanged { .. } => MailTemplate::of_text(
-                "Your address was changed",
-                "Your account at {{ .SiteURL }} now has the address {{ .NewEmail }}.",
-                "If that was not you, tell the people who run it.",
+                "Your email address was changed",
+                "The email address for your account at {{ .SiteURL }} was changed to {{ \
+                 .NewEmail }}.",
+                "If you did not make this change, contact the site's administrator.",
             ),
             Self::PasswordChanged => MailTemplate::of_text(
                 "Your password was changed",
-                "The password of your account at {{ .SiteURL }} is another one now.",
-                "If that was not you, set a new one: ask for a link where you sign in.",
+                "The password for your account at {{ .SiteURL }} was changed.",
+                "If you did not make this change, reset your password from the sign-in page.",
             ),
             Self::FactorsChanged => MailTemplate::of_text(
-                "Your second factor was changed",
-                "A second factor of your account at {{ .SiteURL }} was added or removed.",
-                "If that was not you, set a new password, and tell the people who run it.",
+                "Your multi-factor authentication settings were changed",
+                "An authentication factor was added to or removed from your account at \
+                 {{ .SiteURL }}.",
+                "If you did not make this change, reset your password and contact the \
+                 site's administrator.",
             ),
             Self::PasskeysChanged => MailTemplate::of_text(
                 "Your passkeys were changed",
-                "A passkey of your account at {{ .SiteURL }} was added or removed.",
-                "If that was not you, remove those that you do not know, and set a new password.",
+                "A passkey was added to or removed from your account at {{ .SiteURL }}.",
+                "If you did not make this change, remove any passkeys that you do not \
+                 recognize and reset your password.",
             ),
             Self::SessionStolen => MailTemplate::of_text(
                 "You were signed out on one device",
-                "Someone used an old key of your session at {{ .SiteURL }}, so the session has ended.",
+                "An old sign-in token for your account at {{ .SiteURL }} was reused, so \
+                 that session was signed out as a precaution.",
                 "Sign in again. If this keeps happening, set a new password.",
             ),
         }

@@ -72,18 +72,18 @@ impl OAuthState {
     }
 }
 
-/// Sends a browser to a provider, to sign in there.
+/// Redirects the browser to an OAuth or OIDC provider to sign in.
 #[utoipa::path(
     get, path = "/auth/v1/authorize", tag = "auth", operation_id = "signInElsewhere", security((), ("bearer" = ["user"])),
     params(
-        ("provider" = String, Query, description = "The name of a provider that an operator has set"),
-        ("redirect_to" = Option<String>, Query, description = "Where the sign-in ends"),
-        ("code_challenge" = Option<String>, Query, description = "PKCE: the sign-in then ends with a code"),
+        ("provider" = String, Query, description = "The name of a configured provider"),
+        ("redirect_to" = Option<String>, Query, description = "The URL to redirect to after sign-in"),
+        ("code_challenge" = Option<String>, Query, description = "The PKCE code challenge. If set, the flow returns an authorization code"),
         ("code_challenge_method" = Option<String>, Query, description = "`s256` or `plain`"),
-        ("skip_http_redirect" = Option<bool>, Query, description = "Answer with the address instead"),
-        ("scopes" = Option<String>, Query, description = "Further scopes. Other parameters, such as `prompt`, reach the provider, too"),
+        ("skip_http_redirect" = Option<bool>, Query, description = "Return the provider URL instead of redirecting"),
+        ("scopes" = Option<String>, Query, description = "Additional scopes. Other query parameters, such as `prompt`, are forwarded to the provider"),
     ),
-    responses((status = 302, description = "To the provider"), ProblemResponses)
+    responses((status = 302, description = "Redirect to the provider"), ProblemResponses)
 )]
 pub(crate) async fn authorize(
     service: AuthService,
@@ -92,19 +92,19 @@ pub(crate) async fn authorize(
     service.depart(QueryParams::parse(request.uri().query())?, None).await
 }
 
-/// The same for a user who wants to sign in by that provider, too, from now on.
+/// Starts an OAuth flow that links a provider identity to the current user.
 #[utoipa::path(
     get, path = "/auth/v1/user/identities/authorize", tag = "auth", operation_id = "linkIdentity",
     security(("bearer" = ["user"])),
-    params(("provider" = String, Query, description = "The name of a provider that an operator has set")),
-    responses((status = 200, description = "`url`: where to send the browser", body = Object), ProblemResponses)
+    params(("provider" = String, Query, description = "The name of a configured provider")),
+    responses((status = 200, description = "The provider URL to open, in `url`", body = Object), ProblemResponses)
 )]
 pub(crate) async fn link(service: AuthService, request: Request) -> Result<Response, AuthFailure> {
     let account = service.linking_user(&*service.fresh().await?)?;
     service.depart(QueryParams::parse(request.uri().query())?, Some(account)).await
 }
 
-/// Takes a way to sign in away; one has to stay.
+/// Unlinks an identity from the current user. At least one identity must remain.
 #[utoipa::path(
     delete, path = "/auth/v1/user/identities/{identity}", tag = "auth", operation_id = "unlinkIdentity",
     security(("bearer" = ["user"])),
@@ -150,17 +150,17 @@ pub(crate) async fn unlink(
     Err(contended().into())
 }
 
-/// Where a provider sends the browser back to.
+/// Handles the OAuth callback from a provider.
 #[utoipa::path(
     get, path = "/auth/v1/callback", tag = "auth", operation_id = "comeBack",
     security((), ("bearer" = ["user"])),
     params(
-        ("state" = Option<String>, Query, description = "What the provider was given"),
-        ("code" = Option<String>, Query, description = "What it gives for it"),
+        ("state" = Option<String>, Query, description = "The state that was sent to the provider"),
+        ("code" = Option<String>, Query, description = "The authorization code from the provider"),
     ),
     responses(
-        (status = 200, description = "A page that asks first", content_type = "text/html", body = String),
-        (status = 303, description = "To the app, with a session or a code in the address"),
+        (status = 200, description = "A confirmation page", content_type = "text/html", body = String),
+        (status = 303, description = "Redirect to the app, with a session or an authorization code in the URL"),
         ProblemResponses,
     )
 )]
@@ -171,13 +171,13 @@ pub(crate) async fn callback(
     service.come_back(QueryParams::parse(request.uri().query())?, false).await
 }
 
-/// The same for providers that send a form, and for the page that asks first.
+/// Handles an OAuth callback submitted as a form by a provider or by the confirmation page.
 #[utoipa::path(
     post, path = "/auth/v1/callback", tag = "auth", operation_id = "comeBackWithForm",
     security((), ("bearer" = ["user"])),
     responses(
-        (status = 200, description = "A page that asks first", content_type = "text/html", body = String),
-        (status = 303, description = "To the app, with a session or a code in the address"),
+        (status = 200, description = "A confirmation page", content_type = "text/html", body = String),
+        (status = 303, description = "Redirect to the app, with a session or an authorization code in the URL"),
         ProblemResponses,
     )
 )]
@@ -215,8 +215,8 @@ impl AuthService {
         let name = params.take("provider").unwrap_or_default();
         let provider = EnabledProvider::of(&name, &settings, &hidden)?;
         if settings.public_url.is_empty() {
-            let message =
-                "An operator has to set public_url first: the provider sends browsers back there";
+            let message = "public_url is not set: an operator must set it so that the provider \
+                 can redirect back";
             return Err(AuthError::new(422, "provider_disabled", message).into());
         }
         self.limit_oauth_flows(&settings.limits)?;
@@ -286,8 +286,8 @@ impl AuthService {
         let (name, provider) =
             (account.email.as_ref().unwrap_or(&account.id), &flow.began.provider);
         let text = format!(
-            "You are about to sign in to the account {name} by {provider} from now on. If that \
-             account is not yours, close this page."
+            "You are about to link your {provider} identity to the account {name}. If \
+             that account is not yours, close this page."
         );
         let values = [("Text", &*text), ("State", state), ("Code", code)];
         let page = page(include_str!("link_identity.html"), &values);
@@ -306,7 +306,7 @@ impl AuthService {
             None => None,
         };
         let (Some(state), Some(flow)) = (state, flow) else {
-            let message = "OAuth state is not, or no longer, known";
+            let message = "OAuth state is invalid or has expired";
             return Ok(with_error(&settings.site_url, true, "bad_oauth_state", message));
         };
         let is_pkce = flow.challenge.is_some();
@@ -396,7 +396,8 @@ impl AuthService {
                 }
                 let account = find_account(view, user)?.ok_or_else(contended)?;
                 if epoch.is_some_and(|epoch| epoch != account.session_epoch) {
-                    let message = "The session that began this has ended: sign in again";
+                    let message = "The session that started this flow has expired or was revoked: \
+                        sign in again";
                     return Err(AuthError::new(401, "session_not_found", message).into());
                 }
                 account

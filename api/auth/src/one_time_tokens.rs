@@ -84,10 +84,10 @@ impl PkceChallenge {
         let is_hashed = match method.unwrap_or("plain").to_ascii_lowercase().as_str() {
             "s256" => true,
             "plain" => false,
-            _ => return Err(AuthError::invalid("code_challenge_method is `s256` or `plain`")),
+            _ => return Err(AuthError::invalid("code_challenge_method must be `s256` or `plain`")),
         };
         if !(43..=128).contains(&challenge.len()) {
-            return Err(AuthError::invalid("code_challenge has 43 to 128 characters"));
+            return Err(AuthError::invalid("code_challenge must be 43 to 128 characters long"));
         }
         Ok(Some(Self { challenge, is_hashed }))
     }

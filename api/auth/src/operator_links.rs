@@ -26,7 +26,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
-/// A link that an admin requests.
+/// Parameters for generating an email link.
 #[derive(Default, Deserialize, utoipa::ToSchema)]
 #[serde(default)]
 #[schema(as = Link)]
@@ -37,12 +37,12 @@ pub(crate) struct LinkRequest {
     #[schema(value_type = Option<Object>)]
     data: Option<Map<String, Value>>,
     redirect_to: Option<String>,
-    /// Whether the link goes to the address, so that following it proves to read its mails. True
-    /// unless said otherwise.
+    /// Whether the link will be delivered to the user's email address, so that following it proves
+    /// ownership of the address. Defaults to true.
     proves_email: Option<bool>,
 }
 
-/// Invites somebody by mail.
+/// Invites a user by email.
 #[utoipa::path(
     post, path = "/auth/v1/invite", tag = "auth", operation_id = "inviteUser", request_body = LinkRequest,
     responses((status = 200, description = "The user", body = Object), ProblemResponses)
@@ -59,7 +59,7 @@ pub(crate) async fn invite(
     Ok(serialized(StatusCode::OK, &account)?)
 }
 
-/// Makes a link without mailing it.
+/// Generates an email link without sending it.
 #[utoipa::path(
     post, path = "/auth/v1/admin/generate_link", tag = "auth", operation_id = "makeLink", request_body = LinkRequest,
     responses((status = 200, description = "The user, with `action_link`, `email_otp` and `hashed_token`", body = Object), ProblemResponses)
@@ -73,7 +73,11 @@ pub(crate) async fn generate_link(
     let kind = link.r#type.clone().unwrap_or_default();
     let purpose = match TokenPurpose::named(&kind) {
         [purpose] => *purpose,
-        _ => return Err(AuthError::invalid("type: signup, invite, magiclink or recovery").into()),
+        _ => {
+            return Err(
+                AuthError::invalid("type must be signup, invite, magiclink or recovery").into()
+            );
+        }
     };
     let redirect = params.take("redirect_to").or(link.redirect_to.clone());
     let (mut shown, issued, action_link) =
@@ -99,9 +103,12 @@ impl AuthService {
         let view = self.fresh().await?;
         let settings = AuthSettings::of(&view)?;
         if is_mailed && !settings.can_send_mail(&view)? {
-            return Err(
-                AuthError::new(422, "email_provider_disabled", "No mail server is set").into()
-            );
+            return Err(AuthError::new(
+                422,
+                "email_provider_disabled",
+                "No SMTP server is configured",
+            )
+            .into());
         }
         let now_ms = self.state.now_ms();
         let known = find_by_email(&view, &email)?;

@@ -61,7 +61,7 @@ impl StoredPasskey {
     }
 }
 
-/// The answer of an authenticator to a challenge.
+/// An authenticator's response to a challenge.
 #[derive(Deserialize, utoipa::ToSchema)]
 pub(crate) struct AnsweredChallenge {
     challenge_id: String,
@@ -74,11 +74,11 @@ pub(crate) struct PasskeyChange {
     friendly_name: String,
 }
 
-/// Begins to add a passkey of the user who asks.
+/// Starts passkey registration for the current user.
 #[utoipa::path(
     post, path = "/auth/v1/passkeys/registration/options", tag = "auth", operation_id = "beginPasskey",
     security(("bearer" = ["user"])),
-    responses((status = 200, description = "`options` for `navigator.credentials.create`, and the challenge's id", body = Object), ProblemResponses)
+    responses((status = 200, description = "The `options` for `navigator.credentials.create` and the challenge ID", body = Object), ProblemResponses)
 )]
 pub(crate) async fn begin_registration(service: AuthService) -> Result<Response, AuthFailure> {
     let view = service.fresh().await?;
@@ -90,7 +90,7 @@ pub(crate) async fn begin_registration(service: AuthService) -> Result<Response,
     Ok(serialized(StatusCode::OK, &begun(&challenge, options))?)
 }
 
-/// Adds the passkey that an authenticator has made.
+/// Completes passkey registration.
 #[utoipa::path(
     post, path = "/auth/v1/passkeys/registration/verify", tag = "auth", operation_id = "addPasskey", request_body = AnsweredChallenge,
     security(("bearer" = ["user"])),
@@ -105,11 +105,11 @@ pub(crate) async fn register(
     Ok(serialized(StatusCode::OK, &service.add_passkey(&answer).await?)?)
 }
 
-/// Begins to sign in with a passkey.
+/// Starts a passkey sign-in.
 #[utoipa::path(
     post, path = "/auth/v1/passkeys/authentication/options", tag = "auth", operation_id = "beginPasskeySignIn",
     security((), ("bearer" = ["user"])),
-    responses((status = 200, description = "`options` for `navigator.credentials.get`, and the challenge's id", body = Object), ProblemResponses)
+    responses((status = 200, description = "The `options` for `navigator.credentials.get` and the challenge ID", body = Object), ProblemResponses)
 )]
 pub(crate) async fn begin_sign_in(service: AuthService) -> Result<Response, AuthFailure> {
     let settings = AuthSettings::of(&*service.state.local()?)?;
@@ -118,7 +118,7 @@ pub(crate) async fn begin_sign_in(service: AuthService) -> Result<Response, Auth
     Ok(serialized(StatusCode::OK, &begun(&challenge, options))?)
 }
 
-/// Signs in with a passkey.
+/// Completes a passkey sign-in.
 #[utoipa::path(
     post, path = "/auth/v1/passkeys/authentication/verify", tag = "auth", operation_id = "signInWithPasskey", request_body = AnsweredChallenge,
     security((), ("bearer" = ["user"])),
@@ -134,7 +134,7 @@ pub(crate) async fn sign_in(
     Ok(serialized(StatusCode::OK, &session)?)
 }
 
-/// Lists the passkeys of the user who asks.
+/// Lists the current user's passkeys.
 #[utoipa::path(
     get, path = "/auth/v1/passkeys", tag = "auth", operation_id = "listPasskeys",
     security(("bearer" = ["user"])),
@@ -146,11 +146,11 @@ pub(crate) async fn list(service: AuthService) -> Result<Response, AuthFailure> 
     Ok(serialized(StatusCode::OK, &passkeys_of(&view, &account.id)?)?)
 }
 
-/// Gives a passkey another name.
+/// Renames a passkey.
 #[utoipa::path(
     patch, path = "/auth/v1/passkeys/{passkey}", tag = "auth", operation_id = "renamePasskey", request_body = PasskeyChange,
     security(("bearer" = ["user"])),
-    params(("passkey" = String, Path, description = "The passkey's id")),
+    params(("passkey" = String, Path, description = "The passkey ID")),
     responses((status = 200, description = "The passkey", body = Object), ProblemResponses)
 )]
 pub(crate) async fn rename(
@@ -162,7 +162,7 @@ pub(crate) async fn rename(
     let (change, _): (PasskeyChange, _) = read_body(&state, request).await?;
     let name = change.friendly_name.trim();
     if !(1..=NAME_LETTERS_MAX).contains(&name.chars().count()) {
-        let message = format!("friendly_name: from 1 to {NAME_LETTERS_MAX} letters");
+        let message = format!("friendly_name: expected 1 to {NAME_LETTERS_MAX} characters");
         return Err(AuthError::invalid(message).into());
     }
     for _ in 0..ATTEMPTS {
@@ -182,12 +182,12 @@ pub(crate) async fn rename(
     Err(contended().into())
 }
 
-/// Removes a passkey of the user who asks.
+/// Deletes one of the current user's passkeys.
 #[utoipa::path(
     delete, path = "/auth/v1/passkeys/{passkey}", tag = "auth", operation_id = "removePasskey",
     security(("bearer" = ["user"])),
-    params(("passkey" = String, Path, description = "The passkey's id")),
-    responses((status = 204, description = "It signs nobody in any more"), ProblemResponses)
+    params(("passkey" = String, Path, description = "The passkey ID")),
+    responses((status = 204, description = "The passkey was deleted"), ProblemResponses)
 )]
 pub(crate) async fn remove(
     service: AuthService,
@@ -203,10 +203,10 @@ pub(crate) async fn remove(
     Err(contended().into())
 }
 
-/// Lists the passkeys of a user.
+/// Lists a user's passkeys.
 #[utoipa::path(
     get, path = "/auth/v1/admin/users/{user}/passkeys", tag = "auth", operation_id = "listUserPasskeys",
-    params(("user" = String, Path, description = "The user's id")),
+    params(("user" = String, Path, description = "The user ID")),
     responses((status = 200, description = "An array of passkeys", body = Object), ProblemResponses)
 )]
 pub(crate) async fn list_of_user(
@@ -218,14 +218,14 @@ pub(crate) async fn list_of_user(
     Ok(serialized(StatusCode::OK, &passkeys_of(&view, &account.id)?)?)
 }
 
-/// Removes a passkey of a user, who has lost it.
+/// Deletes one of a user's passkeys, for example after a device is lost.
 #[utoipa::path(
     delete, path = "/auth/v1/admin/users/{user}/passkeys/{passkey}", tag = "auth", operation_id = "removeUserPasskey",
     params(
-        ("user" = String, Path, description = "The user's id"),
-        ("passkey" = String, Path, description = "The passkey's id"),
+        ("user" = String, Path, description = "The user ID"),
+        ("passkey" = String, Path, description = "The passkey ID"),
     ),
-    responses((status = 204, description = "It signs nobody in any more"), ProblemResponses)
+    responses((status = 204, description = "The passkey was deleted"), ProblemResponses)
 )]
 pub(crate) async fn remove_of_user(
     service: AuthService,
@@ -274,16 +274,18 @@ impl AuthService {
     /// The user who asks, with its secrets, if it may have one more passkey.
     fn passkey_owner(&self, view: &StateView) -> Result<(UserAccount, UserSecrets), AuthFailure> {
         // An older node would drop it with the next new password.
-        levels::check(view.feature_level(), proto::FEATURE_LEVEL_7, "A passkey")
+        levels::check(view.feature_level(), proto::FEATURE_LEVEL_7, "Registering a passkey")
             .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
         let account = self.linking_user(view)?;
         if account.is_anonymous {
-            let message = "Anonymous users cannot have passkeys: link an address or identity first";
+            let message =
+                "Anonymous users cannot have passkeys: link an email address or identity first";
             return Err(AuthError::new(403, "no_authorization", message).into());
         }
         let secrets = secrets_of(view, &account.id)?;
         if secrets.passkeys.len() >= PASSKEYS_MAX {
-            let message = format!("A user has up to {PASSKEYS_MAX} passkeys: remove one first");
+            let message =
+                format!("A user can have at most {PASSKEYS_MAX} passkeys: remove one first");
             return Err(AuthError::new(422, "too_many_passkeys", message).into());
         }
         Ok((account, secrets))
@@ -300,7 +302,7 @@ impl AuthService {
             let credential = StoredCredential::made(sent, ceremony.scope(&domain))
                 .ok_or_else(|| ceremony.refused("Credential verification failed"))?;
             if secrets.passkeys.iter().any(|known| known.credential.id == credential.id) {
-                let message = "This passkey is registered already";
+                let message = "This passkey is already registered";
                 return Err(AuthError::new(422, "webauthn_credential_exists", message).into());
             }
             let passkey = StoredPasskey {

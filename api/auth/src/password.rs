@@ -36,12 +36,12 @@ const REFUSED_BYTES_MAX: usize = 100;
 #[serde(default, deny_unknown_fields)]
 #[schema(as = PasswordPolicy)]
 pub(crate) struct PasswordPolicy {
-    /// Characters.
+    /// The minimum length in characters.
     pub(super) min_length: usize,
-    /// Of each of these groups a password needs a character.
+    /// Character sets. A password must contain at least one character from each.
     required_characters: Vec<String>,
-    /// Passwords that are refused because they are common, in any case; `*` stands for the built-in
-    /// list. Without this setting it is that list.
+    /// Common passwords to reject, compared case-insensitively. `*` means the built-in list, which
+    /// is the default.
     #[serde(skip_serializing_if = "Option::is_none")]
     refused: Option<Vec<String>>,
 }
@@ -87,8 +87,8 @@ impl PasswordPolicy {
             let has = |mut range: RangeInclusive<char>| range.all(|one| group.contains(one));
             match (has('a'..='z'), has('A'..='Z'), has('0'..='9')) {
                 (true, true, _) => "a letter".to_owned(),
-                (true, ..) => "a small letter".to_owned(),
-                (_, true, _) => "a capital letter".to_owned(),
+                (true, ..) => "a lowercase letter".to_owned(),
+                (_, true, _) => "an uppercase letter".to_owned(),
                 (.., true) => "a digit".to_owned(),
                 _ => format!("one of {group}"),
             }
@@ -103,7 +103,7 @@ impl PasswordPolicy {
     /// Refuses a password that is too easy to guess. `email` is the user's.
     pub(super) fn check(&self, password: &str, email: Option<&str>) -> Result<(), AuthError> {
         if password.len() > PASSWORD_BYTES_MAX {
-            let message = format!("a password has at most {PASSWORD_BYTES_MAX} bytes");
+            let message = format!("Password cannot be longer than {PASSWORD_BYTES_MAX} bytes");
             return Err(AuthError::new(422, "validation_failed", message));
         }
         let (mut reasons, mut message) = (Vec::new(), Vec::new());
@@ -194,7 +194,7 @@ impl HashWorker {
         let busy = || {
             Problem::new(
                 Code::Overloaded,
-                "this node checks as many passwords as it can: try again soon",
+                "too many password checks are in progress on this node: retry shortly",
             )
         };
         let _waiting = self.waiting.try_acquire().map_err(|_| busy())?;
@@ -249,7 +249,7 @@ pub(super) fn check_imported(hash: &str) -> Result<(), AuthError> {
         return if is_sound {
             Ok(())
         } else {
-            Err(refused("password_hash: this bcrypt hash is damaged or too costly"))
+            Err(refused("password_hash: the bcrypt hash is malformed or its cost is too high"))
         };
     }
     let parsed = PasswordHash::new(hash)
@@ -266,11 +266,12 @@ pub(super) fn check_imported(hash: &str) -> Result<(), AuthError> {
             Ok(())
         }
         Some(Ok(_)) => {
-            Err(refused("password_hash: this Argon2 hash takes too much memory or too many passes"))
+            Err(refused("password_hash: the Argon2 memory or iteration cost is too high"))
         }
-        _ => {
-            Err(refused("password_hash: a bcrypt hash (`$2b$…`) or an Argon2 hash (`$argon2id$…`)"))
-        }
+        _ => Err(refused(
+            "password_hash: expected a bcrypt hash (`$2b$…`) or an Argon2 hash \
+                (`$argon2id$…`)",
+        )),
     }
 }
 

@@ -15,14 +15,14 @@ use super::settings::AuthSettings;
 /// The field that holds the user's id, for references to `_users`.
 const USER_FIELD: &str = "user_id";
 
-/// Where each new user gets a document. It has the user's id, also in the field `user_id`.
+/// Settings for creating a profile document for each new user. The document's ID and its `user_id`
+/// field are the user's ID.
 #[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Profiles {
     /// The collection, which must exist.
     pub(super) collection: String,
-    /// Members of the user's metadata that the document begins with. The user chooses them freely
-    /// at sign-up.
+    /// User metadata fields to copy into the document. Users can set these to any value at sign-up.
     #[serde(default)]
     fields: Vec<String>,
 }

@@ -63,7 +63,7 @@ impl ProjectPart for AuthProject {
         _: (&str, &str),
         _: SystemWrite,
     ) -> Result<SystemWrite, Problem> {
-        Err(Problem::new(Code::InvalidParameter, "settings of sign-in are always there"))
+        Err(Problem::new(Code::InvalidParameter, "auth settings cannot be deleted"))
     }
 }
 
@@ -121,7 +121,7 @@ fn take_secrets(
         Some(Value::String(url)) => {
             found.smtp_url = Some(mail_server(&url, known.smtp_url.as_deref(), secrets)?);
         }
-        Some(_) => return Err(Problem::parameter("/smtp_url", "a text")),
+        Some(_) => return Err(Problem::parameter("/smtp_url", "expected a string")),
     }
     let providers = members.get_mut("providers").and_then(Value::as_object_mut);
     for (name, provider) in providers.into_iter().flatten() {
@@ -131,7 +131,8 @@ fn take_secrets(
             continue;
         };
         let member = format!("/providers/{name}/client_secret");
-        let text = secret.as_str().ok_or_else(|| Problem::parameter(&member, "a text"))?;
+        let text =
+            secret.as_str().ok_or_else(|| Problem::parameter(&member, "expected a string"))?;
         let known = known.client_secrets.get(name).map(String::as_str);
         let value = secrets.named_value(&member, text, &client_secret_name(name), known)?;
         found.client_secrets.insert(name.clone(), value);
@@ -162,7 +163,10 @@ fn mail_server(
     };
     match parsed.set_password(Some(&encoded)) {
         Ok(()) => Ok(parsed.into()),
-        Err(()) => Err(Problem::parameter("/smtp_url", "such as smtps://user:password@host")),
+        Err(()) => Err(Problem::parameter(
+            "/smtp_url",
+            "expected a URL such as smtps://user:password@host",
+        )),
     }
 }
 

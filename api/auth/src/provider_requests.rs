@@ -21,11 +21,7 @@ pub(super) static HTTP: LazyLock<Client> = LazyLock::new(|| {
 
 /// The error of a provider that did not do its part.
 pub(super) fn failed(name: &str, what: impl std::fmt::Display) -> AuthError {
-    AuthError::new(
-        500,
-        "unexpected_failure",
-        format!("The provider {name} did not answer as it should: {what}"),
-    )
+    AuthError::new(500, "unexpected_failure", format!("Request to provider {name} failed: {what}"))
 }
 
 /// What the provider `name` answers, as JSON.
@@ -39,8 +35,9 @@ pub(super) async fn ask<T: DeserializeOwned>(
     while let Some(part) = answer.chunk().await.map_err(wrong)? {
         body.extend_from_slice(&part);
         if body.len() > ANSWER_BYTES_MAX {
-            return Err(failed(name, "its answer is too long"));
+            return Err(failed(name, "the response is too large"));
         }
     }
-    serde_json::from_slice(&body).map_err(|_| failed(name, format!("it said {}", answer.status())))
+    serde_json::from_slice(&body)
+        .map_err(|_| failed(name, format!("the provider returned {}", answer.status())))
 }

@@ -34,19 +34,19 @@ const RESERVED: [&str; 15] = [
     "state",
 ];
 
-/// A provider, as operators set it. Its secret is kept elsewhere.
+/// The configuration of an OAuth or OIDC provider. The client secret is stored separately.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schema(as = Provider)]
 pub(crate) struct OidcProvider {
-    /// The client id that the provider gave this app.
+    /// The client ID issued by the provider.
     pub(super) client_id: String,
-    /// Where its discovery document is, without `/.well-known/openid-configuration`. `github` needs
-    /// none; a company's own GitHub is named here.
+    /// The issuer URL, without `/.well-known/openid-configuration`. For `github`, set it only for
+    /// GitHub Enterprise Server.
     pub(super) issuer: String,
     /// Additional scopes.
     scopes: Vec<String>,
-    /// Other client ids whose id tokens are taken, such as those of apps for phones.
+    /// Additional client IDs whose ID tokens are accepted, such as those of mobile apps.
     other_client_ids: Vec<String>,
 }
 
@@ -224,7 +224,8 @@ impl<'a> EnabledProvider<'a> {
         if self.name == GITHUB {
             return self.github(tokens.access_token.unwrap_or_default()).await;
         }
-        let id_token = tokens.id_token.ok_or_else(|| failed(self.name, "there is no id_token"))?;
+        let id_token =
+            tokens.id_token.ok_or_else(|| failed(self.name, "the response has no id_token"))?;
         let profile = self.read(&id_token, Some(&began.nonce)).await?;
         let grant = ProviderGrant {
             access_token: tokens.access_token,
@@ -317,7 +318,7 @@ impl<'a> EnabledProvider<'a> {
         let subject = user
             .get("id")
             .map(Value::to_string)
-            .ok_or_else(|| failed(self.name, "the user has no id"))?;
+            .ok_or_else(|| failed(self.name, "the response has no user ID"))?;
         let take = |name: &str| user.get(name).cloned().unwrap_or_default();
         let data = serde_json::json!({
             "sub": subject, "provider_id": subject, "email": email, "email_verified": email.is_some(),

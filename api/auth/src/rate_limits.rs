@@ -30,23 +30,22 @@ const MAIL_PAUSE_SECONDS_MAX: u32 = 3_600;
 /// Rotations of the refresh token of one session.
 const ROTATIONS_PER_HOUR_MAX: u32 = 300;
 
-/// How many attempts are let through within an hour. After that many at once, further ones are let
-/// through evenly.
+/// Hourly rate limits. Each allows a burst of the full amount and then refills at a steady rate.
 #[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schema(as = SignInLimits)]
 pub(crate) struct Limits {
-    /// Wrong passwords for one account: from each network that its user has signed in from, and
-    /// from all others together. Of codes, a third.
+    /// Incorrect passwords per account, counted separately for each network that the user has
+    /// signed in from and for all other networks combined. An incorrect code counts as three.
     pub(super) failures_per_account_max: u32,
-    /// Wrong passwords and codes from one client address.
+    /// Incorrect passwords and codes per client IP address.
     pub(super) failures_per_address_max: u32,
-    /// Sign-ups and mails that one client address asks for.
+    /// Sign-ups and email requests per client IP address.
     pub(super) requests_per_address_max: u32,
-    /// Mails that strangers may have sent to one address.
+    /// Emails per recipient that unauthenticated users can request.
     #[serde(skip_serializing_if = "is_default_mails")]
     pub(super) mails_per_recipient_max: u32,
-    /// Seconds between two mails to one address.
+    /// The minimum interval in seconds between emails to the same recipient.
     #[serde(skip_serializing_if = "is_default_pause")]
     pub(super) mail_pause_seconds: u32,
 }
@@ -257,7 +256,7 @@ impl AuthService {
         let costs = self.proof_costs(target, &*self.state.local()?)?;
         // Taken before, so that concurrent attempts count, too.
         self.attempts.take(&costs, self.state.now_ms()).map_err(|wait| {
-            let message = "Request rate limit reached: too many wrong passwords or codes";
+            let message = "Request rate limit reached: too many incorrect passwords or codes";
             AuthError::too_many("over_request_rate_limit", message, wait)
         })?;
         let result = attempt.await;
@@ -339,8 +338,8 @@ impl AuthService {
         let cost =
             [AttemptCost::new("requests of", &self.network(), limits.requests_per_address_max)];
         self.attempts.take(&cost, self.state.now_ms()).map_err(|wait| {
-            let message =
-                "Request rate limit reached: too many sign-ups and mails from this address";
+            let message = "Request rate limit reached: too many sign-ups and email requests from \
+                 this IP address";
             AuthError::too_many(code, message, wait)
         })
     }

@@ -20,11 +20,12 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 /// In a session that is younger no code is needed.
 const YOUNG_MS: u64 = 86_400_000;
 
-/// Mails the user a code, which `PUT /auth/v1/user` takes as `nonce` beside a new password.
+/// Emails the user a reauthentication code. Pass it as `nonce` to `PUT /auth/v1/user` when changing
+/// the password.
 #[utoipa::path(
     get, path = "/auth/v1/reauthenticate", tag = "auth", operation_id = "reauthenticate",
     security(("bearer" = ["user"])),
-    responses((status = 200, description = "`{}`: the mail is on its way", body = Object), ProblemResponses)
+    responses((status = 200, description = "`{}`. The email was queued", body = Object), ProblemResponses)
 )]
 pub(crate) async fn reauthenticate(service: AuthService) -> Result<Response, AuthFailure> {
     let view = service.fresh().await?;
@@ -42,7 +43,9 @@ pub(crate) async fn reauthenticate(service: AuthService) -> Result<Response, Aut
         );
     }
     if !settings.can_send_mail(&view)? {
-        return Err(AuthError::new(422, "email_provider_disabled", "No mail server is set").into());
+        return Err(
+            AuthError::new(422, "email_provider_disabled", "No SMTP server is configured").into()
+        );
     }
     let email = account.email.as_deref().unwrap_or_default();
     service.limit_mails(&view, email, &settings.limits)?;

@@ -88,8 +88,8 @@ impl FromRequestParts<ApiState> for AuthService {
 
     async fn from_request_parts(parts: &mut Parts, state: &ApiState) -> Result<Self, Problem> {
         let shared = parts.extensions.get::<AuthServiceState>().cloned();
-        let AuthServiceState { shown, hasher, attempts, failures } = shared
-            .ok_or_else(|| Problem::internal("a route of `auth` stands outside of its layers"))?;
+        let AuthServiceState { shown, hasher, attempts, failures } =
+            shared.ok_or_else(|| Problem::internal("an auth route is missing its middleware"))?;
         let user_agent =
             parts.headers.get(header::USER_AGENT).and_then(|value| value.to_str().ok());
         Ok(Self {
@@ -123,8 +123,7 @@ impl AuthService {
         let user = user_of(&self.caller, view)?;
         // With a new password or passkey the function's deployer could sign in as this operator.
         if self.caller.is_limited_to_developer() {
-            let message =
-                "A function that a developer deployed may not manage the account of an operator";
+            let message = "A function deployed by a developer cannot manage an operator's account";
             return Err(AuthError::new(403, "not_admin", message).into());
         }
         Ok((read(&user.user)?, user.session_id))
@@ -138,7 +137,7 @@ pub(super) fn user_of(caller: &Caller, view: &StateView) -> Result<SessionUser, 
         _ => Err(AuthError::new(
             401,
             "no_authorization",
-            "This endpoint requires the access token of a user",
+            "This endpoint requires a user access token",
         )
         .into()),
     }
@@ -229,5 +228,5 @@ pub(super) fn random_id() -> String {
 
 /// Error of a write that has conflicted with other writes too often.
 pub(super) fn contended() -> Problem {
-    Problem::new(Code::Overloaded, "others change the same account all the time: try again")
+    Problem::new(Code::Overloaded, "the account is being modified concurrently: retry the request")
 }

@@ -15,11 +15,11 @@ use aerodb_api_http::error::Code;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
-/// Lists where the user who asks is signed in, the newest session first.
+/// Lists the current user's sessions, newest first.
 #[utoipa::path(
     get, path = "/auth/v1/user/sessions", tag = "auth", operation_id = "listOwnSessions",
     security(("bearer" = ["user"])),
-    responses((status = 200, description = "`items`; `is_current` is the one that asks", body = Object), ProblemResponses)
+    responses((status = 200, description = "The sessions in `items`. `is_current` marks the session that made this request", body = Object), ProblemResponses)
 )]
 pub(crate) async fn list(service: AuthService) -> Result<Response, AuthFailure> {
     let view = service.fresh().await?;
@@ -36,11 +36,11 @@ pub(crate) async fn list(service: AuthService) -> Result<Response, AuthFailure> 
     Ok(serialized(StatusCode::OK, &json!({ "items": items }))?)
 }
 
-/// Ends a session of the user who asks.
+/// Revokes one of the current user's sessions.
 #[utoipa::path(
     delete, path = "/auth/v1/user/sessions/{session}", tag = "auth", operation_id = "endOwnSession",
-    security(("bearer" = ["user"])), params(("session" = String, Path, description = "Its id")),
-    responses((status = 204, description = "It has ended"), ProblemResponses)
+    security(("bearer" = ["user"])), params(("session" = String, Path, description = "The session ID")),
+    responses((status = 204, description = "The session was revoked"), ProblemResponses)
 )]
 pub(crate) async fn end(
     service: AuthService,
@@ -49,7 +49,7 @@ pub(crate) async fn end(
     let view = service.fresh().await?;
     let (account, _) = service.signed_in(&view)?;
     // Not `session_not_found`: clients take that for the end of their own session.
-    let unknown = || AuthError::new(404, "not_found", "The user has no session with this id");
+    let unknown = || AuthError::new(404, "not_found", "Session not found for this user");
     find_session(&view, &id)?.filter(|session| session.user == account.id).ok_or_else(unknown)?;
     let write = SystemWrite::new().delete(&SESSIONS, &id)?;
     let write = with_audit_entry(

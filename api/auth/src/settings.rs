@@ -42,53 +42,55 @@ const ID: &str = SIGN_IN_SETTINGS.1;
 const SECRETS_ID: &str = "settings";
 const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// Settings of this service. Members that the document lacks have these defaults.
+/// Auth settings. Omitted fields use their defaults.
 #[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schema(as = AuthSettings)]
 pub(crate) struct AuthSettings {
-    /// The app's own address: links in mails end there, unless a request names one of
+    /// The app's URL. Email links redirect here unless the request specifies a URL that matches
     /// `redirect_urls`.
     pub(super) site_url: String,
-    /// Addresses where a sign-in may end; `*` stands for a part of a name, a port or a step of the
-    /// path, `**` for several of them.
+    /// URLs allowed as redirect targets after sign-in. `*` matches a hostname label, a port or a
+    /// path segment, and `**` matches several.
     pub(super) redirect_urls: Vec<String>,
-    /// Where clients reach this cluster; links in mails begin with it.
+    /// The cluster's public URL, used as the base of email links.
     pub(super) public_url: String,
-    /// Whether strangers may sign up.
+    /// Whether new users can sign up.
     pub(super) signup: bool,
-    /// Whether users may be there without an address.
+    /// Whether anonymous sign-ins are allowed.
     pub(super) anonymous_users: bool,
-    /// Whether an address counts as confirmed without a mail. Without a mail server it always does.
+    /// Whether email addresses are confirmed automatically. They always are if no SMTP server is
+    /// configured.
     pub(super) autoconfirm: bool,
     /// The password policy.
     pub(super) password: PasswordPolicy,
-    /// Whether a new password needs a mailed code, too, where the session is older than a day.
+    /// Whether changing the password requires an emailed code when the session is more than a day
+    /// old.
     pub(super) reauthentication: bool,
-    /// Whether a new address is confirmed at the former one as well. True in clusters whose sign-in
-    /// is set up from this version on.
+    /// Whether an email change must also be confirmed from the current address. Enabled by default,
+    /// except in clusters whose auth settings predate this option.
     #[serde(skip_serializing_if = "is_false")]
     pub(super) secure_email_change: bool,
-    /// Whether admins are operators only with a second factor.
+    /// Whether admins must use multi-factor authentication (MFA) to act as operators.
     #[serde(skip_serializing_if = "is_false")]
     pub(super) operators_need_factor: bool,
-    /// Where each new user gets a document; none without it.
+    /// Creates a profile document for each new user. Disabled if omitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) profiles: Option<Profiles>,
-    /// How much people may try who have not signed in.
+    /// Rate limits for unauthenticated requests.
     pub(super) limits: Limits,
-    /// For how long an access token is good.
+    /// The lifetime of an access token in seconds.
     pub(super) access_token_seconds: u64,
-    /// A session that was not used for so long ends.
+    /// The number of days after which an unused session expires.
     pub(super) session_idle_days: u64,
-    /// Sender of mails, such as `App <no-reply@app.example>`.
+    /// The email sender, such as `App <no-reply@app.example>`.
     pub(super) mail_sender: String,
-    /// Other services that users may sign in with, by name: any OpenID Connect provider, and
-    /// `github`.
+    /// Sign-in providers by name: `github` or any OpenID Connect (OIDC) provider.
     pub(super) providers: BTreeMap<String, OidcProvider>,
-    /// Mails that read otherwise: `signup`, `invite`, `magiclink`, `recovery`, `email_change`,
+    /// Custom email templates: `signup`, `invite`, `magiclink`, `recovery`, `email_change`,
     /// `reauthentication`, `email_changed`, `password_changed`, `factors_changed`,
-    /// `passkeys_changed`, `session_stolen`; and `welcome`, which is sent only if it is here.
+    /// `passkeys_changed`, `session_stolen` and `welcome`. The welcome email is sent only if its
+    /// template is set.
     pub(super) templates: BTreeMap<String, MailTemplate>,
 }
 
@@ -168,7 +170,7 @@ impl AuthSettings {
                 let refused: String = wanted.chars().take(200).collect();
                 tracing::info!(
                     redirect_to = refused,
-                    "redirect_urls does not allow this address: site_url is used"
+                    "redirect URL does not match redirect_urls; using site_url"
                 );
                 self.site_url.clone()
             }
@@ -201,23 +203,28 @@ impl AuthSettings {
     fn check(&self) -> Result<(), AuthError> {
         let is_url = |text: &str| text.starts_with("https://") || text.starts_with("http://");
         let checks = [
-            (is_url(&self.site_url), "site_url: such as https://app.example"),
+            (is_url(&self.site_url), "site_url: expected a URL such as https://app.example"),
             (
                 self.public_url.is_empty() || is_url(&self.public_url),
-                "public_url: such as https://db.example",
+                "public_url: expected a URL such as https://db.example",
             ),
             (
                 (60..=86_400).contains(&self.access_token_seconds),
-                "access_token_seconds: from 60 to 86400",
+                "access_token_seconds: expected 60 to 86400",
             ),
-            ((1..=3_660).contains(&self.session_idle_days), "session_idle_days: from 1 to 3660"),
+            (
+                (1..=3_660).contains(&self.session_idle_days),
+                "session_idle_days: expected 1 to 3660",
+            ),
             (
                 self.password.is_sound(),
-                "password: min_length from 1 to 128; at most 1000 refused ones of 100 bytes",
+                "password: min_length must be 1 to 128, and refused can list at most \
+                 1000 passwords of up to 100 bytes",
             ),
             (
                 self.limits.are_sound(),
-                "limits: each from 1 to 1000000 in an hour, mail_pause_seconds from 0 to 3600",
+                "limits: each hourly limit must be 1 to 1000000, and mail_pause_seconds \
+                 must be 0 to 3600",
             ),
         ];
         let wrong = checks.into_iter().find(|(holds, _)| !holds);
@@ -264,10 +271,10 @@ pub(super) fn stored(view: &StateView) -> Result<(AuthSettings, u64), Problem> {
     Ok((serde_json::from_value(value.into()).map_err(Problem::internal)?, found.revision))
 }
 
-/// The settings of users and sign-in.
+/// Retrieves the auth settings.
 #[utoipa::path(
     get, path = "/admin/settings/auth", tag = "admin", operation_id = "readAuthSettings",
-    responses((status = 200, description = "All settings but secret ones", body = AuthSettings), ProblemResponses)
+    responses((status = 200, description = "The settings, without secrets", body = AuthSettings), ProblemResponses)
 )]
 pub(crate) async fn show(
     State(state): State<ApiState>,
@@ -279,13 +286,13 @@ pub(crate) async fn show(
     shown(&view)
 }
 
-/// Changes settings by a merge patch. `smtp_url` is the mail server, such as
-/// `smtps://user:password@host`, or `keep:` to read mails at `/admin/mails` instead. It is shown as
-/// `mail_server`, without the password, which stays if the same user of the same host comes without
-/// one. The `client_secret` of a provider is not shown.
+/// Updates the auth settings with a JSON merge patch. `smtp_url` sets the SMTP server, such as
+/// `smtps://user:password@host`; use `keep:` to capture emails at `/admin/mails` instead. Responses
+/// return it as `mail_server`, without the password. A URL with the same user and host but no
+/// password keeps the stored password. A provider's `client_secret` is never returned.
 #[utoipa::path(
     patch, path = "/admin/settings/auth", tag = "admin", operation_id = "changeAuthSettings", request_body = AuthSettings,
-    responses((status = 200, description = "All settings but secret ones", body = AuthSettings), ProblemResponses)
+    responses((status = 200, description = "The settings, without secrets", body = AuthSettings), ProblemResponses)
 )]
 pub(crate) async fn change(
     State(state): State<ApiState>,
@@ -297,7 +304,7 @@ pub(crate) async fn change(
     let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let refused = |message: String| Problem::new(Code::InvalidParameter, message);
     let mut patch: Map<String, Value> = serde_json::from_slice(&body.bytes)
-        .map_err(|error| refused(format!("settings are an object: {error}")))?;
+        .map_err(|error| refused(format!("invalid settings: expected a JSON object: {error}")))?;
     let names: Vec<String> = patch.keys().cloned().collect();
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let (settings, revision) = stored(&view)?;
@@ -359,7 +366,7 @@ pub(super) fn check(
     checked.map_err(|error| Problem::new(Code::InvalidParameter, error.message().to_owned()))?;
     match changed.profiles.as_ref().filter(|profiles| !has_collection(&profiles.collection)) {
         Some(profiles) => Err(Problem::collection_not_found(&profiles.collection)
-            .advising("nobody could sign up: create it first")),
+            .advising("create it first, or all sign-ups would fail")),
         None => Ok(()),
     }
 }

@@ -33,21 +33,21 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 /// Attempts to sign in while the account changes.
 const ATTEMPTS: usize = 4;
 
-/// A new user. Without an address it is an anonymous one.
+/// A sign-up request. Omit the email address to create an anonymous user.
 #[derive(Deserialize, utoipa::ToSchema)]
 #[schema(as = SignUp)]
 pub(crate) struct SignUpRequest {
     email: Option<String>,
     phone: Option<String>,
     password: Option<String>,
-    /// The user's own metadata.
+    /// User metadata.
     #[schema(value_type = Option<Object>)]
     data: Option<Map<String, Value>>,
     code_challenge: Option<String>,
     code_challenge_method: Option<String>,
 }
 
-/// Credentials of a sign-in; `grant_type` decides which members are needed.
+/// Sign-in credentials. The required fields depend on `grant_type`.
 #[derive(Deserialize, utoipa::ToSchema)]
 #[schema(as = Grant)]
 pub(crate) struct SignInCredentials {
@@ -60,15 +60,15 @@ pub(crate) struct SignInCredentials {
     provider: Option<String>,
     id_token: Option<String>,
     nonce: Option<String>,
-    /// Of `id_token`: the user who asks signs in by that provider, too, from now on.
+    /// For `id_token`: links the provider identity to the current user.
     link_identity: Option<bool>,
 }
 
-/// Creates a user, and signs it in unless its address is to be confirmed first.
+/// Creates a user and signs them in, unless email confirmation is required.
 #[utoipa::path(
     post, path = "/auth/v1/signup", tag = "auth", operation_id = "signUp", request_body = SignUpRequest,
     security((), ("bearer" = ["user"])),
-    responses((status = 200, description = "A session, or the user where a mail was sent", body = Object), ProblemResponses)
+    responses((status = 200, description = "A session, or the user if a confirmation email was sent", body = Object), ProblemResponses)
 )]
 pub(crate) async fn sign_up(
     State(state): State<ApiState>,
@@ -80,7 +80,7 @@ pub(crate) async fn sign_up(
     Ok(serialized(StatusCode::OK, &service.sign_up(wanted, redirect.as_deref()).await?)?)
 }
 
-/// Begins a session with a password, or goes on with one by its refresh token.
+/// Signs in or refreshes a session, depending on `grant_type`.
 #[utoipa::path(
     post, path = "/auth/v1/token", tag = "auth", operation_id = "signIn", request_body = SignInCredentials,
     security((), ("bearer" = ["user"])),
@@ -112,7 +112,7 @@ pub(crate) async fn token(
             return Err(AuthError::new(422, "web3_provider_disabled", message).into());
         }
         _ => {
-            let message = "grant_type is `password`, `refresh_token`, `pkce` or `id_token`";
+            let message = "grant_type must be `password`, `refresh_token`, `pkce` or `id_token`";
             return Err(AuthError::invalid(message).into());
         }
     };

@@ -40,22 +40,22 @@ const ATTEMPTS: usize = 8;
 /// Sessions that one command ends one by one; what is left of others goes when its time is over.
 const ENDED_MAX: usize = 100;
 
-/// A user's change of its own account.
+/// Changes to the current user's account.
 #[derive(Deserialize, utoipa::ToSchema)]
 pub(crate) struct UserChange {
     email: Option<String>,
     phone: Option<String>,
     password: Option<String>,
-    /// Members of the metadata; null takes one away.
+    /// User metadata fields to set. A null value removes the field.
     #[schema(value_type = Option<Object>)]
     data: Option<Map<String, Value>>,
     code_challenge: Option<String>,
     code_challenge_method: Option<String>,
-    /// The code that `reauthenticate` has mailed.
+    /// The code sent by `reauthenticate`.
     nonce: Option<String>,
 }
 
-/// The user who asks.
+/// Retrieves the current user.
 #[utoipa::path(
     get, path = "/auth/v1/user", tag = "auth", operation_id = "readUser", security(("bearer" = ["user"])),
     responses((status = 200, description = "The user", body = Object), ProblemResponses)
@@ -85,7 +85,7 @@ pub async fn get_at_once(
     format_answer(answering.await.into_response(), version(headers))
 }
 
-/// Changes the user who asks.
+/// Updates the current user.
 #[utoipa::path(
     put, path = "/auth/v1/user", tag = "auth", operation_id = "updateUser", request_body = UserChange,
     security(("bearer" = ["user"])),
@@ -101,7 +101,7 @@ pub(crate) async fn put(
     Ok(serialized(StatusCode::OK, &service.change_self(change, redirect.as_deref()).await?)?)
 }
 
-/// Ends this session, all others of the user, or all of them.
+/// Signs out of the current session, all other sessions or all sessions.
 #[utoipa::path(
     post, path = "/auth/v1/logout", tag = "auth", operation_id = "signOut", security(("bearer" = ["user"])),
     params(("scope" = Option<String>, Query, description = "`global` (default), `local` or `others`")),
@@ -115,7 +115,9 @@ pub(crate) async fn log_out(
         None | Some("global") => LogoutScope::Global,
         Some("local") => LogoutScope::Local,
         Some("others") => LogoutScope::Others,
-        Some(_) => return Err(AuthError::invalid("scope is `global`, `local` or `others`").into()),
+        Some(_) => {
+            return Err(AuthError::invalid("scope must be `global`, `local` or `others`").into());
+        }
     };
     service.sign_out(scope).await?;
     Ok(StatusCode::NO_CONTENT.into_response())

@@ -46,19 +46,19 @@ const ATTEMPTS: usize = 8;
 /// Statuses that say that something is wrong with what is written: no attempt mends that.
 const REFUSALS_OF_CONTENT: [u16; 4] = [400, 409, 413, 422];
 
-/// Users from elsewhere.
+/// A batch of users to import.
 #[derive(Deserialize, utoipa::ToSchema)]
 #[schema(as = UserImport)]
 pub(crate) struct UserImport {
-    /// At most 250.
+    /// The users, at most 250.
     #[serde(default)]
     users: Vec<ImportedUser>,
-    /// Users who have changed here since an earlier import become what they are elsewhere, too.
+    /// Whether to overwrite users who were modified in this cluster since an earlier import.
     #[serde(default)]
     replace: bool,
 }
 
-/// A user from elsewhere. Times are in RFC 3339.
+/// A user to import. Timestamps use RFC 3339.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default)]
 pub(crate) struct ImportedUser {
@@ -66,9 +66,9 @@ pub(crate) struct ImportedUser {
     id: String,
     email: Option<String>,
     email_confirmed_at: Option<String>,
-    /// Kept in `app_metadata`: users do not sign in by it.
+    /// Stored in `app_metadata`. Phone sign-in is not supported.
     phone: Option<String>,
-    /// bcrypt or Argon2.
+    /// A bcrypt or Argon2 hash.
     password_hash: Option<String>,
     role: Option<String>,
     #[schema(value_type = Object)]
@@ -79,18 +79,19 @@ pub(crate) struct ImportedUser {
     created_at: Option<String>,
     banned_until: Option<String>,
     is_anonymous: bool,
-    /// An earlier import has brought the user: one who is missing was deleted here, and stays so.
+    /// Whether an earlier import included this user. If so, a user who has since been deleted is
+    /// not recreated.
     #[serde(skip_serializing)]
     imported_before: bool,
 }
 
-/// A user's account at another service.
+/// A user's identity at an OAuth or OIDC provider.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default)]
 pub(crate) struct ImportedIdentity {
-    /// The service, such as `github`.
+    /// The provider name, such as `github`.
     provider: String,
-    /// The user's id there.
+    /// The user's ID at the provider.
     subject: String,
     #[schema(value_type = Object)]
     data: Map<String, Value>,
@@ -150,7 +151,7 @@ struct ImportedAccount {
     notes: Vec<String>,
 }
 
-/// Imports users from elsewhere, with their ids and passwords. No mail welcomes them.
+/// Imports users with their IDs and password hashes. No welcome emails are sent.
 #[utoipa::path(
     post, path = "/auth/v1/admin/users/import", tag = "auth", operation_id = "importUsers", request_body = UserImport,
     responses(
@@ -167,7 +168,8 @@ pub(crate) async fn import(
     QueryParams::parse(parts.uri.query())?.finish()?;
     let body = body::read_body(&state, &parts.headers, body, IMPORT_BYTES_MAX).await?;
     let text = if body.bytes.trim_ascii().is_empty() { b"{}" } else { &body.bytes[..] };
-    let too_many = || AuthError::invalid(format!("users: at most {USERS_MAX} in one request"));
+    let too_many =
+        || AuthError::invalid(format!("users: expected at most {USERS_MAX} per request"));
     if has_more_items(text, Some("users"), USERS_MAX) {
         return Err(too_many().into());
     }
@@ -302,7 +304,8 @@ impl AuthService {
             }
             // An admin of the cluster is nobody's copy.
             if former.role == ADMIN || !(is_untouched || replace) {
-                let why = "the user has changed here, too, and stays as it is here".to_owned();
+                let why =
+                    "the user was also modified in this cluster and was not overwritten".to_owned();
                 return Ok((write, stays(ImportOutcome::Kept, vec![why])));
             }
         }
@@ -377,7 +380,7 @@ impl ImportedUser {
     fn account(&self, now_ms: u64) -> Result<ImportedAccount, AuthError> {
         let is_id = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         if !(1..=ID_BYTES_MAX).contains(&self.id.len()) || !self.id.bytes().all(is_id) {
-            return Err(AuthError::invalid("id: 1 to 64 letters, digits, `-` and `_`"));
+            return Err(AuthError::invalid("id: expected 1 to 64 letters, digits, `-` and `_`"));
         }
         let mut notes = Vec::new();
         let created_ms = time_ms("created_at", self.created_at.as_deref())?;
@@ -410,13 +413,16 @@ impl ImportedUser {
         }
         match self.role.as_deref().unwrap_or_default() {
             ADMIN => notes.push(
-                "role: `admin` is for those who operate the cluster; this is a user like others"
+                "role: `admin` is reserved for cluster operators; imported as a regular user"
                     .to_owned(),
             ),
             role => match checked_role(role) {
                 Ok(role) => account.role = role,
                 Err(error) => {
-                    notes.push(format!("{}; it is `{AUTHENTICATED}` here", error.message()));
+                    notes.push(format!(
+                        "{}; imported with the role `{AUTHENTICATED}`",
+                        error.message()
+                    ));
                 }
             },
         }
@@ -427,7 +433,7 @@ impl ImportedUser {
             && let Err(error) = check_imported(hash)
         {
             let why = error.message();
-            notes.push(format!("{why}; the user has to set a new password by mail"));
+            notes.push(format!("{why}; the user must reset their password by email"));
             password_hash = None;
         }
         Ok(ImportedAccount { account, password_hash, notes })
@@ -451,7 +457,7 @@ impl ImportedUser {
             let missing: Vec<&str> =
                 given.keys().filter(|name| !into.contains_key(*name)).map(String::as_str).collect();
             if !missing.is_empty() {
-                notes.push(format!("{kind}: no room for {}", missing.join(", ")));
+                notes.push(format!("{kind}: size limit exceeded, omitted {}", missing.join(", ")));
             }
         }
     }
@@ -467,19 +473,25 @@ fn taken(
     let mut names = vec![format!("id {}", account.id)];
     if let Some(email) = &account.email {
         if let Some(other) = is_other(find_by_email(view, email)?) {
-            return Ok(Some(format!("the user {} has the address {email} here", other.id)));
+            return Ok(Some(format!(
+                "existing user {} already has the email address {email}",
+                other.id
+            )));
         }
-        names.push(format!("address {email}"));
+        names.push(format!("email address {email}"));
     }
     for identity in &account.identities {
         let (provider, subject) = (&identity.provider, &identity.id);
         if let Some(other) = is_other(find_by_identity(view, provider, subject)?) {
-            return Ok(Some(format!("the user {} signs in by this {provider} account", other.id)));
+            return Ok(Some(format!(
+                "this {provider} account is already linked to user {}",
+                other.id
+            )));
         }
         names.push(format!("{provider} account {subject}"));
     }
     if let Some(name) = names.iter().find(|name| claimed.contains(*name)) {
-        return Ok(Some(format!("another user of the import has the {name}")));
+        return Ok(Some(format!("another user in this import has the {name}")));
     }
     claimed.extend(names);
     Ok(None)
@@ -508,9 +520,11 @@ fn digest(value: &impl Serialize) -> Result<String, Problem> {
 
 fn time_ms(name: &str, text: Option<&str>) -> Result<Option<u64>, AuthError> {
     let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(None) };
-    let time: jiff::Timestamp = text
-        .parse()
-        .map_err(|_| AuthError::invalid(format!("{name}: a time such as 2026-01-02T03:04:05Z")))?;
+    let time: jiff::Timestamp = text.parse().map_err(|_| {
+        AuthError::invalid(format!(
+            "{name}: expected an RFC 3339 timestamp such as 2026-01-02T03:04:05Z"
+        ))
+    })?;
     // What was before 1970 was at its beginning.
     Ok(Some(u64::try_from(time.as_millisecond()).unwrap_or_default()))
 }

@@ -46,21 +46,21 @@ const FORM: &str = "application/x-www-form-urlencoded";
 const HALF_AGREED: &str =
     "Confirmation link accepted. Please proceed to confirm link sent to the other email";
 
-/// A token or code from a mail.
+/// A token or one-time code from an email.
 #[derive(Default, Deserialize, utoipa::ToSchema)]
 #[serde(default)]
 #[schema(as = Proved)]
 pub(crate) struct VerifyRequest {
     r#type: String,
     email: Option<String>,
-    /// The code of six digits, with the address.
+    /// The six-digit code. Requires `email`.
     token: Option<String>,
-    /// The token of the link, without it.
+    /// The token from the link. Does not require `email`.
     token_hash: Option<String>,
 }
 
-/// Begins a session with what was in a mail. The button of a link's page sends a form instead, and
-/// is answered as the link was.
+/// Verifies an emailed token or code and creates a session. A form submitted from the link's
+/// confirmation page receives a redirect instead.
 #[utoipa::path(
     post, path = "/auth/v1/verify", tag = "auth", operation_id = "verifyCode", request_body = VerifyRequest,
     security((), ("bearer" = ["user"])),
@@ -82,7 +82,7 @@ pub(crate) async fn verify(
     let purposes = TokenPurpose::named(&proved.r#type);
     if purposes.is_empty() {
         return Err(AuthError::invalid(
-            "type: signup, invite, magiclink, recovery, email_change or email",
+            "type must be signup, invite, magiclink, recovery, email_change or email",
         )
         .into());
     }
@@ -91,7 +91,7 @@ pub(crate) async fn verify(
         (None, Some(email), Some(code)) => {
             service.verified(purposes, ProofSubject::Email(email, code)).await?
         }
-        _ => return Err(AuthError::invalid("give email and token, or token_hash").into()),
+        _ => return Err(AuthError::invalid("Specify either email and token, or token_hash").into()),
     };
     Ok(match service.settle(verified)? {
         SettledProof::Half(write) => {
@@ -104,18 +104,18 @@ pub(crate) async fn verify(
     })
 }
 
-/// Where the link of a mail leads: a page whose button signs in and goes on to the app. Links that
-/// `generate_link` has made go on at once.
+/// Serves the confirmation page for an email link. Its button signs the user in and redirects to
+/// the app. Links from `generate_link` redirect immediately.
 #[utoipa::path(
     get, path = "/auth/v1/verify", tag = "auth", operation_id = "followLink", security((), ("bearer" = ["user"])),
     params(
         ("token" = String, Query, description = "The link's token"),
-        ("type" = String, Query, description = "What it is for"),
-        ("redirect_to" = Option<String>, Query, description = "Where it goes on"),
+        ("type" = String, Query, description = "The verification type"),
+        ("redirect_to" = Option<String>, Query, description = "The URL to redirect to"),
     ),
     responses(
-        (status = 200, description = "A page with a button", content_type = "text/html", body = String),
-        (status = 303, description = "To the app, with a session, a code or an error in the address"),
+        (status = 200, description = "A confirmation page", content_type = "text/html", body = String),
+        (status = 303, description = "Redirect to the app, with a session, an authorization code or an error in the URL"),
         ProblemResponses,
     )
 )]
@@ -183,21 +183,24 @@ impl LinkParams {
     fn words(&self) -> (&'static str, &'static str) {
         match self.kind.as_str() {
             "signup" => (
-                "Confirm your address",
-                "You are about to confirm that you signed up with this address. If you did not, close this page.",
+                "Confirm your email address",
+                "You are about to confirm that you signed up with this email address. \
+                 If you did not, close this page.",
             ),
             "invite" => ("Accept the invitation", "You are about to accept an invitation."),
             "recovery" => (
                 "Set a new password",
-                "You are about to sign in to set a new password. If you did not ask for that, close this page.",
+                "You are about to sign in to set a new password. If you did not request \
+                 this, close this page.",
             ),
             "email_change" => (
-                "Confirm the new address",
-                "You are about to change the address of your account. If you did not ask for that, close this page.",
+                "Confirm your new email address",
+                "You are about to change your account's email address. If you did not \
+                 request this, close this page.",
             ),
             _ => (
                 "Sign in",
-                "You are about to sign in. If you did not ask for that, close this page.",
+                "You are about to sign in. If you did not request this, close this page.",
             ),
         }
     }

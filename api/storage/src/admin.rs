@@ -26,21 +26,21 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 /// Users that are listed: those that use most storage.
 const USERS_SHOWN_MAX: usize = 100;
 
-/// Storage used by files.
+/// File storage usage.
 #[derive(Serialize, ToSchema)]
 pub(super) struct StorageUse {
     buckets: Vec<BucketUse>,
-    /// Those who use most, 100 of them at most.
+    /// The users with the highest usage, at most 100.
     users: Vec<UserUse>,
     objects: u64,
     bytes: u64,
-    /// Bytes that a user may store who has no quota of their own.
+    /// The default quota in bytes for users without an individual quota.
     user_quota_bytes: Option<u64>,
     nodes: Vec<NodeFiles>,
     revision: u64,
 }
 
-/// A bucket.
+/// A bucket's storage usage.
 #[derive(Serialize, ToSchema)]
 pub(super) struct BucketUse {
     id: String,
@@ -49,11 +49,11 @@ pub(super) struct BucketUse {
     bytes: u64,
     quota_bytes: Option<u64>,
     file_size_limit: Option<u64>,
-    /// The object store that has its files; null: the nodes have them.
+    /// The object store that holds the bucket's files, or null if they are stored on the nodes.
     store: Option<String>,
 }
 
-/// A user.
+/// A user's storage usage.
 #[derive(Serialize, ToSchema)]
 pub(super) struct UserUse {
     id: String,
@@ -62,17 +62,17 @@ pub(super) struct UserUse {
     quota_bytes: Option<u64>,
 }
 
-/// The files of a node.
+/// The status of the files on a node.
 #[derive(Serialize, ToSchema)]
 pub(super) struct NodeFiles {
     id: u64,
-    /// It has not looked yet whether it has all files, or fetches some.
+    /// Whether the node is fetching files or has not yet checked for missing ones.
     fetches_files: bool,
-    /// Parts of files that it could not get from any node.
+    /// The number of chunks that the node could not fetch from any other node.
     chunks_missing: u64,
 }
 
-/// Shows what buckets and users store.
+/// Returns storage usage by bucket and user.
 #[utoipa::path(
     get, path = "/admin/storage", tag = "admin", operation_id = "readStorageUse",
     responses((status = 200, body = StorageUse), ProblemResponses)
@@ -136,21 +136,21 @@ pub(super) async fn show(
     serialized(StatusCode::OK, &shown)
 }
 
-/// A quota.
+/// A user storage quota.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = StorageQuota)]
 pub(super) struct StorageQuota {
-    /// The user's id; without it, the quota is for all users who have none of their own.
+    /// The user ID. If omitted, sets the default quota for users without an individual quota.
     user: Option<String>,
-    /// Bytes; null: no quota.
+    /// The quota in bytes, or null for no quota.
     quota_bytes: Option<u64>,
 }
 
-/// Sets how much users may store. Quotas of buckets are among the bucket's settings.
+/// Sets a user storage quota. Bucket quotas are part of the bucket's settings.
 #[utoipa::path(
     patch, path = "/admin/storage", tag = "admin", operation_id = "setUserQuota", request_body = StorageQuota,
-    responses((status = 204, description = "It is in force"), ProblemResponses)
+    responses((status = 204, description = "The quota was updated"), ProblemResponses)
 )]
 pub(super) async fn set_quota(
     State(state): State<ApiState>,

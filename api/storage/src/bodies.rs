@@ -36,7 +36,7 @@ pub(super) async fn read_json<T: DeserializeOwned>(
     let body = body::read_body(state, &parts.headers, body, JSON_BYTES_MAX).await?;
     let text = if body.bytes.trim_ascii().is_empty() { b"{}" } else { &body.bytes[..] };
     serde_json::from_slice(text)
-        .map_err(|error| StorageFailure::invalid(format!("The body cannot be read: {error}")))
+        .map_err(|error| StorageFailure::invalid(format!("Could not read the body: {error}")))
 }
 
 /// Reads a whole number. Supabase's Python client sends some of them as text.
@@ -52,7 +52,7 @@ pub(super) fn number<'de, D: Deserializer<'de>>(from: D) -> std::result::Result<
         Ok(NumberOrText::Text(text)) => text.parse().ok(),
         Err(_) => None,
     };
-    number.ok_or_else(|| de::Error::custom("a whole number is expected"))
+    number.ok_or_else(|| de::Error::custom("expected an integer"))
 }
 
 /// Stores the file that `request` brings. It is taken to its end also if the client has gone: then
@@ -68,7 +68,7 @@ pub(super) async fn store(
     // A `?` in a name that was not encoded.
     let mut params = QueryParams::parse(parts.uri.query())?;
     params.take("token");
-    params.finish_with(|_, _| "write `%3F` where a name has a question mark".to_owned())?;
+    params.finish_with(|_, _| "encode a question mark in an object name as `%3F`".to_owned())?;
     let storing = async move {
         let boundary = form_boundary(content_type(&parts.headers).unwrap_or_default())?;
         let body = body.into_data_stream();
@@ -95,7 +95,7 @@ fn form_boundary(content_type: &str) -> StorageResult<Option<String>> {
     match boundary {
         Some(boundary) => Ok(Some(boundary.to_owned())),
         None => Err(StorageFailure::invalid(
-            "The Content-Type of the form has no boundary: let the client set this header by itself",
+            "The multipart Content-Type has no boundary: let the HTTP client set this header",
         )),
     }
 }
@@ -159,7 +159,8 @@ async fn form(
             continue;
         }
         if begun.is_some() {
-            return give_up(begun, StorageFailure::invalid("A form brings one file")).await;
+            return give_up(begun, StorageFailure::invalid("The form must contain only one file"))
+                .await;
         }
         properties.content_type = field.content_type().map(ToString::to_string);
         let upload = files.begin_whole(bucket, name, properties.clone()).await?;
@@ -169,7 +170,7 @@ async fn form(
         }
     }
     let Some((mut upload, chunks)) = begun else {
-        return Err(StorageFailure::invalid("The form has no file"));
+        return Err(StorageFailure::invalid("The form does not contain a file"));
     };
     // Fields after the file count, too.
     *upload.properties_mut() = properties;
@@ -202,7 +203,7 @@ async fn end(upload: Upload, stored: StorageResult<ChunkList>) -> StorageResult<
         Err(failure) => failure,
     };
     if let Err(failure) = left.abort().await {
-        tracing::debug!(code = failure.code(), "an upload is left to its time");
+        tracing::debug!(code = failure.code(), "failed to abort an upload; it will expire");
     }
     Err(failure)
 }
@@ -229,7 +230,7 @@ async fn read_field(field: Field<'static>, properties: &mut ObjectProperties) ->
 }
 
 fn broken(error: &multer::Error) -> StorageFailure {
-    StorageFailure::invalid(format!("The form cannot be read: {error}"))
+    StorageFailure::invalid(format!("Could not read the form: {error}"))
 }
 
 /// The metadata that a user gives an object by `x-metadata`.
@@ -241,12 +242,15 @@ pub(super) fn metadata(headers: &HeaderMap) -> StorageResult<Option<Value>> {
 fn decoded(text: &str) -> StorageResult<Value> {
     let bytes = STANDARD.decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text));
     let text = bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    parsed(&text.ok_or_else(|| StorageFailure::invalid("x-metadata: a JSON object as base64"))?)
+    parsed(&text.ok_or_else(|| {
+        StorageFailure::invalid("x-metadata: expected a base64-encoded JSON object")
+    })?)
 }
 
 fn parsed(text: &str) -> StorageResult<Value> {
-    serde_json::from_str(text)
-        .map_err(|error| StorageFailure::invalid(format!("metadata: a JSON object: {error}")))
+    serde_json::from_str(text).map_err(|error| {
+        StorageFailure::invalid(format!("metadata: expected a JSON object: {error}"))
+    })
 }
 
 fn content_type(headers: &HeaderMap) -> Option<&str> {

@@ -120,33 +120,34 @@ impl Bucket {
     }
 }
 
-/// Settings of a bucket in a request.
+/// Parameters for creating or updating a bucket.
 #[derive(Clone, Debug, Default, Deserialize, utoipa::ToSchema)]
 #[schema(as = BucketSettings)]
 pub(crate) struct BucketSettings {
-    /// The bucket's name, when it is made.
+    /// The bucket name. Used only when creating a bucket.
     #[serde(default)]
     pub(super) id: Option<String>,
-    /// The same.
+    /// An alias of `id`.
     #[serde(default)]
     pub(super) name: Option<String>,
-    /// Whether everybody may read its objects.
+    /// Whether anyone can read the bucket's objects.
     #[serde(default)]
     public: Option<bool>,
-    /// Bytes of one object: a number, or a text such as `20MB`; null: no limit.
+    /// The maximum object size, as a number of bytes or a string such as `20MB`. Null means no
+    /// limit.
     #[serde(default, deserialize_with = "given")]
     #[schema(value_type = Option<Object>)]
     file_size_limit: Option<Value>,
-    /// Such as `["image/*"]`; null: all.
+    /// Allowed MIME types, such as `["image/*"]`. Null allows all types.
     #[serde(default, deserialize_with = "given")]
     #[schema(value_type = Option<Vec<String>>)]
     allowed_mime_types: Option<Value>,
-    /// Bytes of all its objects; null: no quota.
+    /// The maximum total size of the bucket's objects in bytes. Null means no quota.
     #[serde(default, deserialize_with = "given")]
     #[schema(value_type = Option<Object>)]
     quota_bytes: Option<Value>,
-    /// The object store that keeps its files, by its name in `/admin/storage/stores`; null: the
-    /// nodes keep them. It is chosen when the bucket is made.
+    /// The name of the object store in `/admin/storage/stores` that holds the files. Null stores
+    /// them on the nodes. Cannot be changed after the bucket is created.
     #[serde(default)]
     store: Option<String>,
 }
@@ -167,7 +168,8 @@ impl BucketSettings {
     /// `bucket` with these settings.
     pub(super) fn apply(&self, mut bucket: Bucket) -> StorageResult<Bucket> {
         if self.store.is_some() && self.store.as_deref() != bucket.store_name() {
-            let message = "store: stays as it is; make another bucket, and move the objects there";
+            let message =
+                "store: cannot be changed; create another bucket and move the objects to it";
             return Err(StorageFailure::invalid(message));
         }
         if let Some(public) = self.public {
@@ -200,7 +202,7 @@ fn mime_types(value: &Value) -> StorageResult<Option<Vec<String>>> {
     match types.filter(|types| types.len() <= TYPES_MAX && types.iter().all(is_type)) {
         Some(types) => Ok(Some(types)),
         None => Err(StorageFailure::invalid(
-            "allowed_mime_types: at most 100 types such as `image/png` or `image/*`",
+            "allowed_mime_types: expected at most 100 types such as `image/png` or `image/*`",
         )),
     }
 }
@@ -237,7 +239,9 @@ fn bytes(name: &str, value: &Value) -> StorageResult<Option<u64>> {
         _ => None,
     };
     let found = found.ok_or_else(|| {
-        StorageFailure::invalid(format!("{name}: a number of bytes, or a text such as `20MB`"))
+        StorageFailure::invalid(format!(
+            "{name}: expected a number of bytes or a string such as `20MB`"
+        ))
     })?;
     Ok((found > 0).then_some(found))
 }
@@ -250,13 +254,13 @@ pub(super) fn check_name(name: &str) -> StorageResult<()> {
         || name.trim() != name
         || !name.chars().all(fits)
     {
-        let message =
-            "Bucket name invalid: 1 to 100 bytes of letters, digits and `_-!.*'() &$@=;:+,?`";
+        let message = "Bucket name invalid: expected 1 to 100 bytes of letters, digits and \
+             `_-!.*'() &$@=;:+,?`";
         return Err(StorageFailure::invalid_bucket(message));
     }
     if RESERVED.contains(&name) || name.starts_with('_') || name == "." || name == ".." {
         return Err(StorageFailure::invalid_bucket(format!(
-            "Bucket name invalid: {name:?} has another meaning in paths"
+            "Bucket name invalid: {name:?} is reserved in URL paths"
         )));
     }
     Ok(())

@@ -20,7 +20,7 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 /// Objects that are deleted before the next are looked for.
 const EMPTIED_TOGETHER: usize = 1_000;
 
-/// Makes a bucket.
+/// Creates a bucket.
 #[utoipa::path(
     post, path = "/storage/v1/bucket", tag = "storage", operation_id = "createBucket",
     security((), ("bearer" = ["user", "scoped"])), request_body = BucketSettings,
@@ -33,9 +33,10 @@ pub(super) async fn create(
 ) -> StorageResult<Response> {
     let settings: BucketSettings = read_json(&state, request).await?;
     let id = settings.id.clone().or_else(|| settings.name.clone());
-    let id = id.ok_or_else(|| StorageFailure::invalid_bucket("A bucket needs a name: `id`"))?;
+    let id =
+        id.ok_or_else(|| StorageFailure::invalid_bucket("A bucket name is required: set `id`"))?;
     if settings.name.as_ref().is_some_and(|name| *name != id) {
-        return Err(StorageFailure::invalid_bucket("`name` and `id` of a bucket are the same"));
+        return Err(StorageFailure::invalid_bucket("A bucket's `name` and `id` must be the same"));
     }
     let new = settings.create(id)?;
     let made = FileAccess::new(&state, &caller).create_bucket(new).await?;
@@ -48,7 +49,7 @@ pub(super) async fn create(
     security((), ("bearer" = ["user", "scoped"])),
     params(
         ("limit" = Option<u64>, Query), ("offset" = Option<u64>, Query),
-        ("search" = Option<String>, Query, description = "What the name has in it"),
+        ("search" = Option<String>, Query, description = "Filter by a substring of the name"),
         ("sortColumn" = Option<String>, Query, description = "`id`, `name`, `created_at` or `updated_at`"),
         ("sortOrder" = Option<String>, Query, description = "`asc` or `desc`"),
     ),
@@ -86,7 +87,7 @@ pub(super) async fn list(
     Ok(serialized(StatusCode::OK, &shown)?)
 }
 
-/// Shows a bucket.
+/// Retrieves a bucket.
 #[utoipa::path(
     get, path = "/storage/v1/bucket/{bucket}", tag = "storage", operation_id = "readBucket",
     security((), ("bearer" = ["user", "scoped"])), params(("bucket" = String, Path)),
@@ -103,7 +104,7 @@ pub(super) async fn get(
     )?)
 }
 
-/// Changes the settings of a bucket. Absent members stay unchanged.
+/// Updates a bucket's settings. Omitted fields are unchanged.
 #[utoipa::path(
     put, path = "/storage/v1/bucket/{bucket}", tag = "storage", operation_id = "changeBucket",
     security((), ("bearer" = ["user", "scoped"])), params(("bucket" = String, Path)), request_body = BucketSettings,
@@ -135,7 +136,7 @@ pub(super) async fn delete(
     Ok(serialized(StatusCode::OK, &json!({ "message": "Successfully deleted" }))?)
 }
 
-/// Deletes all objects of a bucket.
+/// Deletes all objects in a bucket.
 #[utoipa::path(
     post, path = "/storage/v1/bucket/{bucket}/empty", tag = "storage", operation_id = "emptyBucket",
     security((), ("bearer" = ["user", "scoped"])), params(("bucket" = String, Path)),

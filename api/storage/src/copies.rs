@@ -185,7 +185,7 @@ impl FileAccess {
     /// Gives up an upload. If that fails too, it ends when its time is over.
     async fn abandon(&self, upload: UploadId) {
         if let Err(problem) = self.state.content().abandon(upload).await {
-            tracing::debug!(%upload, code = problem.code().name(), "an upload was not given up");
+            tracing::debug!(%upload, code = problem.code().name(), "failed to abort an upload");
         }
     }
 }

@@ -95,7 +95,7 @@ async fn look(state: &ApiState) -> bool {
             // The next look may do. The other collections do not wait for it.
             Err(problem) => {
                 let (code, collection) = (problem.code().name(), &collection.name);
-                tracing::debug!(code, collection, "files of documents could not be looked after");
+                tracing::debug!(code, collection, "failed to clean up document files");
             }
         }
     }

@@ -57,7 +57,7 @@ impl StorageFailure {
             404,
             "NoSuchUpload",
             "not_found",
-            "The upload has ended, or its time is over: begin again",
+            "The upload is already finished or has expired: start a new upload",
         )
     }
 
@@ -67,13 +67,14 @@ impl StorageFailure {
 
     /// The object is not as `If-Match` or `If-None-Match` have it.
     pub(crate) fn precondition_failed() -> Self {
-        let message = "The object is not as the request's conditions have it: read it again";
+        let message =
+            "The object does not match the request's preconditions: read it again and retry";
         Self::new(412, "PreconditionFailed", "precondition_failed", message)
     }
 
     /// The source of a copy or move was changed before the object was written.
     pub(crate) fn source_changed() -> Self {
-        let message = "The source has changed meanwhile: try again";
+        let message = "The source object changed during the operation: retry the request";
         Self::new(409, "ConditionalRequestConflict", "Conflict", message)
     }
 
@@ -97,8 +98,7 @@ impl StorageFailure {
     }
 
     pub(crate) fn over_quota(whose: &str, quota: u64) -> Self {
-        let message =
-            format!("The {whose} has a quota of {quota} bytes, which the object would exceed");
+        let message = format!("The object would exceed the {whose} quota of {quota} bytes");
         Self::new(413, "QuotaExceeded", "Payload too large", message)
     }
 
@@ -132,13 +132,13 @@ impl StorageFailure {
 
     /// The content is not what was announced.
     pub(crate) fn wrong_size(announced: u64, found: u64) -> Self {
-        let message = format!("The upload has {found} bytes, and {announced} were announced");
+        let message = format!("The upload contains {found} bytes, but {announced} were declared");
         Self::new(400, "IncompleteBody", "invalid_request", message)
     }
 
     pub(crate) fn denied() -> Self {
-        let message =
-            "new row violates row-level security policy: no policy of `_objects` allows this";
+        let message = "new row violates row-level security policy: no policy on `_objects` allows \
+             this operation";
         Self::new(403, "AccessDenied", "Unauthorized", message)
     }
 
@@ -147,20 +147,23 @@ impl StorageFailure {
     }
 
     pub(crate) fn revoked_url() -> Self {
-        Self::bad_signature("The URL was revoked: ask for a new one")
+        Self::bad_signature("The signed URL was revoked: request a new one")
     }
 
     /// An object of `size` bytes has none of a range.
     pub(crate) fn unsatisfiable(size: u64) -> Self {
-        let (code, message) = ("InvalidRange", format!("The object has {size} bytes"));
+        let (code, message) = (
+            "InvalidRange",
+            format!("The requested range is outside the object, which has {size} bytes"),
+        );
         let size = Some(size);
         Self::Refused(StorageError { status: 416, code, error: code, message, size })
     }
 
     /// Another request has written to the upload meanwhile.
     pub(crate) fn raced() -> Self {
-        let message =
-            "Another request has written to this upload: ask for its offset and go on from there";
+        let message = "Another request has written to this upload: get the current offset and \
+             resume from it";
         Self::new(409, "ResourceLocked", "Duplicate", message)
     }
 

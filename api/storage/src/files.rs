@@ -389,7 +389,8 @@ impl FileAccess {
             let store: Option<RemoteStore> = find_document(&view, &OBJECT_STORES, &name)?;
             let store = store.ok_or_else(|| {
                 StorageFailure::invalid(format!(
-                    "store: there is no object store {name:?}: add it to /admin/storage/stores first"
+                    "store: object store {name:?} not found: add it to \
+                     /admin/storage/stores first"
                 ))
             })?;
             new.store = Some(store.key());
@@ -520,19 +521,21 @@ pub(super) fn is_race(problem: &Problem) -> bool {
 }
 
 pub(super) fn contended() -> Problem {
-    Problem::new(Code::Overloaded, "others change the same files all the time: try again")
+    Problem::new(Code::Overloaded, "the files are being modified concurrently: retry the request")
 }
 
 /// The document `id` as a write has left it. Empty if the outcome had to be asked for again, and
 /// the document has changed since.
 fn written(outcome: Outcome, id: &str) -> StorageResult<Bytes> {
     let Some(outcome::Result::Transacted(done)) = outcome.result else {
-        return Err(Problem::internal("a write of files has another outcome").into());
+        return Err(Problem::internal("a file write returned an unexpected outcome").into());
     };
     let documents = done.operations.into_iter().filter_map(|operation| operation.document);
     let document = documents.into_iter().rfind(|document| document.id == id);
     Ok(document
-        .ok_or_else(|| Problem::internal("a write of files does not name its document"))?
+        .ok_or_else(|| {
+            Problem::internal("the outcome of a file write does not include its document")
+        })?
         .body)
 }
 

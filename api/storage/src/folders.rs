@@ -31,16 +31,17 @@ const MOVED_TOGETHER_MAX: usize = 250;
 /// Documents of objects that one write carries, bytes. Long files and metadata make them large.
 const MOVED_BYTES_MAX: usize = 2 << 20;
 
-/// From which folder of a bucket to which.
+/// Parameters for moving a folder within a bucket.
 #[derive(Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = FolderRoute)]
 pub(super) struct FolderMoveRequest {
     bucket_id: String,
     source_folder: String,
-    /// Objects that are there stay as they are. The bucket itself if it is empty.
+    /// The destination folder, or an empty string for the bucket root. Existing objects are not
+    /// overwritten.
     destination_folder: String,
-    /// `nextCursor` of the answer before.
+    /// The `nextCursor` from the previous response.
     #[serde(default)]
     cursor: Option<String>,
 }
@@ -53,8 +54,8 @@ struct FolderMoveResults {
     refused: Vec<(String, StorageFailure)>,
 }
 
-/// Moves a folder, with up to 1,000 objects in a request. While `hasNext` is true, the same request
-/// with `cursor` goes on.
+/// Moves a folder, up to 1,000 objects per request. While `hasNext` is true, repeat the request
+/// with `cursor`.
 #[utoipa::path(
     post, path = "/storage/v1/folder/move", tag = "storage", operation_id = "moveFolder",
     security((), ("bearer" = ["user", "scoped"])), request_body = FolderMoveRequest,
@@ -70,7 +71,7 @@ pub(super) async fn move_folder(
     let (from, to) =
         (folder_prefix(&asked.source_folder), folder_prefix(&asked.destination_folder));
     if from.is_empty() {
-        return Err(StorageFailure::invalid("sourceFolder: the name of a folder"));
+        return Err(StorageFailure::invalid("sourceFolder: expected a folder name"));
     }
     if to.starts_with(&from) {
         return Err(StorageFailure::invalid(
@@ -120,7 +121,7 @@ fn moved_name(name: &str, from: &str, to: &str) -> StorageResult<String> {
     check_name(&moved)?;
     // Otherwise the next request would move it again.
     if moved.starts_with(from) {
-        return Err(StorageFailure::invalid("It would stay in the folder that is moved"));
+        return Err(StorageFailure::invalid("The destination is inside the folder being moved"));
     }
     Ok(moved)
 }

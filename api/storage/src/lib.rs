@@ -1,8 +1,8 @@
-//! `/storage/v1`: files in buckets. The protocol is that of Supabase Storage, which supabase-js and
-//! its siblings speak.
+//! The `/storage/v1` service: files in buckets. It implements the Supabase Storage protocol used by
+//! supabase-js and the other Supabase clients.
 //!
-//! [`Files`] is what all protocols of this service use. Objects and buckets are documents; what
-//! they hold is `aerodb_api_blobs`.
+//! All protocols of this service are built on [`Files`]. Objects and buckets are stored as
+//! documents, and file content is stored by `aerodb_api_blobs`.
 
 // This crate stands outside of what replicas decide: it reads the clock and draws ids.
 #![allow(clippy::disallowed_methods)]

@@ -22,7 +22,7 @@ const ENTRIES_MAX: usize = 1_500;
 /// Entries of a list that are skipped, at most.
 const OFFSET_MAX: u64 = 100_000;
 
-/// By what a list is sorted.
+/// The sort order of a listing.
 #[derive(Clone, Debug, Default, Deserialize, utoipa::ToSchema)]
 #[schema(as = ObjectOrder)]
 struct SortBy {
@@ -59,17 +59,17 @@ impl SortBy {
 fn page_entries(asked: Option<u64>, default: usize) -> StorageResult<usize> {
     match asked {
         None => Ok(default),
-        Some(0) => Err(StorageFailure::invalid("limit: a whole number from 1 on")),
+        Some(0) => Err(StorageFailure::invalid("limit: expected an integer of at least 1")),
         Some(limit) => Ok(usize::try_from(limit).unwrap_or(usize::MAX).min(ENTRIES_MAX)),
     }
 }
 
-/// A folder that is to be listed.
+/// Parameters for listing a folder.
 #[derive(Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = ObjectFolder)]
 pub(super) struct FolderQuery {
-    /// The folder; the bucket itself without it.
+    /// The folder to list. Defaults to the bucket root.
     #[serde(default)]
     prefix: String,
     #[serde(default)]
@@ -78,12 +78,12 @@ pub(super) struct FolderQuery {
     offset: Option<u64>,
     #[serde(default)]
     sort_by: SortBy,
-    /// With what names in the folder begin, in small or capital letters.
+    /// A case-insensitive prefix of names in the folder.
     #[serde(default)]
     search: Option<String>,
 }
 
-/// Lists a folder: the folders in it, whose `id` is null, and the objects.
+/// Lists the objects and subfolders in a folder. Subfolders have a null `id`.
 #[utoipa::path(
     post, path = "/storage/v1/object/list/{bucket}", tag = "storage", operation_id = "listFolder",
     security((), ("bearer" = ["user", "scoped"])), params(("bucket" = String, Path)), request_body = FolderQuery,
@@ -105,7 +105,7 @@ pub(super) async fn list(
     let offset = asked.offset.unwrap_or(0);
     if offset > OFFSET_MAX {
         return Err(StorageFailure::invalid(format!(
-            "offset: at most {OFFSET_MAX}; `list-v2` has a cursor"
+            "offset: expected at most {OFFSET_MAX}; use `list-v2` for cursor pagination"
         )));
     }
     let (column, descending) = asked.sort_by.read()?;
@@ -138,26 +138,26 @@ pub(super) async fn list(
     Ok(serialized(StatusCode::OK, &shown.collect::<Vec<_>>())?)
 }
 
-/// Objects that are to be listed.
+/// Parameters for listing objects.
 #[derive(Deserialize, utoipa::ToSchema)]
 #[schema(as = ObjectPage)]
 pub(super) struct ObjectPageQuery {
-    /// With what whole names begin.
+    /// A prefix of the full object name.
     #[serde(default)]
     prefix: String,
     #[serde(default)]
     limit: Option<u64>,
-    /// `nextCursor` of the page before.
+    /// The `nextCursor` from the previous page.
     #[serde(default)]
     cursor: Option<String>,
-    /// Shows folders once, not what is in them.
+    /// Whether to list each folder as a single entry instead of listing its contents.
     #[serde(default)]
     with_delimiter: bool,
     #[serde(default, rename = "sortBy")]
     sort_by: SortBy,
 }
 
-/// Lists objects page by page.
+/// Lists objects with cursor pagination.
 #[utoipa::path(
     post, path = "/storage/v1/object/list-v2/{bucket}", tag = "storage", operation_id = "listObjects",
     security((), ("bearer" = ["user", "scoped"])), params(("bucket" = String, Path)), request_body = ObjectPageQuery,
@@ -191,7 +191,7 @@ pub(super) async fn list_v2(
                 Some(cursor) => cursor.parse::<u64>().ok().filter(|offset| *offset <= OFFSET_MAX),
             };
             let offset = offset.ok_or_else(|| {
-                StorageFailure::invalid("cursor: `nextCursor` of the page before")
+                StorageFailure::invalid("cursor: expected the `nextCursor` from the previous page")
             })?;
             let offset = usize::try_from(offset).unwrap_or(usize::MAX);
             let list = ObjectQuery { after: None, offset, limit: limit + 1, ..list };

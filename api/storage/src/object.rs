@@ -108,13 +108,13 @@ pub(super) fn check_name(name: &str) -> StorageResult<()> {
         "is empty"
     } else if name.len() > NAME_BYTES_MAX {
         return Err(StorageFailure::invalid_name(format!(
-            "Invalid key: a name has at most {NAME_BYTES_MAX} bytes"
+            "Invalid key: an object name cannot exceed {NAME_BYTES_MAX} bytes"
         )));
     } else if name.chars().any(|c| c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}')) {
         // XML has none of them, so S3 could not list the object.
-        "has control characters"
+        "contains control characters"
     } else if name.split('/').any(|part| part == "." || part == "..") {
-        "has a part that is `.` or `..`, which URLs leave out"
+        "contains a `.` or `..` segment, which URLs cannot preserve"
     } else if name.starts_with('/') {
         "begins with a slash"
     } else {
@@ -128,7 +128,7 @@ pub(super) fn check_metadata(metadata: &Value) -> StorageResult<()> {
     match metadata {
         Value::Null => Ok(()),
         Value::Object(_) if metadata.to_string().len() <= METADATA_BYTES_MAX => Ok(()),
-        _ => Err(StorageFailure::invalid("metadata: a JSON object of at most 64 KiB")),
+        _ => Err(StorageFailure::invalid("metadata: expected a JSON object of at most 64 KiB")),
     }
 }
 

@@ -25,16 +25,16 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 /// Names of one delete.
 const DELETED_MAX: usize = 1_000;
 
-/// Uploads an object: the body itself, or the file of a form.
+/// Uploads an object from the raw request body or a multipart form.
 #[utoipa::path(
     post, path = "/storage/v1/object/{bucket}/{*path}", tag = "storage", operation_id = "uploadObject",
     security((), ("bearer" = ["user", "scoped"])),
     params(
-        ("bucket" = String, Path), ("path" = String, Path, description = "The object's name"),
-        ("x-upsert" = Option<bool>, Header, description = "Replaces an object of the same name"),
-        ("cache-control" = Option<String>, Header, description = "What answers with the object say to caches"),
-        ("x-metadata" = Option<String>, Header, description = "A JSON object as base64"),
-        ("x-owner" = Option<String>, Header, description = "The id of the user that it belongs to, from the service key and admins"),
+        ("bucket" = String, Path), ("path" = String, Path, description = "The object name"),
+        ("x-upsert" = Option<bool>, Header, description = "Whether to overwrite an existing object"),
+        ("cache-control" = Option<String>, Header, description = "The cache directives to send when the object is downloaded"),
+        ("x-metadata" = Option<String>, Header, description = "User metadata as a base64-encoded JSON object"),
+        ("x-owner" = Option<String>, Header, description = "The user ID of the owner. Requires a service key or an admin"),
     ),
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
     responses((status = 200, description = "`Id` and `Key`", body = Object), ProblemResponses)
@@ -49,7 +49,7 @@ pub(super) async fn upload(
     caller.meter().count_bucket(&bucket, rate_limits::upload(upsert))?;
     let owner = request.headers().get("x-owner").and_then(|owner| owner.to_str().ok());
     if owner.is_some() && !caller.is_developer() {
-        let message = "x-owner: only the service key and admins say whose an object is";
+        let message = "x-owner: only service keys and admins can set an object's owner";
         return Err(StorageFailure::invalid(message));
     }
     let files = FileAccess::new(&state, &caller).for_owner(owner.map(str::to_owned));
@@ -60,7 +60,7 @@ pub(super) async fn upload(
 #[utoipa::path(
     put, path = "/storage/v1/object/{bucket}/{*path}", tag = "storage", operation_id = "replaceObject",
     security((), ("bearer" = ["user", "scoped"])),
-    params(("bucket" = String, Path), ("path" = String, Path, description = "The object's name")),
+    params(("bucket" = String, Path), ("path" = String, Path, description = "The object name")),
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
     responses((status = 200, description = "`Id` and `Key`", body = Object), ProblemResponses)
 )]
@@ -84,9 +84,9 @@ pub(super) fn uploaded(object: &StoredObject) -> StorageResult<Response> {
     get, path = "/storage/v1/object/{bucket}/{*path}", tag = "storage", operation_id = "downloadObject",
     security((), ("bearer" = ["user", "scoped"])),
     params(
-        ("bucket" = String, Path), ("path" = String, Path, description = "The object's name"),
-        ("download" = Option<String>, Query, description = "To be saved, under this name if there is one"),
-        ("Range" = Option<String>, Header, description = "Bytes of it, such as `bytes=0-1023`"),
+        ("bucket" = String, Path), ("path" = String, Path, description = "The object name"),
+        ("download" = Option<String>, Query, description = "Download as an attachment, optionally with this file name"),
+        ("Range" = Option<String>, Header, description = "A byte range, such as `bytes=0-1023`"),
     ),
     responses((status = 200, content_type = "application/octet-stream", body = Vec<u8>), ProblemResponses)
 )]
@@ -102,11 +102,11 @@ pub(super) async fn get(
     show(&files, &object, &request.into_parts().0, false).await
 }
 
-/// The same.
+/// Downloads an object. This is an alias of `/storage/v1/object/{bucket}/{path}`.
 #[utoipa::path(
     get, path = "/storage/v1/object/authenticated/{bucket}/{*path}", tag = "storage",
     operation_id = "downloadObjectAuthenticated", security((), ("bearer" = ["user", "scoped"])),
-    params(("bucket" = String, Path), ("path" = String, Path, description = "The object's name")),
+    params(("bucket" = String, Path), ("path" = String, Path, description = "The object name")),
     responses((status = 200, content_type = "application/octet-stream", body = Vec<u8>), ProblemResponses)
 )]
 pub(super) async fn get_authenticated(
@@ -121,13 +121,13 @@ pub(super) async fn get_authenticated(
     show(&files, &object, &request.into_parts().0, false).await
 }
 
-/// Downloads an object of a public bucket: nobody needs a key.
+/// Downloads an object from a public bucket without authentication.
 #[utoipa::path(
     get, path = "/storage/v1/object/public/{bucket}/{*path}", tag = "storage", operation_id = "downloadPublicObject",
     security((), ("bearer" = ["user", "scoped"])),
     params(
-        ("bucket" = String, Path), ("path" = String, Path, description = "The object's name"),
-        ("download" = Option<String>, Query, description = "To be saved, under this name if there is one"),
+        ("bucket" = String, Path), ("path" = String, Path, description = "The object name"),
+        ("download" = Option<String>, Query, description = "Download as an attachment, optionally with this file name"),
     ),
     responses((status = 200, content_type = "application/octet-stream", body = Vec<u8>), ProblemResponses)
 )]
@@ -168,11 +168,11 @@ pub(super) async fn show(
     download::answer(files, object, (&request.method, &request.headers), shown).await
 }
 
-/// Metadata of an object, without its content.
+/// Retrieves an object's metadata.
 #[utoipa::path(
     get, path = "/storage/v1/object/info/{bucket}/{*path}", tag = "storage", operation_id = "readObjectInfo",
     security((), ("bearer" = ["user", "scoped"])),
-    params(("bucket" = String, Path), ("path" = String, Path, description = "The object's name")),
+    params(("bucket" = String, Path), ("path" = String, Path, description = "The object name")),
     responses((status = 200, body = Object), ProblemResponses)
 )]
 pub(super) async fn info(
@@ -199,7 +199,7 @@ pub(super) async fn info(
 #[utoipa::path(
     delete, path = "/storage/v1/object/{bucket}/{*path}", tag = "storage", operation_id = "deleteObject",
     security((), ("bearer" = ["user", "scoped"])),
-    params(("bucket" = String, Path), ("path" = String, Path, description = "The object's name")),
+    params(("bucket" = String, Path), ("path" = String, Path, description = "The object name")),
     responses((status = 200, body = Object), ProblemResponses)
 )]
 pub(super) async fn delete(
@@ -221,19 +221,19 @@ pub(super) async fn delete(
     }
 }
 
-/// Names of objects.
+/// A list of object names.
 #[derive(Deserialize, utoipa::ToSchema)]
 #[schema(as = ObjectNames)]
 pub(super) struct ObjectNames {
-    /// Whole names, not beginnings, whatever they are called here.
+    /// Full object names. Despite the field's name, they are not matched as prefixes.
     prefixes: Vec<String>,
 }
 
-/// Deletes objects. Those that are not there are left out of the answer.
+/// Deletes multiple objects. Objects that do not exist are omitted from the response.
 #[utoipa::path(
     delete, path = "/storage/v1/object/{bucket}", tag = "storage", operation_id = "deleteObjects",
     security((), ("bearer" = ["user", "scoped"])), params(("bucket" = String, Path)), request_body = ObjectNames,
-    responses((status = 200, description = "What was deleted", body = Vec<Object>), ProblemResponses)
+    responses((status = 200, description = "The deleted objects", body = Vec<Object>), ProblemResponses)
 )]
 pub(super) async fn delete_many(
     State(state): State<ApiState>,
@@ -244,13 +244,15 @@ pub(super) async fn delete_many(
     caller.meter().count_bucket(&bucket, rate_limits::DELETE)?;
     let names: ObjectNames = read_json(&state, request).await?;
     if names.prefixes.is_empty() || names.prefixes.len() > DELETED_MAX {
-        return Err(StorageFailure::invalid(format!("prefixes: 1 to {DELETED_MAX} names")));
+        return Err(StorageFailure::invalid(format!(
+            "prefixes: expected 1 to {DELETED_MAX} names"
+        )));
     }
     let deleted = FileAccess::new(&state, &caller).delete(&bucket, &names.prefixes).await?;
     Ok(serialized(StatusCode::OK, &deleted.iter().map(StoredObject::deleted).collect::<Vec<_>>())?)
 }
 
-/// From where to where.
+/// The source and destination of a copy or move.
 #[derive(Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = ObjectRoute)]
@@ -258,13 +260,13 @@ pub(super) struct CopyRequest {
     bucket_id: String,
     source_key: String,
     destination_key: String,
-    /// The same bucket without it.
+    /// Defaults to the source bucket.
     destination_bucket: Option<String>,
     /// Metadata of the copy: `mimetype`, `cacheControl`, `contentEncoding`.
     #[schema(value_type = Option<Object>)]
     metadata: Option<Value>,
-    /// Whether the copy has the user's metadata of its source, as without this. If not, it has what
-    /// the header `x-metadata` brings.
+    /// Whether to copy the source's user metadata. Defaults to true. If false, the `x-metadata`
+    /// header is used instead.
     copy_metadata: Option<bool>,
 }
 
@@ -276,11 +278,11 @@ impl CopyRequest {
     }
 }
 
-/// Copies an object. The copy shares the content.
+/// Copies an object without duplicating its stored content.
 #[utoipa::path(
     post, path = "/storage/v1/object/copy", tag = "storage", operation_id = "copyObject",
     security((), ("bearer" = ["user", "scoped"])), request_body = CopyRequest,
-    params(("x-metadata" = Option<String>, Header, description = "A JSON object as base64")),
+    params(("x-metadata" = Option<String>, Header, description = "User metadata as a base64-encoded JSON object")),
     responses((status = 200, description = "`Id` and `Key` of the copy", body = Object), ProblemResponses)
 )]
 pub(super) async fn copy(
@@ -310,7 +312,7 @@ pub(super) async fn copy(
     )
 }
 
-/// Gives an object another name, or another bucket.
+/// Renames an object or moves it to another bucket.
 #[utoipa::path(
     post, path = "/storage/v1/object/move", tag = "storage", operation_id = "moveObject",
     security((), ("bearer" = ["user", "scoped"])), request_body = CopyRequest,

@@ -25,7 +25,7 @@ pub(super) fn bucket_and_object(uri: &Uri, beginning: &str) -> StorageResult<(St
 fn decoded(text: &str) -> StorageResult<String> {
     let text = percent_decode_str(text).decode_utf8();
     text.map(Into::into).map_err(|_| {
-        StorageFailure::invalid_name("Invalid key: the path is not UTF-8 once it is decoded")
+        StorageFailure::invalid_name("Invalid key: the decoded path is not valid UTF-8")
     })
 }
 

@@ -81,7 +81,7 @@ impl ProjectPart for BucketsProject {
         if let Some(known) = &known
             && known.store_name() != wanted.store.as_deref()
         {
-            let message = "stays as it is; make another bucket, and move the objects there";
+            let message = "cannot be changed; create another bucket and move the objects to it";
             return Err(Problem::parameter("/store", message));
         }
         let store = match (&known, &wanted.store) {
@@ -144,7 +144,7 @@ fn store_key(view: &StateView, name: &str) -> Result<String, Problem> {
     let store: Option<RemoteStore> = find_document(view, &OBJECT_STORES, name).map_err(problem)?;
     store.map(|store| store.key()).ok_or_else(|| {
         let message =
-            format!("there is no object store {name:?}: add it to /admin/storage/stores first");
+            format!("object store {name:?} not found: add it to /admin/storage/stores first");
         Problem::parameter("/store", message)
     })
 }

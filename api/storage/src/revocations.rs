@@ -80,15 +80,15 @@ fn is_revoked(view: &StateView, signed: &SignedUrlToken) -> StorageResult<bool> 
     Ok(false)
 }
 
-/// Revokes all signed URLs of an object, or of a bucket: those to read and to upload, however long
-/// they are good.
+/// Revokes all signed download and upload URLs for an object or bucket, regardless of their
+/// expiration time.
 #[utoipa::path(
     delete, path = "/admin/storage/signed-urls", tag = "admin", operation_id = "revokeSignedUrls",
     params(
         ("bucket" = String, Query),
-        ("name" = Option<String>, Query, description = "Only those of this object"),
+        ("name" = Option<String>, Query, description = "Only URLs for this object"),
     ),
-    responses((status = 204, description = "Within five seconds no node takes them any more"), ProblemResponses)
+    responses((status = 204, description = "The URLs were revoked. All nodes reject them within five seconds"), ProblemResponses)
 )]
 pub(super) async fn revoke_all(
     State(state): State<ApiState>,
@@ -99,16 +99,16 @@ pub(super) async fn revoke_all(
     let [bucket, name] = ["bucket", "name"].map(|name| params.take(name));
     params.finish()?;
     let bucket = bucket.ok_or_else(|| {
-        Problem::new(Code::InvalidParameter, "bucket: name the bucket whose URLs are to be revoked")
+        Problem::new(Code::InvalidParameter, "bucket: specify the bucket whose URLs to revoke")
     })?;
     if name.as_deref() == Some("") {
         // It would be taken for the whole bucket.
-        let message = "name an object, or leave it out to revoke all URLs of the bucket";
+        let message = "specify an object name, or omit it to revoke all URLs for the bucket";
         return Err(Problem::parameter("name", message));
     }
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     if bucket_in(&view, &bucket).is_err() {
-        return Err(Problem::new(Code::NotFound, "there is no bucket with this name"));
+        return Err(Problem::new(Code::NotFound, "bucket not found"));
     }
     let expires_at = rfc3339(state.now_ms() + REVOCATION_SECONDS * 1_000);
     let id = revocation_id(&bucket, name.as_deref());

@@ -23,19 +23,19 @@ const SEARCHED_MAX: usize = 100_000;
 const FOUND_DEFAULT: u64 = 100;
 const FOUND_MAX: u64 = 1_000;
 
-/// A part of names.
+/// Parameters for searching object names.
 #[derive(Deserialize, utoipa::ToSchema)]
 #[schema(as = ObjectSearch)]
 pub(super) struct SearchRequest {
-    /// What occurs in the name or in a folder's, in small or capital letters.
+    /// A case-insensitive substring of the object or folder name.
     text: String,
-    /// With what whole names begin.
+    /// A prefix of the full object name.
     #[serde(default)]
     prefix: String,
-    /// 100 unless said otherwise, 1000 at most.
+    /// The page size (default 100, maximum 1000).
     #[serde(default)]
     limit: Option<u64>,
-    /// `nextCursor` of the answer before.
+    /// The `nextCursor` from the previous response.
     #[serde(default)]
     cursor: Option<String>,
 }
@@ -50,8 +50,8 @@ struct NameMatches {
     next: Option<String>,
 }
 
-/// Finds objects by any part of their names. A request looks at up to 100,000 names; while
-/// `hasNext` is true, the same request with `cursor` goes on.
+/// Searches for objects by a substring of their names. Each request scans up to 100,000 names.
+/// While `hasNext` is true, repeat the request with `cursor`.
 #[utoipa::path(
     post, path = "/storage/v1/search/{bucket}", tag = "storage", operation_id = "searchObjects",
     security((), ("bearer" = ["user", "scoped"])), params(("bucket" = String, Path)), request_body = SearchRequest,
@@ -67,7 +67,7 @@ pub(super) async fn search(
     let asked: SearchRequest = read_json(&state, request).await?;
     let text = asked.text.to_lowercase();
     if text.is_empty() {
-        return Err(StorageFailure::invalid("text: a part of the names to be found"));
+        return Err(StorageFailure::invalid("text: expected a substring to search for"));
     }
     let limit = asked.limit.unwrap_or(FOUND_DEFAULT).clamp(1, FOUND_MAX);
     let list = ObjectQuery {
@@ -131,8 +131,8 @@ fn with_advice(problem: Problem) -> Problem {
     match problem.code() {
         Code::QueryTooExpensive => Problem::new(
             Code::QueryTooExpensive,
-            "the bucket has too many files to be searched in time: name a folder, or a deeper one, \
-             as `prefix`",
+            "the search timed out because the bucket has too many files: narrow it to a \
+             folder with `prefix`",
         ),
         _ => problem,
     }

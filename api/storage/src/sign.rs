@@ -90,7 +90,7 @@ impl SignedUrlToken {
         purpose: UrlPurpose,
         object: (&str, &str),
     ) -> StorageResult<Self> {
-        let invalid = || StorageFailure::bad_signature("The token is not one of this URL");
+        let invalid = || StorageFailure::bad_signature("The token is not valid for this URL");
         let (said, seal) = token.split_once('.').ok_or_else(invalid)?;
         if !state.token_keys().await?.is_keyed_digest(PURPOSE, said, seal) {
             return Err(invalid());
@@ -103,7 +103,9 @@ impl SignedUrlToken {
             said.filter(|said| said.purpose == purpose && (&*said.bucket, &*said.name) == object);
         let signed = signed.ok_or_else(invalid)?;
         if signed.exp <= state.now_ms() / 1_000 {
-            return Err(StorageFailure::bad_signature("The URL has expired: ask for a new one"));
+            return Err(StorageFailure::bad_signature(
+                "The signed URL has expired: request a new one",
+            ));
         }
         revocations::check(state, &signed).await?;
         signed_urls::check(state, &signed).await?;
@@ -111,18 +113,18 @@ impl SignedUrlToken {
     }
 }
 
-/// Options of a signed URL.
+/// Options for a signed URL.
 #[derive(Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = SignedUrl)]
 pub(super) struct SignedUrlOptions {
-    /// Seconds.
+    /// The URL's lifetime in seconds.
     #[serde(deserialize_with = "bodies::number")]
     expires_in: u64,
-    /// Names of objects, to sign many at once.
+    /// Object names, for signing multiple URLs in one request.
     #[serde(default)]
     paths: Vec<String>,
-    /// How an image is to be changed.
+    /// The image transformation to apply.
     #[serde(default)]
     #[schema(value_type = Option<Object>)]
     transform: Value,
@@ -131,7 +133,9 @@ pub(super) struct SignedUrlOptions {
 impl SignedUrlOptions {
     async fn url(&self, files: &FileAccess, bucket: &str, name: &str) -> StorageResult<String> {
         if !(1..=SECONDS_MAX).contains(&self.expires_in) {
-            return Err(StorageFailure::invalid(format!("expiresIn: 1 to {SECONDS_MAX} seconds")));
+            return Err(StorageFailure::invalid(format!(
+                "expiresIn: expected 1 to {SECONDS_MAX} seconds"
+            )));
         }
         let object = files.find(bucket, name).await?;
         let signed = SignedUrlToken {
@@ -152,11 +156,11 @@ impl SignedUrlOptions {
     }
 }
 
-/// Makes a URL by which anybody can read an object for a time.
+/// Creates a signed URL that lets anyone download an object until the URL expires.
 #[utoipa::path(
     post, path = "/storage/v1/object/sign/{bucket}/{*path}", tag = "storage", operation_id = "signObject",
     security((), ("bearer" = ["user", "scoped"])), request_body = SignedUrlOptions,
-    params(("bucket" = String, Path), ("path" = String, Path, description = "The object's name")),
+    params(("bucket" = String, Path), ("path" = String, Path, description = "The object name")),
     responses((status = 200, description = "`signedURL`, behind `/storage/v1`", body = Object), ProblemResponses)
 )]
 pub(super) async fn sign(
@@ -171,11 +175,11 @@ pub(super) async fn sign(
     Ok(serialized(StatusCode::OK, &json!({ "signedURL": url }))?)
 }
 
-/// Makes such URLs for many objects.
+/// Creates signed URLs for multiple objects.
 #[utoipa::path(
     post, path = "/storage/v1/object/sign/{bucket}", tag = "storage", operation_id = "signObjects",
     security((), ("bearer" = ["user", "scoped"])), params(("bucket" = String, Path)), request_body = SignedUrlOptions,
-    responses((status = 200, description = "`path`, `signedURL` and `error` of each", body = Vec<Object>), ProblemResponses)
+    responses((status = 200, description = "The `path`, `signedURL` and `error` for each object", body = Vec<Object>), ProblemResponses)
 )]
 pub(super) async fn sign_many(
     State(state): State<ApiState>,
@@ -186,7 +190,7 @@ pub(super) async fn sign_many(
     caller.meter().count_bucket(&bucket, rate_limits::READ)?;
     let wanted: SignedUrlOptions = read_json(&state, request).await?;
     if wanted.paths.is_empty() || wanted.paths.len() > PATHS_MAX {
-        return Err(StorageFailure::invalid(format!("paths: 1 to {PATHS_MAX} names")));
+        return Err(StorageFailure::invalid(format!("paths: expected 1 to {PATHS_MAX} names")));
     }
     let files = FileAccess::new(&state, &caller);
     let mut signed = Vec::with_capacity(wanted.paths.len());
@@ -203,17 +207,17 @@ pub(super) async fn sign_many(
 /// The token of a URL.
 fn token(request: &Request) -> StorageResult<String> {
     let token = QueryParams::parse(request.uri().query())?.take("token");
-    token.ok_or_else(|| StorageFailure::bad_signature("The URL has no `token`"))
+    token.ok_or_else(|| StorageFailure::bad_signature("The URL is missing the `token` parameter"))
 }
 
-/// Downloads an object by a signed URL.
+/// Downloads an object using a signed URL.
 #[utoipa::path(
     get, path = "/storage/v1/object/sign/{bucket}/{*path}", tag = "storage", operation_id = "downloadSignedObject",
     security((), ("bearer" = ["user", "scoped"])),
     params(
-        ("bucket" = String, Path), ("path" = String, Path, description = "The object's name"),
+        ("bucket" = String, Path), ("path" = String, Path, description = "The object name"),
         ("token" = String, Query),
-        ("download" = Option<String>, Query, description = "To be saved, under this name if there is one"),
+        ("download" = Option<String>, Query, description = "Download as an attachment, optionally with this file name"),
     ),
     responses((status = 200, content_type = "application/octet-stream", body = Vec<u8>), ProblemResponses)
 )]
@@ -230,13 +234,13 @@ pub(super) async fn get(
     show(&files, &object, &request.into_parts().0, false).await
 }
 
-/// Makes a URL by which anybody can upload one object.
+/// Creates a signed URL that lets anyone upload one object.
 #[utoipa::path(
     post, path = "/storage/v1/object/upload/sign/{bucket}/{*path}", tag = "storage", operation_id = "signUpload",
     security((), ("bearer" = ["user", "scoped"])),
     params(
-        ("bucket" = String, Path), ("path" = String, Path, description = "The object's name"),
-        ("x-upsert" = Option<bool>, Header, description = "The upload may replace an object"),
+        ("bucket" = String, Path), ("path" = String, Path, description = "The object name"),
+        ("x-upsert" = Option<bool>, Header, description = "Whether the upload can overwrite an existing object"),
     ),
     responses((status = 200, description = "`url`, behind `/storage/v1`, and `token`", body = Object), ProblemResponses)
 )]
@@ -268,12 +272,12 @@ pub(super) async fn sign_upload(
     Ok(serialized(StatusCode::OK, &json!({ "url": url, "token": token }))?)
 }
 
-/// Uploads an object by a signed URL.
+/// Uploads an object using a signed URL.
 #[utoipa::path(
     put, path = "/storage/v1/object/upload/sign/{bucket}/{*path}", tag = "storage", operation_id = "uploadSignedObject",
     security((), ("bearer" = ["user", "scoped"])),
     params(
-        ("bucket" = String, Path), ("path" = String, Path, description = "The object's name"),
+        ("bucket" = String, Path), ("path" = String, Path, description = "The object name"),
         ("token" = String, Query),
     ),
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),

@@ -69,7 +69,8 @@ pub(super) async fn store_signed_url(
     if signed_by == ANONYMOUS {
         // Each one would leave a document behind.
         let message = format!(
-            "expiresIn: at most {SEALED_SECONDS_MAX} seconds for callers who are not signed in"
+            "expiresIn: expected at most {SEALED_SECONDS_MAX} seconds for \
+             unauthenticated callers"
         );
         return Err(StorageFailure::invalid(message));
     }
@@ -120,14 +121,14 @@ pub(super) fn url_filter(
     Filter::parse(&tests).map_err(Problem::internal)
 }
 
-/// Lists signed URLs that are good for longer than an hour, the newest first.
+/// Lists signed URLs with a lifetime of more than an hour, newest first.
 #[utoipa::path(
     get, path = "/admin/storage/signed-urls", tag = "admin", operation_id = "listSignedUrls",
     params(
-        ("bucket" = Option<String>, Query, description = "Only those of this bucket"),
-        ("name" = Option<String>, Query, description = "Only those of this object"),
-        ("limit" = Option<u64>, Query, description = "100 unless said otherwise, 1000 at most"),
-        ("cursor" = Option<String>, Query, description = "`next_cursor` of the page before"),
+        ("bucket" = Option<String>, Query, description = "Only URLs for this bucket"),
+        ("name" = Option<String>, Query, description = "Only URLs for this object"),
+        ("limit" = Option<u64>, Query, description = "Maximum number of results (default 100, maximum 1000)"),
+        ("cursor" = Option<String>, Query, description = "The `next_cursor` from the previous page"),
     ),
     responses((status = 200, body = ListPage), ProblemResponses)
 )]
@@ -162,8 +163,8 @@ pub(super) async fn list(
 /// Revokes a signed URL.
 #[utoipa::path(
     delete, path = "/admin/storage/signed-urls/{id}", tag = "admin", operation_id = "revokeSignedUrl",
-    params(("id" = String, Path, description = "The URL's id, as the list has it")),
-    responses((status = 204, description = "It is good for nothing any more"), ProblemResponses)
+    params(("id" = String, Path, description = "The ID of the signed URL")),
+    responses((status = 204, description = "The URL was revoked"), ProblemResponses)
 )]
 pub(super) async fn revoke(
     State(state): State<ApiState>,
@@ -172,10 +173,9 @@ pub(super) async fn revoke(
 ) -> StorageResult<StatusCode, Problem> {
     match state.write_as_service(SystemWrite::new().delete(&SIGNED_URLS, &id)?, Some(&caller)).await
     {
-        Err(problem) if problem.code() == Code::NotFound => Err(Problem::new(
-            Code::NotFound,
-            "there is no signed URL with this id, or its time is over",
-        )),
+        Err(problem) if problem.code() == Code::NotFound => {
+            Err(Problem::new(Code::NotFound, "signed URL not found or already expired"))
+        }
         other => other.map(|_| StatusCode::NO_CONTENT),
     }
 }

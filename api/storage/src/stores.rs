@@ -42,19 +42,19 @@ const FORMER_TIME_MAX: Duration = Duration::from_secs(7 * 86_400);
 #[derive(Serialize, ToSchema)]
 pub(super) struct ObjectStore {
     name: String,
-    /// Buckets that keep their files there.
+    /// The buckets that use this store.
     buckets: u64,
-    /// Its settings, without secrets.
+    /// The store's settings, without secrets.
     #[serde(flatten)]
     #[schema(value_type = Object)]
     settings: Value,
 }
 
-/// All object stores.
+/// A list of object stores.
 #[derive(Serialize, ToSchema)]
 pub(super) struct ObjectStores {
     items: Vec<ObjectStore>,
-    /// Always null: the list is whole.
+    /// Always null, because the list is not paginated.
     next_cursor: Option<String>,
     revision: u64,
 }
@@ -130,15 +130,15 @@ pub(super) async fn list(
     serialized(StatusCode::OK, &ObjectStores { items: stores, next_cursor: None, revision })
 }
 
-/// Adds an object store, or changes its settings. It is tried first: AeroDB writes, reads, lists
-/// and deletes a small file there.
+/// Creates or updates an object store. AeroDB first tests the settings by writing, reading, listing
+/// and deleting a small file.
 #[utoipa::path(
     put, path = "/admin/storage/stores/{name}", tag = "admin", operation_id = "putObjectStore",
-    params(("name" = String, Path, description = "The store's name, for `store` of a bucket")),
+    params(("name" = String, Path, description = "The store name, which buckets refer to in `store`")),
     request_body = ObjectStoreSettings,
     responses(
-        (status = 200, description = "It is changed", body = ObjectStore),
-        (status = 201, description = "It is there", body = ObjectStore),
+        (status = 200, description = "The object store was updated", body = ObjectStore),
+        (status = 201, description = "The object store was created", body = ObjectStore),
         ProblemResponses,
     )
 )]
@@ -153,10 +153,7 @@ pub(super) async fn put(
     QueryParams::parse(parts.uri.query())?.finish()?;
     let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let settings: ObjectStoreSettings = serde_json::from_slice(&body.bytes).map_err(|error| {
-        Problem::new(
-            Code::InvalidParameter,
-            format!("not the settings of an object store: {error}"),
-        )
+        Problem::new(Code::InvalidParameter, format!("invalid object store settings: {error}"))
     })?;
     loop {
         let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
@@ -175,7 +172,8 @@ pub(super) async fn put(
                 (store, write, Condition::IfRevision(known.revision))
             }
             Some(_) if is_used => {
-                let detail = "buckets, or snapshots of them, keep their files in this store: only its keys, region and endpoint can change";
+                let detail = "this store is in use by buckets or snapshots: only its credentials, \
+                    region and endpoint can be changed";
                 return Err(Problem::new(Code::Conflict, detail));
             }
             Some(known) => {
@@ -190,7 +188,7 @@ pub(super) async fn put(
                     .len()
                     >= STORES_MAX
                 {
-                    let detail = format!("a cluster has at most {STORES_MAX} object stores");
+                    let detail = format!("a cluster can have at most {STORES_MAX} object stores");
                     return Err(Problem::new(Code::InvalidParameter, detail));
                 }
                 (RemoteStore::new(&name, settings.clone()), write, Condition::IfAbsent(true))
@@ -226,28 +224,30 @@ pub(super) async fn put(
     }
 }
 
-/// Deletes an object store that no bucket uses. Files that were left there are deleted afterwards.
+/// Deletes an object store that no bucket uses. Remaining files are deleted in the background.
 #[utoipa::path(
     delete, path = "/admin/storage/stores/{name}", tag = "admin", operation_id = "deleteObjectStore",
-    params(("name" = String, Path, description = "The store's name")),
-    responses((status = 204, description = "It is gone"), ProblemResponses)
+    params(("name" = String, Path, description = "The store name")),
+    responses((status = 204, description = "The object store was deleted"), ProblemResponses)
 )]
 pub(super) async fn delete(
     State(state): State<ApiState>,
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<StatusCode, Problem> {
-    let missing = || Problem::new(Code::NotFound, format!("there is no object store {name:?}"));
+    let missing = || Problem::new(Code::NotFound, format!("object store {name:?} not found"));
     loop {
         let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
         let store: RemoteStore =
             find_document(&view, &OBJECT_STORES, &name).map_err(problem)?.ok_or_else(missing)?;
         if count_buckets(&state, &view).await?.contains_key(&store.key()) {
-            let detail = "buckets keep their files in this store: delete them first, or move their objects to others";
+            let detail = "this store is in use by buckets: delete them first, or move their objects \
+                to other buckets";
             return Err(Problem::new(Code::Conflict, detail));
         }
         if is_in_snapshots(&state, &view, store.key()).await? {
-            let detail = "snapshots have buckets that keep their files in this store: delete those snapshots first";
+            let detail =
+                "this store is in use by buckets in snapshots: delete those snapshots first";
             return Err(Problem::new(Code::Conflict, detail));
         }
         let is_same = Condition::IfRevision(store.revision);
@@ -276,7 +276,7 @@ fn check_name(name: &str) -> Result<(), Problem> {
         true => Ok(()),
         false => Err(Problem::parameter(
             "name",
-            "1 to 64 letters, digits, `-` and `_`, beginning with a letter or digit",
+            "expected 1 to 64 letters, digits, `-` and `_`, starting with a letter or digit",
         )),
     }
 }

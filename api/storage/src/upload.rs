@@ -67,7 +67,7 @@ impl ObjectProperties {
                 |text: &String| text.len() <= 1_000 && http::HeaderValue::from_str(text).is_ok();
             if !value.as_ref().is_none_or(is_header) {
                 return Err(StorageFailure::invalid(format!(
-                    "{name}: at most 1000 characters that a header can have"
+                    "{name}: expected a valid header value of at most 1000 characters"
                 )));
             }
         }
@@ -454,7 +454,7 @@ impl Upload {
     /// [`Upload::abort`] for an upload that has failed. It ends when its time is over otherwise.
     async fn give_up(&self) {
         if let Err(failure) = self.clone().abort().await {
-            tracing::debug!(upload = %self.id, code = failure.code(), "an upload was not given up");
+            tracing::debug!(upload = %self.id, code = failure.code(), "failed to abort an upload");
         }
     }
 

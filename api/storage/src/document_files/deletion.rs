@@ -28,7 +28,7 @@ const USERS_MAX: usize = 1_000;
 pub(crate) fn delete(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOutcome> {
     async move {
         let Ok(lost) = serde_json::from_value::<LostFiles>(job.data) else {
-            return JobOutcome::Hopeless("the job holds no files".to_owned());
+            return JobOutcome::Hopeless("the job does not contain any files".to_owned());
         };
         match lost.delete(&state).await {
             Ok(()) => JobOutcome::Done,
@@ -45,7 +45,7 @@ impl LostFiles {
         let Some(collection) = view.collection(&self.collection) else { return Ok(()) };
         if view.settled_revision(&collection) < view.revision() {
             // Documents that come back may name the files.
-            let message = "a restore of the collection is under way: its files are deleted later";
+            let message = "the collection is being restored: file deletion is postponed";
             return Err(Problem::new(Code::Overloaded, message));
         }
         // The schema may have changed its mind.

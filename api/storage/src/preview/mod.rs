@@ -70,16 +70,16 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .layer(Extension(previews))
 }
 
-/// An image of a private bucket in another size.
+/// Returns a transformed image from a private bucket.
 #[utoipa::path(
     get, path = "/storage/v1/render/image/authenticated/{bucket}/{*path}", tag = "storage",
     operation_id = "renderImage", security((), ("bearer" = ["user", "scoped"])),
     params(
-        ("bucket" = String, Path), ("path" = String, Path, description = "The object's name"),
+        ("bucket" = String, Path), ("path" = String, Path, description = "The object name"),
         ("width" = Option<u32>, Query, description = "Pixels"),
         ("height" = Option<u32>, Query, description = "Pixels"),
         ("resize" = Option<String>, Query, description = "`cover`, `contain` or `fill`"),
-        ("quality" = Option<u8>, Query, description = "Of JPEG, 20 to 100"),
+        ("quality" = Option<u8>, Query, description = "JPEG quality, from 20 to 100"),
         ("format" = Option<String>, Query, description = "`origin`, `jpeg`, `png` or `webp`"),
     ),
     responses((status = 200, description = "The image", content_type = "image/*", body = Vec<u8>), ProblemResponses)
@@ -99,11 +99,11 @@ async fn authenticated(
     previews.answer(&files, &object, &parts, wanted(&parts)?, false).await
 }
 
-/// An image of a public bucket in another size.
+/// Returns a transformed image from a public bucket.
 #[utoipa::path(
     get, path = "/storage/v1/render/image/public/{bucket}/{*path}", tag = "storage",
     operation_id = "renderPublicImage", security((), ("bearer" = ["user", "scoped"])),
-    params(("bucket" = String, Path), ("path" = String, Path, description = "The object's name")),
+    params(("bucket" = String, Path), ("path" = String, Path, description = "The object name")),
     responses((status = 200, description = "The image", content_type = "image/*", body = Vec<u8>), ProblemResponses)
 )]
 async fn public(
@@ -120,12 +120,12 @@ async fn public(
     previews.answer(&files, &object, &parts, wanted(&parts)?, true).await
 }
 
-/// An image in another size, by a signed URL that says which.
+/// Returns an image with the transformation specified by a signed URL.
 #[utoipa::path(
     get, path = "/storage/v1/render/image/sign/{bucket}/{*path}", tag = "storage",
     operation_id = "renderSignedImage", security((), ("bearer" = ["user", "scoped"])),
     params(
-        ("bucket" = String, Path), ("path" = String, Path, description = "The object's name"),
+        ("bucket" = String, Path), ("path" = String, Path, description = "The object name"),
         ("token" = String, Query),
     ),
     responses((status = 200, description = "The image", content_type = "image/*", body = Vec<u8>), ProblemResponses)
@@ -235,7 +235,7 @@ impl PreviewService {
     ) -> StorageResult<Preview> {
         if object.size() > IMAGE_BYTES_MAX {
             return Err(StorageFailure::invalid(format!(
-                "an image that is changed has at most {IMAGE_BYTES_MAX} bytes"
+                "images larger than {IMAGE_BYTES_MAX} bytes cannot be transformed"
             )));
         }
         let turn = free(&self.turns, 1).await?;
@@ -256,10 +256,10 @@ impl PreviewService {
         match made {
             Ok((bytes, format)) => Ok(Preview { bytes: bytes.into(), format }),
             Err(PreviewError::TooLarge) => {
-                Err(StorageFailure::invalid("the image has too many pixels to be changed"))
+                Err(StorageFailure::invalid("the image has too many pixels to be transformed"))
             }
             Err(PreviewError::NotAnImage(why)) => Err(StorageFailure::invalid(format!(
-                "the object is no JPEG, PNG, GIF or WebP image that can be read: {why}"
+                "the object is not a valid JPEG, PNG, GIF or WebP image: {why}"
             ))),
         }
     }
@@ -269,9 +269,10 @@ impl PreviewService {
 async fn free(all: &Arc<Semaphore>, permits: u32) -> Result<OwnedSemaphorePermit, Problem> {
     match timeout(TURN_TIME_MAX, all.clone().acquire_many_owned(permits)).await {
         Ok(Ok(taken)) => Ok(taken),
-        _ => {
-            Err(Problem::new(Code::Overloaded, "this node has as many images to change as it can"))
-        }
+        _ => Err(Problem::new(
+            Code::Overloaded,
+            "too many image transformations are in progress on this node: retry shortly",
+        )),
     }
 }
 

@@ -144,7 +144,7 @@ fn decoder(content: &[u8]) -> Result<(ImageFormat, impl ImageDecoder + '_), Prev
         .with_guessed_format()
         .map_err(|error| PreviewError::NotAnImage(error.to_string()))?;
     let Some(format) = reader.format() else {
-        return Err(PreviewError::NotAnImage("its format is not known".to_owned()));
+        return Err(PreviewError::NotAnImage("unknown image format".to_owned()));
     };
     let mut limits = Limits::default();
     limits.max_alloc = Some(DECODED_BYTES_MAX);
@@ -163,7 +163,7 @@ fn image_of(
         ColorType::Rgb8 => RgbImage::from_raw(width, height, pixels).map(DynamicImage::from),
         _ => RgbaImage::from_raw(width, height, pixels).map(DynamicImage::from),
     };
-    image.ok_or_else(|| PreviewError::NotAnImage("rows are missing".to_owned()))
+    image.ok_or_else(|| PreviewError::NotAnImage("the image data is truncated".to_owned()))
 }
 
 fn jpeg_info(content: &[u8]) -> Option<jpeg_decoder::ImageInfo> {

@@ -62,7 +62,7 @@ impl S3Operations {
         if input.mpu_object_size.is_some_and(|size| u64::try_from(size) != Ok(chunks.bytes())) {
             return Err(s3_error!(
                 InvalidRequest,
-                "the parts do not have the announced size together"
+                "the total size of the parts does not match the declared size"
             ));
         }
         for sent in &sent {
@@ -101,7 +101,7 @@ fn declared_type(
     match (&sent, &begun.checksum_type) {
         (Some(sent), Some(begun)) if sent != begun => Err(s3_error!(
             BadDigest,
-            "x-amz-checksum-type is {sent}, and the upload began with {begun}"
+            "x-amz-checksum-type is {sent}, but the upload was created with {begun}"
         )),
         (_, begun) => Ok(sent.or_else(|| begun.clone())),
     }
@@ -136,7 +136,7 @@ fn chosen<'a>(
         if chosen.last().is_some_and(|last| last.number >= number) {
             return Err(s3_error!(
                 InvalidPartOrder,
-                "the parts are not in the order of their numbers"
+                "the parts must be listed in ascending order of part number"
             ));
         }
         let sent = Checksum::all_of(&dto::Checksum {
@@ -155,11 +155,14 @@ fn chosen<'a>(
                 && sent.iter().all(|sent| has(one, sent))
         };
         chosen.push(stored.get(&number).filter(is_same).ok_or_else(|| {
-            s3_error!(InvalidPart, "part {number} is not here, or has another ETag or checksum")
+            s3_error!(
+                InvalidPart,
+                "part {number} was not found, or its ETag or checksum does not match"
+            )
         })?);
     }
     match chosen.is_empty() {
-        true => Err(s3_error!(MalformedXML, "the request names no parts")),
+        true => Err(s3_error!(MalformedXML, "the request must list at least one part")),
         false => Ok(chosen),
     }
 }

@@ -31,14 +31,18 @@ impl CopiedObject {
         if path.starts_with("arn:") || !matches!(version, "" | "null") {
             return Err(s3_error!(
                 NotImplemented,
-                "the source of a copy is a bucket and a key, without a version but null"
+                "the copy source must be a bucket and key; version IDs other than null \
+                 are not supported"
             ));
         }
         match path.split_once('/') {
             Some((bucket, key)) if !bucket.is_empty() && !key.is_empty() => {
                 Ok(Self { bucket: bucket.to_owned(), key: key.to_owned() })
             }
-            _ => Err(s3_error!(InvalidArgument, "{HEADER} is a bucket and a key: photos/a.jpg")),
+            _ => Err(s3_error!(
+                InvalidArgument,
+                "{HEADER} must be a bucket and key, such as photos/a.jpg"
+            )),
         }
     }
 }

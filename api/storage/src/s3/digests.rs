@@ -171,10 +171,11 @@ impl AnnouncedChecksums {
         if let Some(announced) = &self.md5 {
             let announced =
                 STANDARD.decode(announced).ok().filter(|bytes| bytes.len() == digest.len());
-            let announced = announced
-                .ok_or_else(|| s3_error!(InvalidDigest, "Content-MD5 is not an MD5 in base64"))?;
+            let announced = announced.ok_or_else(|| {
+                s3_error!(InvalidDigest, "Content-MD5 is not a base64-encoded MD5 digest")
+            })?;
             if announced != digest {
-                return Err(s3_error!(BadDigest, "the body does not have the MD5 of Content-MD5"));
+                return Err(s3_error!(BadDigest, "the body does not match Content-MD5"));
             }
         }
         let found = hasher.finalize();
@@ -189,10 +190,8 @@ impl AnnouncedChecksums {
             Some(announced) if announced == checksum.value => {
                 Ok(BodyChecksums { md5: digest, announced: Some(checksum), computed })
             }
-            Some(_) => Err(s3_error!(BadDigest, "the body does not have the checksum of {name}")),
-            None => {
-                Err(s3_error!(InvalidRequest, "{name} was announced and did not follow the body"))
-            }
+            Some(_) => Err(s3_error!(BadDigest, "the body does not match the checksum in {name}")),
+            None => Err(s3_error!(InvalidRequest, "the trailer {name} was declared but not sent")),
         }
     }
 }

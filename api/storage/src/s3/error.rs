@@ -32,14 +32,17 @@ pub(super) fn refusal(failure: StorageFailure) -> S3Error {
     if let StorageFailure::Problem(problem) = &failure
         && problem.code() == Code::Internal
     {
-        tracing::warn!(cause = problem.cause(), "a request of S3 failed");
+        tracing::warn!(cause = problem.cause(), "S3 request failed");
     }
     error
 }
 
 /// An object of `size` bytes has none of a range.
 pub(super) fn unsatisfiable(size: u64) -> S3Error {
-    let mut error = s3_error!(InvalidRange, "the object has {size} bytes");
+    let mut error = s3_error!(
+        InvalidRange,
+        "the requested range is outside the object, which has {size} bytes"
+    );
     // These take the place of all headers that the answer has without them.
     let xml = (header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
     error.set_headers(HeaderMap::from_iter(unsatisfied_range(size).into_iter().chain([xml])));

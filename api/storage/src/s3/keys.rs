@@ -46,19 +46,19 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(list, create)).routes(routes!(revoke))
 }
 
-/// A key to be made.
+/// Parameters for creating an S3 access key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewS3Key {
-    /// Name for people.
+    /// A display name.
     name: String,
-    /// The buckets that it is for; all without them.
+    /// The allowed buckets. Defaults to all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     buckets: Option<Vec<String>>,
-    /// Whether it may only read.
+    /// Whether the key is read-only.
     #[serde(default)]
     read_only: bool,
-    /// When it ends, RFC 3339.
+    /// The expiration time (RFC 3339).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
 }
@@ -80,25 +80,25 @@ struct S3KeyDocument {
     expires_at: Option<String>,
 }
 
-/// A new key. Its secret is shown here only.
+/// A newly created S3 access key. The secret cannot be retrieved again.
 #[derive(Serialize, ToSchema)]
 #[schema(as = MadeS3Key)]
 pub(super) struct CreatedS3Key {
-    /// As the list has it; the same as `access_key_id`.
+    /// The key ID, which is the same as `access_key_id`.
     id: String,
     access_key_id: String,
     secret_access_key: String,
     name: String,
-    /// The path of the endpoint, on any node.
+    /// The path of the S3 endpoint on any node.
     endpoint: &'static str,
-    /// Any other is taken, too.
+    /// The region to configure in clients. Any other region is also accepted.
     region: &'static str,
 }
 
-/// A key, without its secret.
+/// An S3 access key, without its secret.
 #[derive(Serialize, ToSchema)]
 pub(super) struct S3Key {
-    /// The access key id.
+    /// The access key ID.
     id: String,
     name: String,
     buckets: Option<Vec<String>>,
@@ -107,19 +107,19 @@ pub(super) struct S3Key {
     expires_at: Option<String>,
 }
 
-/// All keys.
+/// A list of S3 access keys.
 #[derive(Serialize, ToSchema)]
 pub(super) struct S3Keys {
     items: Vec<S3Key>,
-    /// Always null: the list is whole.
+    /// Always null, because the list is not paginated.
     next_cursor: Option<String>,
     revision: u64,
 }
 
-/// Creates a key for S3 tools.
+/// Creates an S3 access key.
 #[utoipa::path(
     post, path = "/admin/s3-keys", tag = "admin", operation_id = "createS3Key", request_body = NewS3Key,
-    responses((status = 201, description = "The key; its secret is shown here only", body = CreatedS3Key), ProblemResponses)
+    responses((status = 201, description = "The new key. The secret cannot be retrieved again", body = CreatedS3Key), ProblemResponses)
 )]
 async fn create(
     State(state): State<ApiState>,
@@ -139,7 +139,7 @@ async fn create(
     if stored(&view)?.len() >= KEYS_MAX {
         return Err(Problem::new(
             Code::TooLarge,
-            format!("there are {KEYS_MAX} keys: revoke some first"),
+            format!("the limit of {KEYS_MAX} S3 keys has been reached: revoke unused keys first"),
         ));
     }
     let (id, secret) = generate();
@@ -167,7 +167,7 @@ async fn create(
     Ok(answer)
 }
 
-/// Lists the keys for S3 tools, without their secrets.
+/// Lists S3 access keys, without their secrets.
 #[utoipa::path(
     get, path = "/admin/s3-keys", tag = "admin", operation_id = "listS3Keys",
     responses((status = 200, body = S3Keys), ProblemResponses)
@@ -191,11 +191,11 @@ async fn list(
     serialized(StatusCode::OK, &S3Keys { items, next_cursor: None, revision: view.revision() })
 }
 
-/// Revokes a key for S3 tools.
+/// Revokes an S3 access key.
 #[utoipa::path(
     delete, path = "/admin/s3-keys/{key}", tag = "admin", operation_id = "revokeS3Key",
-    params(("key" = String, Path, description = "The access key id")),
-    responses((status = 204, description = "It is revoked"), ProblemResponses)
+    params(("key" = String, Path, description = "The access key ID")),
+    responses((status = 204, description = "The key was revoked"), ProblemResponses)
 )]
 async fn revoke(
     State(state): State<ApiState>,
@@ -212,7 +212,7 @@ async fn revoke(
     {
         Err(problem) if problem.code() == Code::NotFound => Err(Problem::new(
             Code::KeyNotFound,
-            "there is no key with this id: `GET /admin/s3-keys` lists them",
+            "S3 key not found: list keys with `GET /admin/s3-keys`",
         )),
         other => other.map(|_| StatusCode::NO_CONTENT.into_response()),
     }
@@ -220,15 +220,18 @@ async fn revoke(
 
 fn check(new: &NewS3Key, now_ms: u64) -> Result<(), Problem> {
     if new.name.is_empty() || new.name.len() > 200 {
-        return Err(Problem::parameter("name", "1 to 200 bytes"));
+        return Err(Problem::parameter("name", "expected 1 to 200 bytes"));
     }
     let Some(text) = &new.expires_at else { return Ok(()) };
     let end = text.parse::<jiff::Timestamp>().map_err(|_| {
-        Problem::parameter("expires_at", "a time as RFC 3339 has it, such as 2030-01-31T12:00:00Z")
+        Problem::parameter(
+            "expires_at",
+            "expected an RFC 3339 timestamp such as 2030-01-31T12:00:00Z",
+        )
     })?;
     match u64::try_from(end.as_millisecond()).is_ok_and(|end_ms| end_ms > now_ms) {
         true => Ok(()),
-        false => Err(Problem::parameter("expires_at", "a time to come")),
+        false => Err(Problem::parameter("expires_at", "must be in the future")),
     }
 }
 

@@ -52,7 +52,7 @@ impl NameEncoding {
 /// The entries that a page has at most.
 pub(super) fn page_limit(wanted: Option<i32>) -> S3Result<i32> {
     match wanted.unwrap_or(PAGE_ITEMS_MAX) {
-        limit if limit < 0 => Err(s3_error!(InvalidArgument, "max-keys: not below 0")),
+        limit if limit < 0 => Err(s3_error!(InvalidArgument, "max-keys must not be negative")),
         limit => Ok(limit.min(PAGE_ITEMS_MAX)),
     }
 }
@@ -62,7 +62,7 @@ pub(super) fn shows_folders(delimiter: Option<&str>) -> S3Result<bool> {
     match delimiter {
         None | Some("") => Ok(false),
         Some("/") => Ok(true),
-        Some(_) => Err(s3_error!(NotImplemented, "the delimiter of folders is /")),
+        Some(_) => Err(s3_error!(NotImplemented, "the only supported delimiter is /")),
     }
 }
 

@@ -72,51 +72,51 @@ pub(crate) fn open_routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(get, put, post, delete))
 }
 
-/// Lists the buckets. Requests to this and all other paths of S3 are signed with a key of
+/// Lists buckets through the S3 API. All S3 requests must be signed with a key from
 /// `/admin/s3-keys`.
 #[utoipa::path(
     get, path = "/storage/v1/s3", tag = "storage", operation_id = "s3Buckets", security(()),
-    responses((status = 200, description = "As S3 answers `ListBuckets`", content_type = "application/xml", body = String))
+    responses((status = 200, description = "An S3 `ListBuckets` response", content_type = "application/xml", body = String))
 )]
 async fn buckets(State(state): State<ApiState>, request: Request) -> Response {
     answer(state, request).await
 }
 
-/// Reads a bucket or an object, as S3 does.
+/// Reads a bucket or object through the S3 API.
 #[utoipa::path(
     get, path = "/storage/v1/s3/{*path}", tag = "storage", operation_id = "s3Get", security(()),
-    params(("path" = String, Path, description = "The bucket, and the key of an object")),
-    responses((status = 200, description = "As S3 answers", content_type = "application/xml", body = String))
+    params(("path" = String, Path, description = "The bucket name, optionally followed by an object key")),
+    responses((status = 200, description = "An S3 response", content_type = "application/xml", body = String))
 )]
 async fn get(State(state): State<ApiState>, request: Request) -> Response {
     answer(state, request).await
 }
 
-/// Writes a bucket, an object or a part of one, as S3 does.
+/// Creates a bucket, or uploads an object or part, through the S3 API.
 #[utoipa::path(
     put, path = "/storage/v1/s3/{*path}", tag = "storage", operation_id = "s3Put", security(()),
-    params(("path" = String, Path, description = "The bucket, and the key of an object")),
-    responses((status = 200, description = "As S3 answers", content_type = "application/xml", body = String))
+    params(("path" = String, Path, description = "The bucket name, optionally followed by an object key")),
+    responses((status = 200, description = "An S3 response", content_type = "application/xml", body = String))
 )]
 async fn put(State(state): State<ApiState>, request: Request) -> Response {
     answer(state, request).await
 }
 
-/// Begins or completes an upload in parts, or deletes many objects, as S3 does.
+/// Creates or completes a multipart upload, or deletes multiple objects, through the S3 API.
 #[utoipa::path(
     post, path = "/storage/v1/s3/{*path}", tag = "storage", operation_id = "s3Post", security(()),
-    params(("path" = String, Path, description = "The bucket, and the key of an object")),
-    responses((status = 200, description = "As S3 answers", content_type = "application/xml", body = String))
+    params(("path" = String, Path, description = "The bucket name, optionally followed by an object key")),
+    responses((status = 200, description = "An S3 response", content_type = "application/xml", body = String))
 )]
 async fn post(State(state): State<ApiState>, request: Request) -> Response {
     answer(state, request).await
 }
 
-/// Deletes a bucket or an object, or gives up an upload in parts, as S3 does.
+/// Deletes a bucket or object, or aborts a multipart upload, through the S3 API.
 #[utoipa::path(
     delete, path = "/storage/v1/s3/{*path}", tag = "storage", operation_id = "s3Delete", security(()),
-    params(("path" = String, Path, description = "The bucket, and the key of an object")),
-    responses((status = 204, description = "As S3 answers"))
+    params(("path" = String, Path, description = "The bucket name, optionally followed by an object key")),
+    responses((status = 204, description = "An S3 response"))
 )]
 async fn delete(State(state): State<ApiState>, request: Request) -> Response {
     answer(state, request).await
@@ -126,13 +126,13 @@ async fn answer(state: ApiState, mut request: Request) -> Response {
     if is_form(&request) {
         return refused(s3_error!(
             NotImplemented,
-            "forms of browsers are not taken: sign a URL for PUT instead"
+            "browser-based POST uploads are not supported: use a presigned PUT URL instead"
         ));
     }
     if lasts_too_long(request.uri(), state.now_ms() / 1_000) {
         return refused(s3_error!(
             AuthorizationQueryParametersError,
-            "a signed URL is good for at most {SIGNED_SECONDS_MAX} seconds, a week"
+            "a presigned URL can be valid for at most {SIGNED_SECONDS_MAX} seconds (one week)"
         ));
     }
     let mut service = S3ServiceBuilder::new(NoOperations);
@@ -149,7 +149,9 @@ async fn answer(state: ApiState, mut request: Request) -> Response {
     match service.build().call(request.map(s3s::Body::http_body_unsync)).await {
         // Never compressed: tools compare lengths. And a signed URL can be opened as a page.
         Ok(answer) => untrusted(unbuffered(answer.map(Body::new))),
-        Err(error) => Problem::internal(format!("an answer of S3: {error:?}")).into_response(),
+        Err(error) => {
+            Problem::internal(format!("failed to build the S3 response: {error:?}")).into_response()
+        }
     }
 }
 
@@ -164,14 +166,15 @@ fn signed_path(request: &Request) -> S3Result<(Uri, String)> {
         return Ok((uri.clone(), PATH.to_owned()));
     };
     let signed =
-        restored(uri, prefix).ok_or_else(|| s3_error!(InvalidURI, "the path cannot be read"))?;
+        restored(uri, prefix).ok_or_else(|| s3_error!(InvalidURI, "invalid request path"))?;
     Ok((signed, [&*prefix.0, PATH].concat()))
 }
 
 fn refused(error: S3Error) -> Response {
     match error.to_http_response() {
         Ok(answer) => answer.map(Body::new),
-        Err(error) => Problem::internal(format!("an error of S3: {error}")).into_response(),
+        Err(error) => Problem::internal(format!("failed to build the S3 error response: {error}"))
+            .into_response(),
     }
 }
 
@@ -209,7 +212,7 @@ fn lasts_too_long(uri: &Uri, now_seconds: u64) -> bool {
 fn behind(before: &str, uri: &Uri) -> S3Result<Uri> {
     let path = uri.path().strip_prefix(before).filter(|path| !path.is_empty()).unwrap_or("/");
     let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-    format!("{path}{query}").parse().map_err(|_| s3_error!(InvalidURI, "the path cannot be read"))
+    format!("{path}{query}").parse().map_err(|_| s3_error!(InvalidURI, "invalid request path"))
 }
 
 /// The first pass has no operations.
@@ -230,7 +233,7 @@ impl S3Auth for S3Secrets {
 async fn find_key(state: &ApiState, id: &str) -> S3Result<S3SigningKey> {
     let found = S3SigningKey::find(state, id).await.map_err(|problem| refusal(problem.into()))?;
     found.ok_or_else(|| {
-        s3_error!(InvalidAccessKeyId, "there is no S3 key {id:?}: see /admin/s3-keys")
+        s3_error!(InvalidAccessKeyId, "S3 key {id:?} not found: list keys at /admin/s3-keys")
     })
 }
 
@@ -331,15 +334,16 @@ fn unsigned(uri: &Uri, mut headers: HeaderMap) -> S3Result<(Uri, HeaderMap)> {
                     HeaderValue::try_from(value).ok()?,
                 ))
             });
-            let (name, value) =
-                header.ok_or_else(|| s3_error!(InvalidArgument, "{name}: not a header"))?;
+            let (name, value) = header.ok_or_else(|| {
+                s3_error!(InvalidArgument, "{name}: invalid header name or value")
+            })?;
             headers.entry(name).or_insert(value);
         }
     }
     let path = uri.path();
     let target =
         if kept.is_empty() { path.to_owned() } else { format!("{path}?{}", kept.join("&")) };
-    let uri = target.parse().map_err(|_| s3_error!(InvalidURI, "the path cannot be read"))?;
+    let uri = target.parse().map_err(|_| s3_error!(InvalidURI, "invalid request path"))?;
     Ok((uri, headers))
 }
 

@@ -99,7 +99,10 @@ impl S3Operations {
         size: Option<u64>,
     ) -> S3Result<PartDocument> {
         if !(1..=PARTS_MAX).contains(&number) {
-            return Err(s3_error!(InvalidArgument, "the number of a part is 1 to {PARTS_MAX}"));
+            return Err(s3_error!(
+                InvalidArgument,
+                "the part number must be between 1 and {PARTS_MAX}"
+            ));
         }
         let upload = self.files.resume(&begun.id).await.map_err(refusal)?;
         let digests = announced.digests(begun.algorithm.into_iter().chain(ChecksumKind::CRCS));
@@ -107,7 +110,7 @@ impl S3Operations {
         let stored = upload.write_part(&mut incoming.body, size).await;
         let chunks = stored.map_err(|failure| incoming.refusal(failure))?;
         if size.is_some_and(|size| size != chunks.bytes()) {
-            return Err(s3_error!(IncompleteBody, "the part is shorter than was announced"));
+            return Err(s3_error!(IncompleteBody, "the part is shorter than its declared length"));
         }
         let found = announced.check(&incoming.digests)?;
         let of_upload = |one: &&Checksum| Some(one.algorithm) == begun.algorithm;
@@ -256,13 +259,16 @@ pub(super) fn checksum_name(algorithm: ChecksumKind) -> Option<ChecksumAlgorithm
 /// The bytes of the source that a part is to have: all that the client names, or none.
 fn copied_range(text: &str, size: u64) -> S3Result<ops::Range<u64>> {
     let range = Range::parse(text)
-        .map_err(|_| s3_error!(InvalidArgument, "x-amz-copy-source-range: not a range"))?;
+        .map_err(|_| s3_error!(InvalidArgument, "x-amz-copy-source-range: invalid byte range"))?;
     let ends_behind = match range {
         Range::Int { last, .. } => last.is_some_and(|last| last >= size),
         Range::Suffix { length } => length > size,
     };
     match ends_behind {
-        true => Err(s3_error!(InvalidRange, "the source has {size} bytes: {text} is not in it")),
+        true => Err(s3_error!(
+            InvalidRange,
+            "the range {text} is outside the source, which has {size} bytes"
+        )),
         false => Ok(range.check(size)?),
     }
 }

@@ -62,7 +62,7 @@ pub(super) fn check(
     if of_bytes.is_none() && of_parts.is_none() {
         return Err(s3_error!(
             InvalidRequest,
-            "the parts have no {} to compare: name the algorithm in CreateMultipartUpload",
+            "the parts have no {} to compare: specify the algorithm in CreateMultipartUpload",
             kind.header()
         ));
     }
@@ -74,7 +74,7 @@ pub(super) fn check(
     match of_bytes.iter().chain(&of_parts).any(is_same) {
         true => Ok(()),
         false => {
-            Err(s3_error!(BadDigest, "the object does not have the checksum of {}", kind.header()))
+            Err(s3_error!(BadDigest, "the object does not match the checksum in {}", kind.header()))
         }
     }
 }

@@ -108,7 +108,7 @@ impl S3Conditions {
         if fails {
             return Err(s3_error!(
                 PreconditionFailed,
-                "the object is not as the request asks for it"
+                "the object does not match the request's preconditions"
             ));
         }
         let is_known = match (&self.if_none_match, &self.if_modified_since) {
@@ -155,15 +155,12 @@ impl DigestedBody {
     pub(super) fn refusal(&self, failure: StorageFailure) -> S3Error {
         match self.broken.lock().as_deref() {
             Some(why) if why.contains("Sha256Mismatch") => {
-                s3_error!(BadDigest, "the body does not have the checksum of x-amz-content-sha256")
+                s3_error!(BadDigest, "the body does not match the checksum in x-amz-content-sha256")
             }
             Some(why) if why.contains("SignatureMismatch") => {
-                s3_error!(
-                    SignatureDoesNotMatch,
-                    "a chunk of the body is not signed as it should be"
-                )
+                s3_error!(SignatureDoesNotMatch, "a chunk of the body has an invalid signature")
             }
-            Some(_) => s3_error!(IncompleteBody, "the body broke off"),
+            Some(_) => s3_error!(IncompleteBody, "the request body ended unexpectedly"),
             None => refusal(failure),
         }
     }
@@ -185,7 +182,7 @@ impl S3Operations {
         };
         conditions.check(&object)?;
         if input.part_number.is_some_and(|number| number != 1) {
-            return Err(s3_error!(InvalidRange, "the object is kept as one part"));
+            return Err(s3_error!(InvalidRange, "the object is stored as a single part"));
         }
         let size = object.size();
         let (range, is_part) = match &input.range {
@@ -358,7 +355,10 @@ impl S3Operations {
         self.may_write(&input.bucket)?;
         let objects = input.delete.objects;
         if objects.len() > DELETED_MAX {
-            return Err(s3_error!(MalformedXML, "a request deletes at most {DELETED_MAX} objects"));
+            return Err(s3_error!(
+                MalformedXML,
+                "a request can delete at most {DELETED_MAX} objects"
+            ));
         }
         let (objects, unsupported): (Vec<_>, Vec<_>) = objects.into_iter().partition(is_supported);
         let named = objects.iter().map(|object| (object.key.clone(), object.version_id.clone()));
@@ -367,7 +367,7 @@ impl S3Operations {
         let results = self.files.delete_if(&input.bucket, &deletions).await.map_err(refusal)?;
         let refused = results.refused.into_iter().map(|(key, failure)| (key, refusal(failure)));
         let unsupported = unsupported.into_iter().map(|object| {
-            let why = "objects have no versions but null, and of conditions only ETag";
+            let why = "only the null version ID and the ETag condition are supported";
             (object.key, s3_error!(NotImplemented, "{why}"))
         });
         let errors: Vec<_> = refused.chain(unsupported).map(deletion_error).collect();

@@ -50,7 +50,8 @@ impl S3Operations {
     /// What the request copies, if the key may read it.
     pub(super) fn source(&self) -> S3Result<CopiedObject> {
         let source = self.copied.clone();
-        let source = source.ok_or_else(|| s3_error!(InvalidRequest, "the source is missing"))?;
+        let source =
+            source.ok_or_else(|| s3_error!(InvalidRequest, "the copy source is missing"))?;
         self.may_read(&source.bucket)?;
         self.count_request(&source.bucket, READ)?;
         Ok(source)
@@ -65,9 +66,11 @@ impl S3Operations {
     pub(super) fn may_read(&self, bucket: &str) -> S3Result<()> {
         match self.key.allows_bucket(bucket) {
             true => Ok(()),
-            false => {
-                Err(s3_error!(AccessDenied, "the S3 key {} is not for this bucket", self.key.id()))
-            }
+            false => Err(s3_error!(
+                AccessDenied,
+                "the S3 key {} does not have access to this bucket",
+                self.key.id()
+            )),
         }
     }
 
@@ -76,7 +79,7 @@ impl S3Operations {
         self.may_read(bucket)?;
         match self.key.allows_writes() {
             true => Ok(()),
-            false => Err(s3_error!(AccessDenied, "the S3 key {} may only read", self.key.id())),
+            false => Err(s3_error!(AccessDenied, "the S3 key {} is read-only", self.key.id())),
         }
     }
 
@@ -86,7 +89,7 @@ impl S3Operations {
             true => Ok(()),
             false => Err(s3_error!(
                 AccessDenied,
-                "the S3 key {} may not create or delete buckets",
+                "the S3 key {} cannot create or delete buckets",
                 self.key.id()
             )),
         }

@@ -225,7 +225,7 @@ impl MultipartStore<'_> {
                 tracing::debug!(
                     upload,
                     message = failure.message(),
-                    "an upload in parts is not forgotten yet"
+                    "failed to clean up a multipart upload"
                 );
             }
         }

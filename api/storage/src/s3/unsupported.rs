@@ -69,7 +69,7 @@ pub(super) async fn refuse(
         true => Ok(()),
         false => Err(s3_error!(
             NotImplemented,
-            "x-amz-acl: {acl}: objects have no access lists of their own; make the bucket public"
+            "x-amz-acl: {acl}: object ACLs are not supported; make the bucket public instead"
         )),
     }
 }
@@ -101,7 +101,7 @@ fn check_headers(headers: &HeaderMap) -> S3Result<()> {
         if asks {
             return Err(s3_error!(
                 NotImplemented,
-                "{name} asks for a feature that is not there: leave it out to do without"
+                "{name} requests an unsupported feature: omit it and retry"
             ));
         }
     }
@@ -113,7 +113,10 @@ fn check_version(query: &str) -> S3Result<()> {
     let version = query.split('&').find_map(|part| part.strip_prefix("versionId="));
     match version {
         None | Some("" | "null") => Ok(()),
-        Some(_) => Err(s3_error!(NotImplemented, "versionId: objects have no versions but null")),
+        Some(_) => Err(s3_error!(
+            NotImplemented,
+            "versionId: object versioning is not supported, so the only valid version is null"
+        )),
     }
 }
 

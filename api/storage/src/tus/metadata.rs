@@ -44,7 +44,7 @@ impl TusMetadata {
                 "metadata" => {
                     let text = decode(key, value)?;
                     let value = serde_json::from_str(&text).ok().filter(Value::is_object);
-                    read.metadata = Some(value.ok_or("metadata: not a JSON object")?);
+                    read.metadata = Some(value.ok_or("metadata: expected a JSON object")?);
                     continue;
                 }
                 _ => continue,
@@ -86,8 +86,8 @@ impl fmt::Display for TusMetadata {
 }
 
 fn decode(key: &str, value: &str) -> Result<String, String> {
-    let bytes = STANDARD.decode(value.trim()).map_err(|_| format!("{key}: not base64"))?;
-    String::from_utf8(bytes).map_err(|_| format!("{key}: not UTF-8"))
+    let bytes = STANDARD.decode(value.trim()).map_err(|_| format!("{key}: invalid base64"))?;
+    String::from_utf8(bytes).map_err(|_| format!("{key}: invalid UTF-8"))
 }
 
 #[cfg(test)]

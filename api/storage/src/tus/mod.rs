@@ -46,21 +46,21 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(head_signed, patch_signed, delete_signed, post_signed))
 }
 
-/// Begins a resumable upload (TUS 1.0).
+/// Creates a resumable upload (TUS 1.0).
 #[utoipa::path(
     post, path = "/storage/v1/upload/resumable", tag = "storage", operation_id = "beginUpload",
     security((), ("bearer" = ["user", "scoped"])),
-    responses((status = 201, description = "`Location` is where the file is sent to"))
+    responses((status = 201, description = "The upload was created. `Location` contains the upload URL"))
 )]
 async fn create(State(state): State<ApiState>, caller: Caller, request: Request) -> Response {
     begin(&state, caller, request).await
 }
 
-/// Begins a resumable upload with the token of a signed upload in `x-signature`.
+/// Creates a resumable upload, authorized by a signed upload token in `x-signature`.
 #[utoipa::path(
     post, path = "/storage/v1/upload/resumable/sign", tag = "storage", operation_id = "beginSignedUpload",
     security((), ("bearer" = ["user", "scoped"])),
-    responses((status = 201, description = "`Location` is where the file is sent to"))
+    responses((status = 201, description = "The upload was created. `Location` contains the upload URL"))
 )]
 async fn create_signed(
     State(state): State<ApiState>,
@@ -70,11 +70,11 @@ async fn create_signed(
     begin(&state, caller, request).await
 }
 
-/// Says how much of an upload has arrived.
+/// Returns the current offset of a resumable upload.
 #[utoipa::path(
     head, path = "/storage/v1/upload/resumable/{id}", tag = "storage", operation_id = "readUpload",
-    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "As `Location` has it")),
-    responses((status = 200, description = "`Upload-Offset` is where to go on"))
+    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
+    responses((status = 200, description = "`Upload-Offset` contains the offset to resume from"))
 )]
 async fn head(
     State(state): State<ApiState>,
@@ -85,11 +85,11 @@ async fn head(
     handle(&state, caller, &id, request).await
 }
 
-/// Says how much of a signed upload has arrived.
+/// Returns the current offset of a signed resumable upload.
 #[utoipa::path(
     head, path = "/storage/v1/upload/resumable/sign/{id}", tag = "storage", operation_id = "readSignedUpload",
-    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "As `Location` has it")),
-    responses((status = 200, description = "`Upload-Offset` is where to go on"))
+    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
+    responses((status = 200, description = "`Upload-Offset` contains the offset to resume from"))
 )]
 async fn head_signed(
     State(state): State<ApiState>,
@@ -100,11 +100,11 @@ async fn head_signed(
     handle(&state, caller, &id, request).await
 }
 
-/// Sends the next part of an upload.
+/// Appends data to a resumable upload.
 #[utoipa::path(
     patch, path = "/storage/v1/upload/resumable/{id}", tag = "storage", operation_id = "continueUpload",
-    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "As `Location` has it")),
-    responses((status = 204, description = "It is stored up to `Upload-Offset`"))
+    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
+    responses((status = 204, description = "The data was stored up to `Upload-Offset`"))
 )]
 async fn patch(
     State(state): State<ApiState>,
@@ -115,11 +115,11 @@ async fn patch(
     handle(&state, caller, &id, request).await
 }
 
-/// Sends the next part of a signed upload.
+/// Appends data to a signed resumable upload.
 #[utoipa::path(
     patch, path = "/storage/v1/upload/resumable/sign/{id}", tag = "storage", operation_id = "continueSignedUpload",
-    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "As `Location` has it")),
-    responses((status = 204, description = "It is stored up to `Upload-Offset`"))
+    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
+    responses((status = 204, description = "The data was stored up to `Upload-Offset`"))
 )]
 async fn patch_signed(
     State(state): State<ApiState>,
@@ -130,11 +130,11 @@ async fn patch_signed(
     handle(&state, caller, &id, request).await
 }
 
-/// Gives up an upload.
+/// Cancels a resumable upload.
 #[utoipa::path(
     delete, path = "/storage/v1/upload/resumable/{id}", tag = "storage", operation_id = "endUpload",
-    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "As `Location` has it")),
-    responses((status = 204, description = "Nothing is left of it"))
+    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
+    responses((status = 204, description = "The upload was deleted"))
 )]
 async fn delete(
     State(state): State<ApiState>,
@@ -145,11 +145,11 @@ async fn delete(
     handle(&state, caller, &id, request).await
 }
 
-/// Gives up a signed upload.
+/// Cancels a signed resumable upload.
 #[utoipa::path(
     delete, path = "/storage/v1/upload/resumable/sign/{id}", tag = "storage", operation_id = "endSignedUpload",
-    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "As `Location` has it")),
-    responses((status = 204, description = "Nothing is left of it"))
+    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
+    responses((status = 204, description = "The upload was deleted"))
 )]
 async fn delete_signed(
     State(state): State<ApiState>,
@@ -160,12 +160,12 @@ async fn delete_signed(
     handle(&state, caller, &id, request).await
 }
 
-/// `PATCH` or `DELETE` for clients that cannot send them: `X-HTTP-Method-Override` names the
-/// method.
+/// Performs the `PATCH` or `DELETE` given in `X-HTTP-Method-Override`, for clients that cannot send
+/// those methods.
 #[utoipa::path(
     post, path = "/storage/v1/upload/resumable/{id}", tag = "storage", operation_id = "continueUploadByPost",
-    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "As `Location` has it")),
-    responses((status = 204, description = "As the named method answers"))
+    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
+    responses((status = 204, description = "The response of the overriding method"))
 )]
 async fn post(
     State(state): State<ApiState>,
@@ -176,12 +176,12 @@ async fn post(
     handle(&state, caller, &id, request).await
 }
 
-/// The same for a signed upload.
+/// Performs the `PATCH` or `DELETE` given in `X-HTTP-Method-Override` on a signed upload.
 #[utoipa::path(
     post, path = "/storage/v1/upload/resumable/sign/{id}", tag = "storage",
     operation_id = "continueSignedUploadByPost",
-    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "As `Location` has it")),
-    responses((status = 204, description = "As the named method answers"))
+    security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
+    responses((status = 204, description = "The response of the overriding method"))
 )]
 async fn post_signed(
     State(state): State<ApiState>,
@@ -201,7 +201,7 @@ async fn begin(state: &ApiState, caller: Caller, request: Request) -> Response {
         if size.is_none() && asked.text("upload-defer-length")? != Some("1") {
             return Err(TusRefusal::new(400, "Upload-Length is missing"));
         }
-        let missing = |key: &str| TusRefusal::new(400, format!("Upload-Metadata has no {key}"));
+        let missing = |key: &str| TusRefusal::new(400, format!("Upload-Metadata is missing {key}"));
         let bucket = said.bucket.ok_or_else(|| missing("bucketName"))?;
         let name = said.name.ok_or_else(|| missing("objectName"))?;
         let (files, upsert) = asked.files(&bucket, &name).await?;
@@ -242,7 +242,9 @@ async fn handle(state: &ApiState, caller: Caller, id: &str, request: Request) ->
                 asked.upload(id).await?.abort().await?;
                 Ok(answer(StatusCode::NO_CONTENT))
             }
-            other => Err(TusRefusal::new(405, format!("an upload does not take {other}"))),
+            other => {
+                Err(TusRefusal::new(405, format!("method {other} is not allowed for an upload")))
+            }
         }
     };
     handled.await.unwrap_or_else(TusRefusal::into_response)
@@ -323,7 +325,7 @@ async fn proceed(
     mut body: BodyDataStream,
 ) -> Result<Response, TusRefusal> {
     if !asked.has_content() {
-        return Err(TusRefusal::new(415, "a part of an upload is application/offset+octet-stream"));
+        return Err(TusRefusal::new(415, "Content-Type must be application/offset+octet-stream"));
     }
     let from = asked
         .number("upload-offset")?
@@ -332,7 +334,8 @@ async fn proceed(
     let mut upload = asked.upload(id).await?;
     if upload.offset() != from {
         let detail = format!(
-            "the upload is at {}, not at {from}: ask with HEAD and go on there",
+            "the upload offset is {}, not {from}: get the current offset with HEAD and \
+             resume from it",
             upload.offset()
         );
         return Err(TusRefusal::new(409, detail));

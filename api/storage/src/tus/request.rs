@@ -41,7 +41,10 @@ impl TusRequest {
         let (parts, body) = request.into_parts();
         let version = parts.headers.get("tus-resumable");
         if version.is_some_and(|version| version != VERSION) {
-            return Err(TusRefusal::new(412, format!("this server speaks TUS {VERSION}")));
+            return Err(TusRefusal::new(
+                412,
+                format!("unsupported protocol version: this server supports TUS {VERSION}"),
+            ));
         }
         let mut asked = Self { state: state.clone(), caller, token: None, parts };
         if asked.path().starts_with(SIGNED) {
@@ -102,21 +105,25 @@ impl TusRequest {
     pub(super) fn method(&self) -> Result<Method, TusRefusal> {
         match self.text("x-http-method-override")? {
             Some(name) if self.parts.method == Method::POST => Method::from_bytes(name.as_bytes())
-                .map_err(|_| TusRefusal::new(400, "X-HTTP-Method-Override is no method")),
+                .map_err(|_| {
+                    TusRefusal::new(400, "X-HTTP-Method-Override is not a valid HTTP method")
+                }),
             _ => Ok(self.parts.method.clone()),
         }
     }
 
     pub(super) fn text(&self, name: &str) -> Result<Option<&str>, TusRefusal> {
         let value = self.parts.headers.get(name).map(HeaderValue::to_str).transpose();
-        value.map_err(|_| TusRefusal::new(400, format!("{name}: not ASCII text")))
+        value.map_err(|_| TusRefusal::new(400, format!("{name}: expected ASCII characters")))
     }
 
     pub(super) fn number(&self, name: &str) -> Result<Option<u64>, TusRefusal> {
         let Some(text) = self.text(name)? else { return Ok(None) };
         let is_number = text.bytes().all(|byte| byte.is_ascii_digit());
         let number = text.parse().ok().filter(|_| is_number);
-        number.map(Some).ok_or_else(|| TusRefusal::new(400, format!("{name}: not a whole number")))
+        number
+            .map(Some)
+            .ok_or_else(|| TusRefusal::new(400, format!("{name}: expected a non-negative integer")))
     }
 
     /// Whether the body is a part of a file.

@@ -48,7 +48,7 @@ impl FileAccess {
                 SystemWrite::new().patch(&UPLOADS, &upload.document.simple().to_string(), &patch);
             let extended = async { self.write_as_caller(write?).await };
             if let Err(problem) = extended.await {
-                tracing::debug!(code = problem.code().name(), %upload, "an upload was not extended");
+                tracing::debug!(code = problem.code().name(), %upload, "failed to extend an upload's expiration");
             }
         }
     }

@@ -25,11 +25,11 @@ const LINE_BYTES: usize = 200;
 /// Lines of a function that have records of their own within a minute. More are counted.
 const RECORDS_PER_MINUTE: u32 = 6_000;
 
-/// A call.
+/// A function invocation.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = FunctionInvocation)]
 pub(crate) struct Invocation {
-    /// When it began, RFC 3339.
+    /// The start time (RFC 3339).
     pub(super) time: String,
     pub(super) request_id: String,
     pub(super) function: String,
@@ -37,14 +37,14 @@ pub(crate) struct Invocation {
     /// `http`, `database`, `signup`, `schedule` or `async`.
     pub(super) cause: String,
     pub(super) node: u64,
-    /// Of its answer; null if there was none.
+    /// The HTTP status of the response, or null if there was no response.
     pub(super) status: Option<u16>,
-    /// Why it failed.
+    /// The reason for the failure.
     pub(super) error: Option<String>,
     pub(super) duration_ms: f64,
     pub(super) cpu_ms: f64,
     pub(super) memory_bytes: u64,
-    /// Its component had to be loaded first.
+    /// Whether this was a cold start, in which the component had to be loaded first.
     pub(super) cold: bool,
 }
 
@@ -55,22 +55,22 @@ impl Invocation {
     }
 }
 
-/// A line that a function printed.
+/// A line of function output.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = FunctionLine)]
 pub(crate) struct LogLine {
-    /// RFC 3339.
+    /// When the line was written (RFC 3339).
     pub(super) time: String,
     pub(super) function: String,
     pub(super) version: u64,
     pub(super) request_id: String,
     pub(super) node: u64,
-    /// `stdout`, `stderr`, or `system` for what AeroDB says about the call.
+    /// `stdout`, `stderr`, or `system` for messages from AeroDB about the invocation.
     pub(super) stream: String,
     pub(super) text: String,
 }
 
-/// Sums over all calls since the node started.
+/// Totals for all invocations since the node started.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[schema(as = FunctionTotals)]
 pub(crate) struct CallTotals {
@@ -79,7 +79,7 @@ pub(crate) struct CallTotals {
     pub(super) cold_starts: u64,
     pub(super) duration_ms: f64,
     pub(super) cpu_ms: f64,
-    /// The most that one call had.
+    /// The peak memory use of a single invocation.
     pub(super) memory_bytes: u64,
 }
 
@@ -262,7 +262,7 @@ impl CallJournal {
         }
         if before + bytes > self.log_bytes_max {
             return self.note(format!(
-                "what follows is left out: a call prints log_bytes_max ({}) at most",
+                "output truncated: the invocation exceeded log_bytes_max ({})",
                 self.log_bytes_max
             ));
         }
@@ -294,7 +294,7 @@ impl CallJournal {
         let error =
             report.failure.as_ref().map(|failure| redact(failure.to_string(), &self.secrets));
         if let Some(error) = &error {
-            self.note(format!("the call failed: {error}"));
+            self.note(format!("invocation failed: {error}"));
         }
         self.activity.ended(Invocation {
             status: report.status,

@@ -82,8 +82,14 @@ pub(super) async fn follow(
                         let now = Some(state.local()?.revision());
                         return write(state, &TriggerPosition { revision: now, ..place }).await;
                     };
-                    tracing::warn!(function = place.function, collection = trigger.source(), read_to, oldest, "a trigger has missed \
-                                   changes: its receiver did not take them, and there was no room for more");
+                    tracing::warn!(
+                        function = place.function,
+                        collection = trigger.source(),
+                        read_to,
+                        oldest,
+                        "trigger missed changes: the receiver did not accept them and the backlog \
+                         is full"
+                    );
                     gauges.missed();
                     // What waits in memory is called for all the same.
                     changes = ChangeSource::open(state, trigger, oldest).await?;
@@ -175,7 +181,7 @@ async fn see_to(
             function = event.function,
             event_id = event.id,
             error,
-            "a trigger's call failed"
+            "trigger invocation failed"
         );
         if !attempts.add(receiver) {
             tokio::select! {
@@ -190,7 +196,7 @@ async fn see_to(
                 tracing::warn!(
                     function = event.function,
                     event_id = event.id,
-                    "a call is given up: it is too large to be kept"
+                    "dropped an invocation that is too large to store for retry"
                 );
                 return false;
             }

@@ -67,7 +67,7 @@ pub(super) async fn remove(state: &ApiState, content: &str, parts: u32) {
                 content,
                 part,
                 code = problem.code().name(),
-                "a part of a function was not removed"
+                "failed to remove a function code chunk"
             );
         }
     }
@@ -75,7 +75,7 @@ pub(super) async fn remove(state: &ApiState, content: &str, parts: u32) {
 
 /// The component or source of `version`, which `view` knows.
 pub(super) fn read(view: &StateView, version: &FunctionVersion) -> Result<Bytes, Problem> {
-    let missing = || Problem::internal(format!("a part of {} is missing", version.content));
+    let missing = || Problem::internal(format!("a code chunk of {} is missing", version.content));
     let collection = view.system_collection(PARTS.name).ok_or_else(missing)?;
     let mut compressed = Vec::new();
     for part in 0..version.parts {
@@ -87,6 +87,8 @@ pub(super) fn read(view: &StateView, version: &FunctionVersion) -> Result<Bytes,
     GzDecoder::new(&*compressed).read_to_end(&mut bytes).map_err(Problem::internal)?;
     match blake3::hash(&bytes).to_hex().as_str() == version.digest {
         true => Ok(bytes.into()),
-        false => Err(Problem::internal(format!("the parts of {} are damaged", version.content))),
+        false => {
+            Err(Problem::internal(format!("the code chunks of {} are corrupt", version.content)))
+        }
     }
 }

@@ -207,7 +207,7 @@ pub(super) async fn decrypt(
     // The secret may have been replaced since.
     let secrets = state.token_keys().await?.keyed_digests(PURPOSE, "");
     let mut opened = secrets.iter().filter_map(|secret| opened(&cipher(secret), id, text));
-    opened.next().ok_or_else(|| Problem::internal("its headers cannot be decrypted"))
+    opened.next().ok_or_else(|| Problem::internal("cannot decrypt the stored request headers"))
 }
 
 fn sealed(

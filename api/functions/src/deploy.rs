@@ -46,23 +46,22 @@ const TRIES_MAX: usize = 10;
 #[schema(as = DeployedFunction)]
 pub(crate) struct DeployedVersion {
     name: String,
-    /// The new version, which is called from now on.
+    /// The new version, which is now active.
     version: u64,
-    /// Bytes.
+    /// The size in bytes.
     size: u64,
 }
 
-/// Deploys a function: a component of the world `wasi:http/proxy` 0.2, or JavaScript source. The
-/// answer comes once all nodes that can be reached have loaded it; until then the version before it
-/// is called.
+/// Deploys a function from a `wasi:http/proxy` 0.2 component or JavaScript source. Returns after
+/// all reachable nodes have loaded it. The previous version handles invocations until then.
 #[utoipa::path(
     put, path = "/admin/functions/{name}", tag = "functions", operation_id = "deployFunction",
-    params(("name" = String, Path, description = "The function's name")),
+    params(("name" = String, Path, description = "The function name")),
     request_body(
         content = String, content_type = "application/wasm",
         description = "A WebAssembly component; or, as `text/javascript`, source that calls `Deno.serve`"
     ),
-    responses((status = 200, description = "It is called from now on", body = DeployedVersion), ProblemResponses)
+    responses((status = 200, description = "The new version is active", body = DeployedVersion), ProblemResponses)
 )]
 pub(crate) async fn deploy(
     State(state): State<ApiState>,
@@ -129,7 +128,10 @@ async fn activate(
             None if all(&view)?.len() >= FUNCTIONS_MAX => {
                 return Err(Problem::new(
                     Code::TooLarge,
-                    format!("there are {FUNCTIONS_MAX} functions: delete some first"),
+                    format!(
+                        "the limit of {FUNCTIONS_MAX} functions has been reached: delete \
+                        unused functions first"
+                    ),
                 ));
             }
             None => FunctionDocument { name: name.to_owned(), ..FunctionDocument::default() },
@@ -158,7 +160,10 @@ async fn activate(
             Err(problem) => return Err(problem),
         }
     }
-    Err(Problem::new(Code::Overloaded, "others deploy the same function all the time: try again"))
+    Err(Problem::new(
+        Code::Overloaded,
+        "the function is being deployed concurrently: retry the request",
+    ))
 }
 
 fn kind(headers: &HeaderMap) -> Result<FunctionKind, Problem> {
@@ -169,7 +174,8 @@ fn kind(headers: &HeaderMap) -> Result<FunctionKind, Problem> {
         "text/javascript" | "application/javascript" => Ok(FunctionKind::Javascript),
         other => {
             let detail = format!(
-                "{other:?}: a function is `application/wasm` (a component) or `text/javascript` (source)"
+                "unsupported content type {other:?}: expected `application/wasm` (a \
+                 component) or `text/javascript` (source)"
             );
             Err(Problem::new(Code::UnsupportedMediaType, detail))
         }
@@ -190,7 +196,7 @@ async fn read(state: &ApiState, body: Body) -> Result<Bytes, Problem> {
             Ok(Some(Ok(part))) if whole.len() + part.len() > BYTES_MAX => {
                 return Err(Problem::new(
                     Code::BodyTooLarge,
-                    format!("a function has at most {BYTES_MAX} bytes"),
+                    format!("the function exceeds the size limit of {BYTES_MAX} bytes"),
                 ));
             }
             Ok(Some(Ok(part))) => whole.extend_from_slice(&part),
@@ -228,10 +234,7 @@ async fn check_source(state: &ApiState, name: &str, source: &Bytes) -> Result<()
     let Ok(answer) = answer.await else {
         let report = running.await.map_err(Problem::from_join_error)?;
         let why = report.failure.map(|failure| failure.to_string()).unwrap_or_default();
-        return Err(Problem::new(
-            Code::InvalidFunction,
-            format!("the source cannot be read: {why}"),
-        ));
+        return Err(Problem::new(Code::InvalidFunction, format!("cannot parse the source: {why}")));
     };
     if answer.status().is_success() {
         return Ok(());

@@ -38,13 +38,13 @@ pub(super) struct FunctionDraft {
     pub(super) version: FunctionVersion,
 }
 
-/// Code that was uploaded.
+/// Uploaded function code that is not yet active.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct UploadedDraft {
     name: String,
-    /// The BLAKE3 digest, by which a project names it.
+    /// The BLAKE3 digest, which identifies the code in a project.
     digest: String,
-    /// Bytes.
+    /// The size in bytes.
     size: u64,
 }
 
@@ -83,16 +83,16 @@ pub(super) fn abandon(
     Ok(write.put(&DRAFTS, &draft.id, &draft)?)
 }
 
-/// Uploads code of a function without having it called. `PUT /admin/project` puts it into force,
-/// within an hour. It is tried, and loaded by all nodes that can be reached.
+/// Uploads function code as a draft. The code is validated and loaded by all reachable nodes.
+/// Activate it with `PUT /admin/project` within an hour.
 #[utoipa::path(
     put, path = "/admin/functions/{name}/draft", tag = "functions", operation_id = "putFunctionDraft",
-    params(("name" = String, Path, description = "The function's name; there need not be one yet")),
+    params(("name" = String, Path, description = "The function name. The function does not need to exist yet")),
     request_body(
         content = String, content_type = "application/wasm",
-        description = "As for `PUT /admin/functions/{name}`"
+        description = "The same body as for `PUT /admin/functions/{name}`"
     ),
-    responses((status = 200, description = "It is there, and not called", body = UploadedDraft), ProblemResponses)
+    responses((status = 200, description = "The draft was stored but is not active", body = UploadedDraft), ProblemResponses)
 )]
 pub(crate) async fn put(
     State(state): State<ApiState>,
@@ -129,7 +129,7 @@ pub(crate) async fn put(
 /// has put into force. What cannot be removed now goes after the next push.
 pub async fn remove_leftovers(state: &ApiState) {
     if let Err(problem) = try_remove_leftovers(state).await {
-        tracing::info!(code = problem.code().name(), "code of functions is left over");
+        tracing::info!(code = problem.code().name(), "failed to remove unused function code");
     }
 }
 

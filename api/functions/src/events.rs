@@ -109,7 +109,7 @@ impl CallEvent {
         let body = axum::body::to_bytes(body, bytes_max).await.map_err(|_| {
             Problem::new(
                 Code::BodyTooLarge,
-                format!("a call that nobody waits for has a body of at most {bytes_max} bytes"),
+                format!("the body of an asynchronous invocation cannot exceed {bytes_max} bytes"),
             )
         })?;
         let credentials = credentials::take(state, &mut parts).await?;
@@ -185,7 +185,11 @@ pub(super) fn call(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOut
     async move {
         let mut event = match serde_json::from_value::<CallEvent>(job.data) {
             Ok(event) => event,
-            Err(error) => return JobOutcome::Hopeless(format!("the call cannot be read: {error}")),
+            Err(error) => {
+                return JobOutcome::Hopeless(format!(
+                    "cannot decode the stored invocation: {error}"
+                ));
+            }
         };
         match event.decrypt(&state).await {
             Ok(()) => deliver(&state, &event, JOB_MS_MAX).await,
@@ -231,38 +235,38 @@ pub(super) async fn deliver(state: &ApiState, event: &CallEvent, wall_ms_max: u6
             let said = String::from_utf8_lossy(&said.unwrap_or_default()).into_owned();
             let said: String =
                 redact(said, function.settings.env.values()).chars().take(300).collect();
-            JobOutcome::Failed(format!("it answered {status}: {said}"))
+            JobOutcome::Failed(format!("the function returned {status}: {said}"))
         }
     }
 }
 
-/// A call that has failed.
+/// A failed invocation.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct FailedCall {
     id: String,
-    /// `ce-id` of the event, or the id that `respond-async` was answered with.
+    /// The event's `ce-id`, or the ID returned for a `respond-async` request.
     event: String,
     /// `database`, `signup`, `schedule` or `async`.
     cause: String,
     attempts: u32,
-    /// Why the last one failed.
+    /// The error from the last attempt.
     error: Option<String>,
     created_at: String,
-    /// When it is made again; null if it is not.
+    /// The time of the next retry, or null if none is scheduled.
     next_at: Option<String>,
 }
 
-/// Calls that have failed.
+/// A list of failed invocations.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct FailedCalls {
     items: Vec<FailedCall>,
 }
 
-/// Calls of triggers, and calls that nobody waited for, that have failed so far. They are tried
-/// again for two days, and then kept for a week.
+/// Lists failed trigger and asynchronous invocations. They are retried for two days and then
+/// retained for a week.
 #[utoipa::path(
     get, path = "/admin/functions/{name}/failures", tag = "functions", operation_id = "listFailedCalls",
-    params(("name" = String, Path, description = "The function's name")),
+    params(("name" = String, Path, description = "The function name")),
     responses((status = 200, body = FailedCalls), ProblemResponses)
 )]
 pub(crate) async fn list(
@@ -287,14 +291,14 @@ pub(crate) async fn list(
     serialized(StatusCode::OK, &FailedCalls { items: items.collect() })
 }
 
-/// Makes a failed call again now.
+/// Retries a failed invocation immediately.
 #[utoipa::path(
     post, path = "/admin/functions/{name}/failures/{id}/resend", tag = "functions", operation_id = "resendFailedCall",
     params(
-        ("name" = String, Path, description = "The function's name"),
-        ("id" = String, Path, description = "As the list has it"),
+        ("name" = String, Path, description = "The function name"),
+        ("id" = String, Path, description = "The ID of the failed invocation"),
     ),
-    responses((status = 202, description = "It is made soon"), ProblemResponses)
+    responses((status = 202, description = "The retry was scheduled"), ProblemResponses)
 )]
 pub(crate) async fn resend(
     State(state): State<ApiState>,
@@ -305,7 +309,10 @@ pub(crate) async fn resend(
     let found =
         failed(&view)?.into_iter().find(|job| job.id == id && job.data["function"] == *name);
     let job = found.ok_or_else(|| {
-        Problem::new(Code::NotFound, format!("{name:?} has no failed call with this id"))
+        Problem::new(
+            Code::NotFound,
+            format!("function {name:?} has no failed invocation with this ID"),
+        )
     })?;
     state.write_as_service(outbox::retry_job(job, state.now_ms())?, Some(&caller)).await?;
     Ok(StatusCode::ACCEPTED.into_response())

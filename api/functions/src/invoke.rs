@@ -28,17 +28,16 @@ const RELAY_ERROR: HeaderName = HeaderName::from_static("x-relay-error");
 /// Bytes of a body that is kept for an asynchronous call.
 const KEPT_BYTES_MAX: usize = 512 << 10;
 
-/// Calls a function, by any method, and also at any path below its name. It answers as it likes, in
-/// parts as they are ready. With `Prefer: respond-async` it is called a little later, and again
-/// until it succeeds.
+/// Invokes a function. Any HTTP method and subpath is accepted, and the response is streamed. With
+/// `Prefer: respond-async`, the invocation is queued and retried until it succeeds.
 #[utoipa::path(
     post, path = "/functions/v1/{name}", tag = "functions", operation_id = "callFunction", security(()),
     params(
-        ("name" = String, Path, description = "The function's name"),
-        ("Prefer" = Option<String>, Header, description = "`respond-async`: answer 202 at once"),
+        ("name" = String, Path, description = "The function name"),
+        ("Prefer" = Option<String>, Header, description = "`respond-async` returns 202 immediately"),
     ),
-    request_body(content = String, content_type = "*/*", description = "Whatever the function takes"),
-    responses((status = 200, description = "The function's own answer"), (status = 202, description = "It will be called"), ProblemResponses)
+    request_body(content = String, content_type = "*/*", description = "The request body to pass to the function"),
+    responses((status = 200, description = "The function's response"), (status = 202, description = "The invocation was queued"), ProblemResponses)
 )]
 pub(crate) async fn call(
     State(state): State<ApiState>,
@@ -187,18 +186,22 @@ async fn admit(
         (true, _) => Ok(()),
         (false, Principal::Anonymous) => {
             let needed = if *wanted == FunctionAccess::default() {
-                "a key"
+                "an API key"
             } else {
-                "the access token of a user"
+                "a user access token"
             };
             Err(Problem::new(
                 Code::Unauthorized,
-                format!("{:?} needs {needed}: `Authorization: Bearer ..`", function.name),
+                format!(
+                    "function {:?} requires {needed}: send it as `Authorization: Bearer \
+                    <token>`",
+                    function.name
+                ),
             ))
         }
         (false, _) => Err(Problem::new(
             Code::Forbidden,
-            format!("{:?} is not open to this caller", function.name),
+            format!("permission denied for function {:?}", function.name),
         )),
     }
 }
@@ -211,12 +214,12 @@ fn is_async(request: &Request) -> bool {
         .any(|one| one.trim().eq_ignore_ascii_case("respond-async"))
 }
 
-/// Calls a function with the arguments of `rpc(name, arguments)`.
+/// Invokes a function with the arguments of `rpc(name, arguments)`.
 #[utoipa::path(
     post, path = "/rest/v1/rpc/{name}", tag = "rest", operation_id = "callProcedure", security(()),
-    params(("name" = String, Path, description = "The function's name")),
-    request_body(content = Object, description = "The arguments; with `GET` they are in the query"),
-    responses((status = 200, description = "The function's own answer"), ProblemResponses)
+    params(("name" = String, Path, description = "The function name")),
+    request_body(content = Object, description = "The arguments. For `GET`, pass them in the query string"),
+    responses((status = 200, description = "The function's response"), ProblemResponses)
 )]
 pub(crate) async fn rpc(
     State(state): State<ApiState>,

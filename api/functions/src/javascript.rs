@@ -24,8 +24,8 @@ const COMPILED: &str = "engine.cwasm.gz";
 /// The id of the component among the loaded ones.
 pub(super) fn engine_id() -> Result<String, Problem> {
     let built = BuiltFiles::get(ENGINE).ok_or_else(|| {
-        let detail = "this program was built without its JavaScript engine: run deploy/functions and build it again, or deploy \
-                      a component";
+        let detail = "this binary was built without the JavaScript engine: run deploy/functions and \
+            rebuild, or deploy a WebAssembly component";
         Problem::new(Code::InvalidFunction, detail)
     })?;
     let digest: String =

@@ -1,21 +1,22 @@
-//! Functions: code of users that runs on every node, called over HTTP, by changes of documents and
-//! by schedule. `aerodb_wasm` runs them; here they are stored, deployed, called and watched.
+//! Functions: user code that runs on any node, invoked over HTTP, by document changes or on a
+//! schedule. This crate stores, deploys, invokes and monitors functions; `aerodb_wasm` executes
+//! them.
 //!
-//! - `record`: a function as it is stored; `content`: its component or source, in parts
-//! - `deploy`, `manage`: `/admin/functions`; `drafts`: code that nothing calls yet
-//! - `project`: functions and webhooks as files
-//! - `javascript`: the component that runs source
-//! - `invoke`: `/functions/v1`; `run`: one call; `reach`: its own requests
-//! - `activity`: recent calls and output, on each node; `metrics`: figures for `/metrics`
-//! - `triggers`: their definitions and positions; `watch`: schedules that are due
-//! - `change_triggers`: calls for changes, read from `changes` into a `queue`; `receiver`: whether
-//!   they are taken
-//! - `events`: calls that no client waits for; `credentials`: whose they are; `async_limit`: how
-//!   many anonymous callers may start
-//! - `operator_credentials`: invocation tokens instead of real credentials; `redaction`: logs
-//!   without credentials
-//! - `webhooks`: URLs that are called instead; `webhook_requests`: the signed requests;
-//!   `webhook_deliveries`: what came of them, and trials
+//! - `record`: the stored function; `content`: its component or source, in chunks
+//! - `deploy`, `manage`: `/admin/functions`; `drafts`: uploaded code that is not yet active
+//! - `project`: functions and webhooks in project files
+//! - `javascript`: the component that runs JavaScript source
+//! - `invoke`: `/functions/v1`; `run`: a single invocation; `outbound`: its outgoing requests
+//! - `activity`: recent invocations and logs on each node; `metrics`: series for `/metrics`
+//! - `triggers`: definitions and positions; `watch`: schedules that are due
+//! - `change_triggers`: invocations for changes, read from `changes` into a `queue`; `receiver`:
+//!   whether the target accepts them
+//! - `events`: asynchronous invocations; `credentials`: their callers; `async_limit`: the rate
+//!   limit for anonymous callers
+//! - `operator_credentials`: invocation tokens that replace real credentials; `redaction`: removing
+//!   credentials from logs
+//! - `webhooks`: URLs as trigger targets; `webhook_requests`: signed requests;
+//!   `webhook_deliveries`: delivery history and test deliveries
 
 // This crate stands outside of what replicas decide: it reads the clock and draws ids.
 #![allow(clippy::disallowed_methods)]

@@ -20,21 +20,21 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 const ITEMS: u64 = 100;
 const ITEMS_MAX: u64 = 1_000;
 
-/// Lines, the oldest first.
+/// Log lines, oldest first.
 #[derive(Serialize, ToSchema)]
 #[schema(as = FunctionLines)]
 pub(crate) struct LogLines {
     items: Vec<LogLine>,
-    /// Nodes that did not answer: their lines are missing.
+    /// Nodes that did not respond. Their log lines are not included.
     unanswered: Vec<u64>,
 }
 
-/// Calls, the oldest first.
+/// Invocations, oldest first.
 #[derive(Serialize, ToSchema)]
 #[schema(as = FunctionInvocations)]
 pub(crate) struct InvocationList {
     pub(super) items: Vec<Invocation>,
-    /// Nodes that did not answer: their calls are missing.
+    /// Nodes that did not respond. Their invocations are not included.
     pub(super) unanswered: Vec<u64>,
 }
 
@@ -55,9 +55,12 @@ async fn asked(
     let since = match params.take("since") {
         None => String::new(),
         Some(text) => {
-            let time: jiff::Timestamp = text
-                .parse()
-                .map_err(|_| Problem::parameter("since", "a time such as 2026-12-20T12:00:00Z"))?;
+            let time: jiff::Timestamp = text.parse().map_err(|_| {
+                Problem::parameter(
+                    "since",
+                    "expected an RFC 3339 timestamp such as 2026-12-20T12:00:00Z",
+                )
+            })?;
             aerodb_engine::rfc3339(u64::try_from(time.as_millisecond()).unwrap_or(0))
         }
     };
@@ -80,14 +83,14 @@ pub(super) fn newest<T>(mut items: Vec<T>, limit: usize, time: impl Fn(&T) -> &s
     items
 }
 
-/// The recent output of a function. Nodes keep it in memory.
+/// Lists a function's recent log lines. Nodes keep them in memory.
 #[utoipa::path(
     get, path = "/admin/functions/{name}/logs", tag = "functions", operation_id = "readFunctionLogs",
     params(
-        ("name" = String, Path, description = "The function's name"),
-        ("since" = Option<String>, Query, description = "Only what came after this time, RFC 3339"),
-        ("request_id" = Option<String>, Query, description = "Only of this call"),
-        ("limit" = Option<u64>, Query, description = "100 unless said otherwise, 1000 at most"),
+        ("name" = String, Path, description = "The function name"),
+        ("since" = Option<String>, Query, description = "Only lines written after this time (RFC 3339)"),
+        ("request_id" = Option<String>, Query, description = "Only lines from this invocation"),
+        ("limit" = Option<u64>, Query, description = "Maximum number of results (default 100, maximum 1000)"),
     ),
     responses((status = 200, body = LogLines), ProblemResponses)
 )]
@@ -108,13 +111,14 @@ pub(crate) async fn lines(
     serialized(StatusCode::OK, &LogLines { items, unanswered })
 }
 
-/// The last calls of a function: how they ended, and what they took. Nodes keep them in memory.
+/// Lists a function's recent invocations with their results and resource use. Nodes keep them in
+/// memory.
 #[utoipa::path(
     get, path = "/admin/functions/{name}/invocations", tag = "functions", operation_id = "listFunctionInvocations",
     params(
-        ("name" = String, Path, description = "The function's name"),
-        ("since" = Option<String>, Query, description = "Only what began after this time, RFC 3339"),
-        ("limit" = Option<u64>, Query, description = "100 unless said otherwise, 1000 at most"),
+        ("name" = String, Path, description = "The function name"),
+        ("since" = Option<String>, Query, description = "Only invocations that started after this time (RFC 3339)"),
+        ("limit" = Option<u64>, Query, description = "Maximum number of results (default 100, maximum 1000)"),
     ),
     responses((status = 200, body = InvocationList), ProblemResponses)
 )]

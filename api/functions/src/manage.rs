@@ -43,25 +43,25 @@ const RESERVED: [&str; 2] = ["SUPABASE_", "AERODB_FUNCTION_"];
 #[schema(as = Function)]
 pub(crate) struct FunctionInfo {
     name: String,
-    /// The version that is called.
+    /// The active version.
     version: u64,
     kind: FunctionKind,
-    /// Bytes of that version.
+    /// The size of the active version in bytes.
     size: u64,
     access: FunctionAccess,
-    /// The names of its variables. Their values are not shown again.
+    /// The names of the environment variables. Values are never returned.
     env: Vec<String>,
-    /// All limits, as they are in force.
+    /// The effective limits.
     #[schema(value_type = Object)]
     limits: BTreeMap<&'static str, u64>,
-    /// Null: all public ones.
+    /// The hosts that the function can connect to. Null allows all public hosts.
     allowed_hosts: Option<Vec<String>>,
     triggers: Vec<TriggerInfo>,
-    /// The newest first.
+    /// The versions, newest first.
     versions: Vec<VersionInfo>,
     created_at: String,
     updated_at: String,
-    /// Sums over all nodes since each of them started.
+    /// Totals across all nodes since each node started.
     #[serde(skip_serializing_if = "Option::is_none")]
     stats: Option<CallTotals>,
 }
@@ -73,52 +73,53 @@ pub(crate) struct VersionInfo {
     version: u64,
     kind: FunctionKind,
     size: u64,
-    /// The BLAKE3 digest of what was deployed.
+    /// The BLAKE3 digest of the deployed code.
     digest: String,
     deployed_at: String,
 }
 
-/// All functions.
+/// A list of functions.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Functions)]
 pub(crate) struct FunctionList {
     items: Vec<FunctionInfo>,
-    /// Always null: the list is whole.
+    /// Always null, because the list is not paginated.
     next_cursor: Option<String>,
     revision: u64,
-    /// Nodes whose sums are missing.
+    /// Nodes that did not respond. Their statistics are not included.
     unanswered: Vec<u64>,
 }
 
-/// Changes of a function. Members that are left out stay as they are.
+/// Changes to a function. Omitted fields are unchanged.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FunctionChange {
     /// `public`, `key`, `user`, or a list of roles.
     #[serde(default)]
     access: Option<FunctionAccess>,
-    /// Variables by name; null removes one. Others stay.
+    /// Environment variables to set. A null value removes a variable, and omitted variables are
+    /// unchanged.
     #[serde(default)]
     #[schema(value_type = Option<Object>)]
     env: Option<BTreeMap<String, Option<String>>>,
-    /// All limits that are to differ from the defaults.
+    /// The complete set of limits that differ from the defaults.
     #[serde(default)]
     limits: Option<LimitOverrides>,
-    /// Hosts such as `api.example.com` or `*.example.com`; null: all public ones.
+    /// Allowed hosts, such as `api.example.com` or `*.example.com`. Null allows all public hosts.
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<Vec<String>>)]
     allowed_hosts: Option<Option<Vec<String>>>,
-    /// All triggers that it is to have; those that stay the same go on where they are.
+    /// The complete list of triggers. Unchanged triggers keep their position.
     #[serde(default)]
     triggers: Option<Vec<Trigger>>,
 }
 
-/// The version to go back to.
+/// The version to roll back to.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = FunctionRollback)]
 pub(crate) struct RollbackRequest {
-    /// The one before the present one, if it is left out.
+    /// Defaults to the version before the active one.
     version: Option<u64>,
 }
 
@@ -163,7 +164,7 @@ fn shown(
     })
 }
 
-/// Lists all functions, with what they did.
+/// Lists functions with their invocation statistics.
 #[utoipa::path(
     get, path = "/admin/functions", tag = "functions", operation_id = "listFunctions",
     responses((status = 200, body = FunctionList), ProblemResponses)
@@ -194,10 +195,10 @@ pub(crate) async fn list(
     serialized(StatusCode::OK, &functions)
 }
 
-/// Shows a function: its versions and how it may be called.
+/// Retrieves a function, including its versions and access settings.
 #[utoipa::path(
     get, path = "/admin/functions/{name}", tag = "functions", operation_id = "getFunction",
-    params(("name" = String, Path, description = "The function's name")),
+    params(("name" = String, Path, description = "The function name")),
     responses((status = 200, body = FunctionInfo), ProblemResponses)
 )]
 pub(crate) async fn show(
@@ -212,11 +213,11 @@ pub(crate) async fn show(
     Ok(ReadRevision::revision(view.revision()).add_to(serialized(StatusCode::OK, &found)?))
 }
 
-/// Changes who may call a function, its variables, limits, hosts and triggers.
+/// Updates a function's access settings, environment variables, limits, allowed hosts and triggers.
 #[utoipa::path(
     patch, path = "/admin/functions/{name}", tag = "functions", operation_id = "changeFunction",
-    params(("name" = String, Path, description = "The function's name")), request_body = FunctionChange,
-    responses((status = 200, description = "The function as it is now", body = FunctionInfo), ProblemResponses)
+    params(("name" = String, Path, description = "The function name")), request_body = FunctionChange,
+    responses((status = 200, description = "The updated function", body = FunctionInfo), ProblemResponses)
 )]
 pub(crate) async fn change(
     State(state): State<ApiState>,
@@ -304,31 +305,32 @@ pub(super) fn change_variables(
         if !fits {
             return refused(
                 &name,
-                "a variable's name has letters, digits and `_`, and does not begin with a digit",
+                "a variable name can contain only letters, digits and `_`, and cannot \
+                 start with a digit",
             );
         }
         if RESERVED.iter().any(|reserved| name.starts_with(reserved)) {
-            return refused(&name, "every function has this variable already: choose another name");
+            return refused(&name, "this variable name is reserved: choose another name");
         }
         match value {
             Some(value) if value.len() > VARIABLE_BYTES_MAX => {
-                return refused(&name, "a value has at most 32 KiB");
+                return refused(&name, "the value cannot exceed 32 KiB");
             }
             Some(value) => drop(env.insert(name, value)),
             None => drop(env.remove(&name)),
         }
     }
     match env.len() > VARIABLES_MAX {
-        true => refused("", "a function has at most 200 variables"),
+        true => refused("", "a function can have at most 200 variables"),
         false => Ok(()),
     }
 }
 
-/// Calls a former version again.
+/// Rolls a function back to an earlier version.
 #[utoipa::path(
     post, path = "/admin/functions/{name}/rollback", tag = "functions", operation_id = "rollBackFunction",
-    params(("name" = String, Path, description = "The function's name")), request_body = RollbackRequest,
-    responses((status = 200, description = "The function as it is now", body = FunctionInfo), ProblemResponses)
+    params(("name" = String, Path, description = "The function name")), request_body = RollbackRequest,
+    responses((status = 200, description = "The updated function", body = FunctionInfo), ProblemResponses)
 )]
 pub(crate) async fn roll_back(
     State(state): State<ApiState>,
@@ -345,7 +347,7 @@ pub(crate) async fn roll_back(
     let wanted = version.or_else(before).ok_or_else(|| {
         Problem::new(
             Code::FunctionNotFound,
-            format!("{name:?} has no version before {}", function.version),
+            format!("function {name:?} has no version before {}", function.version),
         )
     })?;
     load_everywhere(&state, function.version(wanted)?).await?;
@@ -363,11 +365,11 @@ pub(crate) async fn roll_back(
     Ok(ReadRevision::revision(outcome.revision).add_to(serialized(StatusCode::OK, &found)?))
 }
 
-/// Deletes a function, with all its versions, variables and triggers.
+/// Deletes a function and all of its versions, variables and triggers.
 #[utoipa::path(
     delete, path = "/admin/functions/{name}", tag = "functions", operation_id = "deleteFunction",
-    params(("name" = String, Path, description = "The function's name")),
-    responses((status = 204, description = "It is gone"), ProblemResponses)
+    params(("name" = String, Path, description = "The function name")),
+    responses((status = 204, description = "The function was deleted"), ProblemResponses)
 )]
 pub(crate) async fn delete(
     State(state): State<ApiState>,
@@ -387,12 +389,12 @@ pub(crate) async fn delete(
     Ok(ReadRevision::revision(outcome.revision).add_to(StatusCode::NO_CONTENT.into_response()))
 }
 
-/// The source or the component of a version, as it was deployed.
+/// Downloads the deployed source or component of a function version.
 #[utoipa::path(
     get, path = "/admin/functions/{name}/source", tag = "functions", operation_id = "getFunctionSource",
     params(
-        ("name" = String, Path, description = "The function's name"),
-        ("version" = Option<u64>, Query, description = "The version that is called, unless said otherwise"),
+        ("name" = String, Path, description = "The function name"),
+        ("version" = Option<u64>, Query, description = "The version. Defaults to the active version"),
     ),
     responses(
         (status = 200, description = "`text/javascript`, or `application/wasm`", body = String),

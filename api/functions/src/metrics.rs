@@ -34,17 +34,17 @@ struct TriggerMetrics {
 impl TriggerMetrics {
     fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let by = &["function", "collection"];
-        let help =
-            "Changes that a trigger has read and not called for yet, at most 1,000. On the leader.";
+        let help = "Changes that a trigger has read but not yet delivered, at most 1,000. \
+             Reported by the leader.";
         let waiting = IntGaugeVec::new(Opts::new("aerodb_function_trigger_waiting", help), by)?;
-        let help =
-            "Age of the oldest change that a trigger's receiver has not taken. On the leader.";
+        let help = "Age of the oldest change that a trigger's receiver has not accepted. \
+             Reported by the leader.";
         let behind = GaugeVec::new(Opts::new("aerodb_function_trigger_behind_seconds", help), by)?;
-        let help = "Part of the room that is used for changes which a trigger's receiver has not taken. At 1 the oldest are \
-                    lost. On the leader.";
+        let help = "Fraction of a trigger's backlog capacity in use. At 1, the oldest changes are \
+            lost. Reported by the leader.";
         let room_used =
             GaugeVec::new(Opts::new("aerodb_function_trigger_room_used_ratio", help), by)?;
-        let help = "Times that a trigger has lost changes, because there was no room for more.";
+        let help = "Number of times a trigger lost changes because its backlog was full.";
         let gaps = IntCounterVec::new(Opts::new("aerodb_function_trigger_gaps_total", help), by)?;
         registry.register(Box::new(waiting.clone()))?;
         registry.register(Box::new(behind.clone()))?;
@@ -59,20 +59,20 @@ impl Metrics {
     pub(super) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let by = &["function"];
         let calls = IntCounterVec::new(
-            Opts::new("aerodb_function_calls_total", "Calls that have ended."),
+            Opts::new("aerodb_function_calls_total", "Completed invocations."),
             by,
         )?;
-        let help = "Calls that failed, or were answered with a status of 500 and above.";
+        let help = "Invocations that failed or returned a status of 500 or higher.";
         let errors = IntCounterVec::new(Opts::new("aerodb_function_errors_total", help), by)?;
-        let help = "Time from a request to the end of all work for it.";
+        let help = "Time from receiving a request until all work for it has finished.";
         let options =
             HistogramOpts::new("aerodb_function_duration_seconds", help).buckets(SECONDS.to_vec());
         let duration = HistogramVec::new(options, by)?;
         let cpu = CounterVec::new(
-            Opts::new("aerodb_function_cpu_seconds_total", "Processor time of calls."),
+            Opts::new("aerodb_function_cpu_seconds_total", "CPU time used by invocations."),
             by,
         )?;
-        let help = "Time that calls waited because their function had to be loaded first.";
+        let help = "Time that invocations spent waiting for a cold start.";
         let options = HistogramOpts::new("aerodb_function_cold_start_seconds", help)
             .buckets(SECONDS.to_vec());
         let cold_starts = HistogramVec::new(options, by)?;

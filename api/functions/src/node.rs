@@ -103,7 +103,7 @@ pub fn start(state: &ApiState, api: LocalApi) {
     match Metrics::new(state.front().registry()) {
         Ok(metrics) => node.activity.measure(metrics),
         // A second API on the same registry, in tests.
-        Err(error) => tracing::debug!(%error, "functions are not measured"),
+        Err(error) => tracing::debug!(%error, "failed to register function metrics"),
     }
     node.activity.record(state.options().telemetry.records.clone());
     tokio::spawn(answer_others(state.clone()));
@@ -126,7 +126,10 @@ impl FunctionHost {
     pub(super) fn serving(&self) -> Result<HostServices, Problem> {
         let serving = self.serving.lock().clone();
         serving.ok_or_else(|| {
-            Problem::new(Code::ShuttingDown, "this node calls no functions any more: ask another")
+            Problem::new(
+                Code::ShuttingDown,
+                "this node no longer accepts function invocations: retry on another node",
+            )
         })
     }
 
@@ -139,7 +142,7 @@ impl FunctionHost {
         let Some(options) = state.options().functions.clone() else {
             return Err(Problem::new(
                 Code::FunctionFailed,
-                "this node was started without a place for functions",
+                "this node was started without a directory for functions",
             ));
         };
         let started = FunctionRuntime::start(options).map_err(Problem::internal)?;
@@ -154,10 +157,13 @@ impl FunctionHost {
         let own_max = function.settings.limits.calls_running_max();
         let refusal = match (*own >= own_max, all >= CALLS_RUNNING_MAX) {
             (true, _) => format!(
-                "calls_running_max ({own_max}) calls of {:?} run on this node",
+                "function {:?} has reached calls_running_max ({own_max}) concurrent \
+                 invocations on this node",
                 function.name
             ),
-            (_, true) => format!("{CALLS_RUNNING_MAX} calls of functions run on this node"),
+            (_, true) => format!(
+                "this node has reached its limit of {CALLS_RUNNING_MAX} concurrent invocations"
+            ),
             _ => {
                 *own += 1;
                 return Ok(CallPermit {
@@ -277,7 +283,7 @@ async fn load_all(state: ApiState) {
         if let Err(problem) = FunctionHost::of(&state).prepare(&state, version).await {
             let (code, cause) =
                 (problem.code().name(), problem.cause().unwrap_or(problem.detail()));
-            tracing::warn!(function = function.name, code, cause, "a function could not be loaded");
+            tracing::warn!(function = function.name, code, cause, "failed to load a function");
         }
     }
 }
@@ -332,7 +338,7 @@ async fn answer(state: &ApiState, question: FunctionQuery) -> FunctionReply {
                 tracing::warn!(
                     code = problem.code().name(),
                     cause,
-                    "a new function could not be loaded"
+                    "failed to load a newly deployed function"
                 );
             }
             FunctionReply::default()
@@ -365,7 +371,7 @@ pub(super) async fn load_everywhere(
     for (node, answer) in state.handle().messages().ask_others(TOPIC, question, LOAD_TIME_MAX).await
     {
         if let Err(error) = answer {
-            tracing::info!(node, %error, "a node loads a new function when it is called");
+            tracing::info!(node, %error, "failed to preload a function on a node; it will be loaded on first invocation");
         }
     }
     Ok(())

@@ -112,7 +112,7 @@ impl OutboundGateway {
         let host = request.uri().host().unwrap_or_default().to_ascii_lowercase();
         if self.allowed_hosts.as_ref().is_some_and(|allowed| !is_allowed(allowed, &host)) {
             self.journal
-                .note(format!("a request to {host} was refused: it is not among allowed_hosts"));
+                .note(format!("a request to {host} was blocked: the host is not in allowed_hosts"));
             return async { Err(SendError::HttpRequestDenied) }.boxed();
         }
         let (outgoing, journal) = (self.serving.outgoing.clone(), self.journal.clone());

@@ -215,7 +215,8 @@ fn write_function(
     Box::new(move |mut write: SystemWrite| {
         if let Some(draft) = draft {
             let draft = draft.ok_or_else(|| {
-                let detail = "its code was not uploaded to /admin/functions/{name}/draft, or longer than an hour ago";
+                let detail = "the code was not uploaded to /admin/functions/{name}/draft, or the \
+                    upload is more than an hour old";
                 Problem::new(Code::FunctionNotFound, detail)
             })?;
             let number = function.version;

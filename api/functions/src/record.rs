@@ -72,7 +72,7 @@ fn is_false(value: &bool) -> bool {
     !value
 }
 
-/// The form of a function.
+/// The format of a function's code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = FunctionKind)]
@@ -83,27 +83,27 @@ pub(crate) enum FunctionKind {
     Javascript,
 }
 
-/// Allowed callers of a function.
+/// Who can invoke a function.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 #[schema(as = FunctionAccess)]
 pub(crate) enum FunctionAccess {
-    /// One of the three words.
+    /// `public`, `key` or `user`.
     Everybody(AllowedCallers),
     /// Users with one of these roles.
     Roles(Vec<String>),
 }
 
-/// Allowed callers of a function.
+/// Who can invoke a function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = FunctionCallers)]
 pub(crate) enum AllowedCallers {
-    /// Everybody; a credential is not even looked at.
+    /// Anyone. Credentials are not checked.
     Public,
-    /// Callers with a key of any kind, and users who have signed in.
+    /// Callers with any API key, and signed-in users.
     Key,
-    /// Users who have signed in.
+    /// Signed-in users.
     User,
 }
 
@@ -141,30 +141,30 @@ impl FunctionSettings {
     }
 }
 
-/// Limits of a function that are not the defaults.
+/// Overrides of a function's default limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = FunctionLimits)]
 pub(crate) struct LimitOverrides {
-    /// Processor time of a call: 2,000 unless said otherwise.
+    /// CPU time per invocation in milliseconds. Defaults to 2,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) cpu_ms_max: Option<u64>,
-    /// Time of a call: 150,000.
+    /// Wall-clock time per invocation in milliseconds. Defaults to 150,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) wall_ms_max: Option<u64>,
-    /// Memory of a call: 256 MiB.
+    /// Memory per invocation. Defaults to 256 MiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) memory_bytes_max: Option<u64>,
-    /// Bytes of an answer: 64 MiB.
+    /// Response size. Defaults to 64 MiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) response_bytes_max: Option<u64>,
-    /// Bytes that a call may print: 256 KiB; the rest is left out.
+    /// Log output per invocation; the rest is truncated. Defaults to 256 KiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) log_bytes_max: Option<u64>,
-    /// Requests that a call may send: 100.
+    /// Outgoing requests per invocation. Defaults to 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) requests_max: Option<u64>,
-    /// Calls at once on a node: 50.
+    /// Concurrent invocations per node. Defaults to 50.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) calls_running_max: Option<u64>,
 }
@@ -196,7 +196,7 @@ impl LimitOverrides {
     pub(super) fn check(&self) -> Result<(), Problem> {
         for (set, (name, _, most)) in self.all() {
             if set.is_some_and(|set| !(1..=most).contains(&set)) {
-                let message = format!("a whole number from 1 to {most}");
+                let message = format!("expected an integer from 1 to {most}");
                 return Err(Problem::new(
                     Code::InvalidParameter,
                     format!("limits/{name}: {message}"),
@@ -243,7 +243,10 @@ impl FunctionDocument {
     pub(super) fn version(&self, wanted: u64) -> Result<&FunctionVersion, Problem> {
         let found = self.versions.iter().find(|version| version.version == wanted);
         found.ok_or_else(|| {
-            let detail = format!("{:?} has no version {wanted}, or not any more", self.name);
+            let detail = format!(
+                "function {:?} has no version {wanted}, or that version is no longer retained",
+                self.name
+            );
             Problem::new(Code::FunctionNotFound, detail)
         })
     }
@@ -282,7 +285,8 @@ pub(super) fn check_name(name: &str) -> Result<(), Problem> {
     match fits {
         true => Ok(()),
         false => {
-            let message = "a function's name has 1 to 64 of a-z, A-Z, 0-9, `_` and `-`, and begins with a letter or digit";
+            let message = "invalid function name: expected 1 to 64 of a-z, A-Z, 0-9, `_` and `-`, \
+                starting with a letter or digit";
             Err(Problem::parameter("name", message))
         }
     }
@@ -310,10 +314,7 @@ pub(super) fn all(view: &StateView) -> Result<Vec<FunctionDocument>, Problem> {
 
 pub(super) fn function_not_found(name: &str) -> Problem {
     let name: String = name.chars().take(NAME_BYTES_MAX).collect();
-    Problem::new(
-        Code::FunctionNotFound,
-        format!("there is no function called {name:?}: deploy it first"),
-    )
+    Problem::new(Code::FunctionNotFound, format!("function {name:?} not found: deploy it first"))
 }
 
 /// The function `name`, as new as a second ago.

@@ -48,7 +48,7 @@ pub(super) async fn run(
     if depth.0 > DEPTH_MAX {
         return Err(Problem::new(
             Code::FunctionLoop,
-            format!("functions have called each other {DEPTH_MAX} deep"),
+            format!("nested function invocations reached the depth limit of {DEPTH_MAX}"),
         ));
     }
     let (node, version, settings) =
@@ -129,7 +129,7 @@ pub(super) async fn run(
 }
 
 fn crashed(panic: &str) -> CallReport {
-    let failure = Some(CallFailure::Trap(format!("a bug in AeroDB: {panic}")));
+    let failure = Some(CallFailure::Trap(format!("internal error in AeroDB: {panic}")));
     CallReport {
         failure,
         status: None,
@@ -143,10 +143,10 @@ fn crashed(panic: &str) -> CallReport {
 fn failed(name: &str, report: &CallReport) -> Problem {
     match &report.failure {
         Some(CallFailure::Limit(limit @ Limit::AllMemoryBytes(_))) => {
-            Problem::new(Code::Overloaded, format!("{name} was ended: {limit}"))
+            Problem::new(Code::Overloaded, format!("{name} was terminated: {limit}"))
         }
         Some(CallFailure::Limit(limit)) => {
-            Problem::new(Code::FunctionLimit, format!("{name} was ended: {limit}"))
+            Problem::new(Code::FunctionLimit, format!("{name} was terminated: {limit}"))
         }
         Some(failure) => {
             // The frames of the function are in its log, and nothing for its callers.
@@ -154,7 +154,7 @@ fn failed(name: &str, report: &CallReport) -> Problem {
             let reason = reason.lines().next().unwrap_or_default();
             Problem::new(Code::FunctionFailed, format!("{name} failed: {reason}"))
         }
-        None => Problem::new(Code::FunctionFailed, format!("{name} gave no answer")),
+        None => Problem::new(Code::FunctionFailed, format!("{name} returned no response")),
     }
 }
 
@@ -200,7 +200,7 @@ pub(super) fn inner_uri(request: &Request, name: &str, path: &str) -> Result<Uri
         .authority(host)
         .path_and_query(format!("/{name}{path}{query}"))
         .build();
-    uri.map_err(|error| Problem::new(Code::BadRequest, format!("the URL cannot be read: {error}")))
+    uri.map_err(|error| Problem::new(Code::BadRequest, format!("invalid URL: {error}")))
 }
 
 #[cfg(test)]

@@ -22,35 +22,35 @@ const TRIGGERS_MAX: usize = 20;
 /// Changes that wait for less are on their way.
 const BEHIND_MS_MIN: u64 = 10_000;
 
-/// A cause of calls by the cluster itself.
+/// An event source that invokes a function automatically.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "kind", rename_all = "lowercase", deny_unknown_fields)]
 #[schema(as = NewFunctionTrigger)]
 pub(crate) enum Trigger {
-    /// Changes of a collection's documents.
+    /// Changes to documents in a collection.
     Database {
         collection: String,
-        /// All of them, unless said otherwise.
+        /// The event types. Defaults to all.
         #[serde(default = "ChangeEvent::all")]
         events: Vec<ChangeEvent>,
-        /// Only documents that match, before or after.
+        /// Only documents that match this filter before or after the change.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(value_type = Option<Object>)]
         filter: Option<Value>,
     },
-    /// New users.
+    /// User sign-ups.
     Signup {},
-    /// Times.
+    /// A cron schedule.
     Cron {
-        /// Minute, hour, day, month, day of week.
+        /// A cron expression: minute, hour, day, month and day of week.
         schedule: String,
-        /// Such as `Europe/Oslo`; `UTC` unless said otherwise.
+        /// A time zone such as `Europe/Oslo`. Defaults to `UTC`.
         #[serde(default = "utc")]
         time_zone: String,
     },
 }
 
-/// A kind of change of a document.
+/// The type of a document change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = DocumentEvent)]
@@ -92,22 +92,22 @@ impl ChangeEvent {
 pub(crate) struct TriggerInfo {
     #[serde(flatten)]
     trigger: Trigger,
-    /// Of a schedule: when it is due next.
+    /// For schedules: the next run time.
     #[serde(skip_serializing_if = "Option::is_none")]
     next_at: Option<String>,
-    /// Of changes: everything up to this revision was called for.
+    /// For change triggers: the revision up to which all changes have been processed.
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<u64>,
-    /// Of changes: the first revision after a gap, where history was no longer kept.
+    /// For change triggers: the first revision after a gap caused by expired history.
     #[serde(skip_serializing_if = "Option::is_none")]
     missed_before: Option<u64>,
-    /// Of changes that wait: when the first of them was made.
+    /// The time of the oldest pending change.
     #[serde(skip_serializing_if = "Option::is_none")]
     waiting_since: Option<String>,
-    /// Of changes that wait: the part of the room for them that is used. At 1 the oldest are lost.
+    /// The fraction of backlog capacity in use. At 1, the oldest pending changes are lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     room_used: Option<f64>,
-    /// Of changes: why calls fail now.
+    /// For change triggers: the current delivery error.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }
@@ -225,12 +225,12 @@ pub(super) fn check_among(
     if triggers.len() > TRIGGERS_MAX {
         return Err(Problem::new(
             Code::TooLarge,
-            format!("a function has at most {TRIGGERS_MAX} triggers"),
+            format!("a function can have at most {TRIGGERS_MAX} triggers"),
         ));
     }
     for (at, trigger) in triggers.iter().enumerate() {
         if triggers[..at].contains(trigger) {
-            return refused(at, "kind", "the function has the same trigger already".to_owned());
+            return refused(at, "kind", "the function already has an identical trigger".to_owned());
         }
         match trigger {
             Trigger::Database { collection, events, filter } => {
@@ -242,7 +242,7 @@ pub(super) fn check_among(
                     return refused(
                         at,
                         "events",
-                        "one at least: insert, update, delete".to_owned(),
+                        "expected at least one of insert, update and delete".to_owned(),
                     );
                 }
                 parsed(filter.as_ref())
@@ -264,9 +264,8 @@ pub(super) fn parsed(filter: Option<&Value>) -> Result<Option<Filter>, Problem> 
     let text = filter.to_string();
     let value = json::parse(text.as_bytes(), &json::STORED).map_err(Problem::internal)?;
     let read = Filter::parse(&value);
-    read.map(Some).map_err(|error| {
-        Problem::new(Code::InvalidFilter, format!("the filter cannot be read: {error}"))
-    })
+    read.map(Some)
+        .map_err(|error| Problem::new(Code::InvalidFilter, format!("invalid filter: {error}")))
 }
 
 /// `write`, which also gives the function exactly these triggers. Those that stay keep their place.

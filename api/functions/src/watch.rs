@@ -45,7 +45,7 @@ async fn look_after(state: ApiState) {
             Ok(()) => {}
             // The next look may do.
             Err(problem) => {
-                tracing::debug!(code = problem.code().name(), "triggers could not be looked after")
+                tracing::debug!(code = problem.code().name(), "failed to process triggers")
             }
         }
         sleep(LOOK).await;
@@ -104,7 +104,7 @@ async fn look(
                                 function,
                                 code,
                                 detail,
-                                "a trigger has stopped and begins again"
+                                "trigger stopped; restarting it"
                             );
                         }
                     }))

@@ -29,16 +29,16 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 const ITEMS: u64 = 100;
 const ITEMS_MAX: u64 = 1_000;
 
-/// The answer to a trial delivery.
+/// The result of a test delivery.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct WebhookTrial {
-    /// Whether the receiver has taken it: with a status of 2xx.
+    /// Whether the receiver returned a 2xx status.
     delivered: bool,
-    /// Of the answer; null if there was none.
+    /// The HTTP status of the response, or null if there was no response.
     status: Option<u16>,
-    /// The beginning of the answer's body.
+    /// The beginning of the response body.
     answer: String,
-    /// Why it was not delivered.
+    /// The reason the delivery failed.
     error: Option<String>,
     duration_ms: f64,
 }
@@ -47,19 +47,19 @@ pub(crate) struct WebhookTrial {
 async fn find(state: &ApiState, caller: &Caller, name: &str) -> Result<WebhookDocument, Problem> {
     let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
     webhook_in(&view, name)?
-        .ok_or_else(|| Problem::new(Code::NotFound, format!("there is no webhook {name:?}")))
+        .ok_or_else(|| Problem::new(Code::NotFound, format!("webhook {name:?} not found")))
 }
 
-/// The last deliveries of a webhook, with the answers to those that failed. Nodes keep them in
-/// memory, failed ones for longer.
+/// Lists a webhook's recent deliveries, including the responses to failed ones. Nodes keep them in
+/// memory and retain failures longer.
 #[utoipa::path(
     get, path = "/admin/webhooks/{name}/deliveries", tag = "functions", operation_id = "listWebhookDeliveries",
     params(
-        ("name" = String, Path, description = "The webhook's name"),
-        ("limit" = Option<u64>, Query, description = "100 unless said otherwise, 1000 at most"),
+        ("name" = String, Path, description = "The webhook name"),
+        ("limit" = Option<u64>, Query, description = "Maximum number of results (default 100, maximum 1000)"),
     ),
     responses(
-        (status = 200, description = "The oldest first; `request_id` is the `ce-id` of the event", body = InvocationList),
+        (status = 200, description = "The deliveries, oldest first. `request_id` is the event's `ce-id`", body = InvocationList),
         ProblemResponses,
     )
 )]
@@ -82,12 +82,12 @@ pub(crate) async fn list(
     serialized(StatusCode::OK, &InvocationList { items, unanswered })
 }
 
-/// Sends an event that stands for none, and returns what the receiver answers. Its `ce-type` is
-/// `aerodb.trial`, and its body has the form of the webhook's first trigger.
+/// Sends a test event and returns the receiver's response. The event's `ce-type` is `aerodb.trial`,
+/// and its body has the format of the webhook's first trigger.
 #[utoipa::path(
     post, path = "/admin/webhooks/{name}/trial", tag = "functions", operation_id = "tryWebhook",
-    params(("name" = String, Path, description = "The webhook's name")),
-    responses((status = 200, description = "Also where it was not delivered", body = WebhookTrial), ProblemResponses)
+    params(("name" = String, Path, description = "The webhook name")),
+    responses((status = 200, description = "The result, even if the delivery failed", body = WebhookTrial), ProblemResponses)
 )]
 pub(crate) async fn try_out(
     State(state): State<ApiState>,
@@ -120,7 +120,7 @@ pub(crate) async fn try_out(
             duration_ms: 0.0,
         },
         Err(JobOutcome::Done) => {
-            return Err(Problem::internal("a delivery neither ran nor failed"));
+            return Err(Problem::internal("the test delivery returned no result"));
         }
     };
     let duration_ms = (began.elapsed().as_secs_f64() * 10_000.0).round() / 10.0;
@@ -140,12 +140,12 @@ fn trial_body(trigger: Option<&Trigger>, time: &str) -> Value {
     }
 }
 
-/// Sends changes again that wait for this webhook, without the pause after a failure. Failed calls
-/// that no longer hold up others are at `/admin/functions/webhook.{name}/failures`.
+/// Retries a webhook's pending changes immediately, skipping the backoff. Failed deliveries that no
+/// longer block others are listed at `/admin/functions/webhook.{name}/failures`.
 #[utoipa::path(
     post, path = "/admin/webhooks/{name}/resend", tag = "functions", operation_id = "resendToWebhook",
-    params(("name" = String, Path, description = "The webhook's name")),
-    responses((status = 202, description = "They are sent now"), ProblemResponses)
+    params(("name" = String, Path, description = "The webhook name")),
+    responses((status = 202, description = "The retry has started"), ProblemResponses)
 )]
 pub(crate) async fn resend(
     State(state): State<ApiState>,
@@ -158,7 +158,7 @@ pub(crate) async fn resend(
     let (_, unanswered) = ask_everywhere(&state, question).await?;
     let leader = panics::of_cluster(state.handle().topology()).await.leader;
     if leader.is_some_and(|leader| unanswered.contains(&leader)) {
-        let message = "the leader, which sends them, did not answer: try again";
+        let message = "the leader, which sends webhooks, did not respond: retry the request";
         return Err(Problem::new(Code::NodeUnanswered, message));
     }
     Ok(StatusCode::ACCEPTED.into_response())

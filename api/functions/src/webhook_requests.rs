@@ -121,7 +121,7 @@ async fn send(
     let seconds = time_max.as_secs_f64();
     let (text, error) = match (answered, status) {
         (Ok(Ok(text)), Some(status)) if !status.is_success() => {
-            let error = format!("it answered {status}: {text}");
+            let error = format!("the receiver returned {status}: {text}");
             (text, Some(error))
         }
         (Ok(Ok(text)), _) => (text, None),
@@ -129,10 +129,15 @@ async fn send(
         // The receiver took the event and left its body open.
         (Err(_), Some(status)) if status.is_success() => (String::new(), None),
         (Err(_), Some(status)) => {
-            let error = format!("it answered {status}, and nothing else within {seconds} s");
+            let error = format!(
+                "the receiver returned {status} but did not finish the response within \
+                {seconds} s"
+            );
             (String::new(), Some(error))
         }
-        (Err(_), None) => (String::new(), Some(format!("it did not answer within {seconds} s"))),
+        (Err(_), None) => {
+            (String::new(), Some(format!("the receiver did not respond within {seconds} s")))
+        }
     };
     ReceiverAnswer { status, text, error }
 }
@@ -168,7 +173,9 @@ pub async fn reach_webhook(state: &ApiState, url: &str) -> Result<(), String> {
     let outgoing = outgoing?.outgoing;
     match timeout(ANSWER_TIME_MAX, outgoing.send(request)).await {
         Ok(answer) => answer.map(drop).map_err(|error| error.to_string()),
-        Err(_) => Err(format!("it did not answer within {} s", ANSWER_TIME_MAX.as_secs())),
+        Err(_) => {
+            Err(format!("the receiver did not respond within {} s", ANSWER_TIME_MAX.as_secs()))
+        }
     }
 }
 
@@ -212,7 +219,7 @@ fn signed(
 ) -> Result<Request, String> {
     let mut request = event.request()?;
     *request.uri_mut() =
-        webhook.url.parse().map_err(|_| "the URL of the webhook is invalid".to_owned())?;
+        webhook.url.parse().map_err(|_| "the webhook URL is invalid".to_owned())?;
     let body = event.decoded()?;
     let signature = signature(&webhook.secret, &event.id, now_seconds, &body)?;
     let headers = [
@@ -223,9 +230,10 @@ fn signed(
     for (name, value) in headers {
         let name = http::HeaderName::try_from(format!("webhook-{name}"))
             .map_err(|error| error.to_string())?;
-        request
-            .headers_mut()
-            .insert(name, value.parse().map_err(|_| "the event's id cannot be sent".to_owned())?);
+        request.headers_mut().insert(
+            name,
+            value.parse().map_err(|_| "the event ID is not a valid header value".to_owned())?,
+        );
     }
     request
         .headers_mut()
@@ -276,9 +284,9 @@ mod tests {
         assert_eq!(error_of("HTTP/1.1 204 No Content\r\n\r\n").await, "");
         let refused = "HTTP/1.1 500 Internal Server Error\r\ncontent-length: 5\r\n\r\n";
         assert!(error_of(refused).await.contains("500"));
-        assert!(error_of("").await.contains("did not answer"));
+        assert!(error_of("").await.contains("did not respond"));
         let whole = "HTTP/1.1 409 Conflict\r\ncontent-length: 4\r\n\r\nbusy";
-        assert_eq!(error_of(whole).await, "it answered 409 Conflict: busy");
+        assert_eq!(error_of(whole).await, "the receiver returned 409 Conflict: busy");
     }
 
     #[tokio::test]

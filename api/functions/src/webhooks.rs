@@ -32,11 +32,11 @@ pub(super) const PREFIX: &str = "webhook.";
 /// How a secret begins.
 pub(super) const SECRET: &str = "whsec_";
 
-/// A webhook to create or change.
+/// Parameters for creating or updating a webhook.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewWebhook {
-    /// A public address, `https://..` or `http://..`.
+    /// A public HTTP or HTTPS URL.
     url: String,
     triggers: Vec<Trigger>,
 }
@@ -58,18 +58,17 @@ pub(crate) struct Webhook {
     name: String,
     url: String,
     triggers: Vec<TriggerInfo>,
-    /// With it the receiver checks signatures. It is shown when the webhook is created, and not
-    /// again.
+    /// The secret for verifying signatures. Returned only when the webhook is created.
     #[serde(skip_serializing_if = "Option::is_none")]
     secret: Option<String>,
 }
 
-/// All webhooks.
+/// A list of webhooks.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Webhooks)]
 pub(crate) struct WebhookList {
     items: Vec<Webhook>,
-    /// Always null: the list is whole.
+    /// Always null, because the list is not paginated.
     next_cursor: Option<String>,
     revision: u64,
 }
@@ -147,7 +146,7 @@ pub fn check_webhook_url(url: &str) -> Result<(), Problem> {
     if read.is_some_and(|url| matches!(url.scheme_str(), Some("https" | "http"))) {
         return Ok(());
     }
-    let message = "a URL such as https://example.com/hook";
+    let message = "expected a URL such as https://example.com/hook";
     Err(Problem::new(Code::InvalidParameter, format!("url: {message}"))
         .with_mistake("/url", message))
 }
@@ -160,17 +159,20 @@ pub fn check_webhook_secret(secret: &str) -> Result<(), Problem> {
     let key = secret.strip_prefix(SECRET).and_then(|key| STANDARD.decode(key).ok());
     match key.is_some_and(|key| !key.is_empty()) {
         true => Ok(()),
-        false => Err(Problem::parameter("/secret", "`whsec_`, and 32 random bytes as Base64")),
+        false => Err(Problem::parameter(
+            "/secret",
+            "expected `whsec_` followed by 32 random bytes in Base64",
+        )),
     }
 }
 
-/// Has a URL called for changes of documents, or by schedule.
+/// Creates or updates a webhook, which calls a URL when documents change or on a schedule.
 #[utoipa::path(
     put, path = "/admin/webhooks/{name}", tag = "functions", operation_id = "putWebhook", request_body = NewWebhook,
-    params(("name" = String, Path, description = "The webhook's name")),
+    params(("name" = String, Path, description = "The webhook name")),
     responses(
-        (status = 200, description = "It is changed; its secret stays", body = Webhook),
-        (status = 201, description = "It is created, and its secret shown", body = Webhook),
+        (status = 200, description = "The webhook was updated. Its secret is unchanged", body = Webhook),
+        (status = 201, description = "The webhook was created. The response includes its secret", body = Webhook),
         ProblemResponses,
     )
 )]
@@ -216,8 +218,8 @@ pub(crate) async fn put(
 /// Deletes a webhook.
 #[utoipa::path(
     delete, path = "/admin/webhooks/{name}", tag = "functions", operation_id = "deleteWebhook",
-    params(("name" = String, Path, description = "The webhook's name")),
-    responses((status = 204, description = "It is gone"), ProblemResponses)
+    params(("name" = String, Path, description = "The webhook name")),
+    responses((status = 204, description = "The webhook was deleted"), ProblemResponses)
 )]
 pub(crate) async fn delete(
     State(state): State<ApiState>,

@@ -132,7 +132,7 @@ async fn run(
         Ok(output) => output?,
         Err(_) => {
             return Err(InvalidComponent(format!(
-                "compiling it takes longer than {} s",
+                "compilation timed out after {} s",
                 TIME_MAX.as_secs()
             ))
             .into());
@@ -145,7 +145,10 @@ async fn run(
         _ => {
             let errors: String =
                 String::from_utf8_lossy(&output.stderr).trim().chars().take(2_000).collect();
-            Err(LoadError::Compiler(format!("the compiler ended with {}: {errors}", output.status)))
+            Err(LoadError::Compiler(format!(
+                "the compiler exited with {}: {errors}",
+                output.status
+            )))
         }
     }
 }

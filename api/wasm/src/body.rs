@@ -60,7 +60,7 @@ impl ResponseEnding {
     /// Why the answer is incomplete once its body has ended.
     fn fault(&self) -> Option<String> {
         match self.was_cut.load(Ordering::Acquire) {
-            true => Some("the function was ended before its answer was".to_owned()),
+            true => Some("the function was terminated before its response was complete".to_owned()),
             false => self.progress.fault(),
         }
     }
@@ -137,7 +137,7 @@ impl HttpBody for ResponseBody {
                 let sent = self.ending.sent.fetch_add(bytes, Ordering::Relaxed) + bytes;
                 if sent > self.bytes_max {
                     let why = format!(
-                        "the function's answer is longer than response_bytes_max ({})",
+                        "the function's response exceeds response_bytes_max ({})",
                         self.bytes_max
                     );
                     return self.broken(why, context);

@@ -58,20 +58,21 @@ pub enum Limit {
 impl fmt::Display for Limit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::CpuMs(ms) => write!(f, "it took more processor time than cpu_ms_max ({ms})"),
-            Self::WallMs(ms) => write!(f, "it took longer than wall_ms_max ({ms})"),
+            Self::CpuMs(ms) => write!(f, "CPU time exceeded cpu_ms_max ({ms})"),
+            Self::WallMs(ms) => write!(f, "run time exceeded wall_ms_max ({ms})"),
             Self::MemoryBytes(bytes) => {
-                write!(f, "it needed more memory than memory_bytes_max ({bytes})")
+                write!(f, "memory use exceeded memory_bytes_max ({bytes})")
             }
             Self::AllMemoryBytes(bytes) => write!(
                 f,
-                "all functions of this node together need more memory than function_memory_bytes_max ({bytes})"
+                "the total memory use of functions on this node exceeded \
+                 function_memory_bytes_max ({bytes})"
             ),
             Self::StackBytes(bytes) => {
-                write!(f, "its calls were nested deeper than stack_bytes_max ({bytes})")
+                write!(f, "stack size exceeded stack_bytes_max ({bytes})")
             }
             Self::ResponseBytes(bytes) => {
-                write!(f, "its answer was longer than response_bytes_max ({bytes})")
+                write!(f, "response size exceeded response_bytes_max ({bytes})")
             }
         }
     }
@@ -96,19 +97,19 @@ pub enum CallFailure {
     #[error("{0}")]
     Limit(Limit),
     /// It crashed.
-    #[error("it crashed: {0}")]
+    #[error("the function crashed: {0}")]
     Trap(String),
     /// It gave no answer.
-    #[error("it ended without an answer")]
+    #[error("the function exited without a response")]
     NoAnswer,
     /// Its answer was incomplete.
-    #[error("its answer broke off: {0}")]
+    #[error("the response was interrupted: {0}")]
     BrokenOff(String),
     /// Its handler never returned a response.
-    #[error("its handler never answered: it waits for something that never happens")]
+    #[error("the handler never responded: it is waiting for an event that cannot occur")]
     Stuck,
     /// It answered with an error of `wasi:http` instead of a response.
-    #[error("it answered with an error: {0}")]
+    #[error("the function returned an error: {0}")]
     Refused(String),
 }
 

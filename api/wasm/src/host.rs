@@ -118,7 +118,7 @@ impl WasiHttpHooks for HttpHooks {
     ) -> Box<dyn Future<Output = Result<SentResponse, wasmtime_wasi_http::Error>> + Send> {
         let Some(left) = self.requests_left.checked_sub(1) else {
             let why = format!(
-                "a request was refused: a call sends at most requests_max ({}) requests",
+                "a request was blocked: the invocation exceeded requests_max ({})",
                 self.requests_max
             );
             // JavaScript only sees that a request has failed.

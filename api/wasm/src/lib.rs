@@ -1,15 +1,13 @@
-//! Runs functions: WebAssembly components of the world `wasi:http/proxy` 0.2, one new instance for
-//! each call. It knows nothing of documents, callers or clusters.
+//! The function runtime. It runs WebAssembly components that target `wasi:http/proxy` 0.2, with a
+//! new instance for each invocation. It does not depend on documents, callers or the cluster.
 //!
-//! - [`FunctionRuntime`] compiles a component once, keeps the result on disk, and loads it from
-//!   there.
-//! - [`LoadedFunction::run`] answers one request, within [`Limits`].
-//! - [`CronSchedule`] says when a function is due.
-//! - [`RequestSender`] is how a function reaches others. There is no other way out: sockets and
-//!   files are refused.
+//! - [`FunctionRuntime`] compiles a component once and caches the result on disk.
+//! - [`LoadedFunction::run`] handles one request within [`Limits`].
+//! - [`CronSchedule`] computes when a scheduled function is due.
+//! - [`RequestSender`] sends a function's outgoing requests. Guests have no socket or file access.
 //!
-//! Guests run on threads of their own, with a lower priority than the rest of the process, and give
-//! way to each other every 10 ms.
+//! Guests run on dedicated threads at a lower priority than the rest of the process, and yield to
+//! each other every 10 ms.
 
 // This crate stands outside of what replicas decide: it measures time.
 #![allow(clippy::disallowed_methods)]

@@ -50,7 +50,7 @@ impl ResponseProgress {
     pub(crate) fn fault(&self) -> Option<String> {
         self.with(|(stage, _)| match stage {
             ResponseStage::Streaming => {
-                Some("its stream waits for something that never happens".to_owned())
+                Some("the response stream is waiting for an event that cannot occur".to_owned())
             }
             ResponseStage::Failed(why) => Some(why.clone()),
             _ => None,

@@ -46,7 +46,7 @@ pub enum LoadError {
     #[error("{0}")]
     Compiler(String),
     /// A file failed.
-    #[error("compiled functions cannot be kept: {0}")]
+    #[error("cannot cache compiled functions: {0}")]
     File(#[from] io::Error),
     /// The component could not be had.
     #[error("{0}")]
@@ -88,7 +88,8 @@ impl FunctionRuntime {
         let engine = GuestEngine::start().map_err(failed)?;
         let pooled = GuestEngine::start_pooled();
         if let Err(error) = &pooled {
-            tracing::info!(%error, "calls of functions begin later: this machine has no room for a pool");
+            tracing::info!(%error, "cannot reserve memory for the instance pool; function invocations will \
+                start more slowly");
         }
         let threads = Builder::new_multi_thread()
             .worker_threads(options.threads.max(1))
@@ -163,7 +164,7 @@ impl FunctionRuntime {
                     Ok(function) => return Ok(function),
                     // Cut short when the machine lost power, say.
                     Err(error) => {
-                        tracing::warn!(%error, path = %path.display(), "a compiled function is damaged and made anew");
+                        tracing::warn!(%error, path = %path.display(), "compiled function is corrupt; recompiling it");
                         std::fs::remove_file(&path)?;
                     }
                 }

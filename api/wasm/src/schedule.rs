@@ -37,13 +37,14 @@ impl CronSchedule {
             other => other,
         };
         if expression.split_whitespace().count() != 5 {
-            let message =
-                "five fields (minute, hour, day, month, day of week), such as `0 3 * * *`";
+            let message = "expected five fields (minute, hour, day, month, day of week), such as \
+                 `0 3 * * *`";
             return Err(InvalidSchedule(message.to_owned()));
         }
         let found = TimeZone::get(time_zone).map_err(|_| {
             InvalidSchedule(format!(
-                "{time_zone:?} is no time zone, such as `Europe/Oslo` or `UTC`"
+                "unknown time zone {time_zone:?}: expected a name such as `Europe/Oslo` \
+                 or `UTC`"
             ))
         })?;
         let names_hours =
@@ -54,7 +55,7 @@ impl CronSchedule {
             // The reason is in the last line, behind a mark below the expression.
             let text = error.to_string();
             let reason = text.lines().last().unwrap_or_default().trim_start_matches([' ', '^']);
-            InvalidSchedule(format!("{expression:?} is no schedule: {reason}"))
+            InvalidSchedule(format!("invalid schedule {expression:?}: {reason}"))
         })?;
         Ok(Self { crontab, time_zone: found, names_hours })
     }

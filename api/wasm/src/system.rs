@@ -31,7 +31,7 @@ pub(crate) fn add_to_linker(linker: &mut Linker<GuestHost>) -> Result<()> {
         "normalize",
         |_: StoreContextMut<'_, GuestHost>, (text, form): (String, String)| {
             let normal = normalized(&text, &form, NORMALIZED_BYTES_MAX);
-            Ok((normal.ok_or_else(|| format_err!("the text is too long to be normalized"))?,))
+            Ok((normal.ok_or_else(|| format_err!("the string is too long to normalize"))?,))
         },
     )?;
     interface.func_wrap("zone-name", |_: StoreContextMut<'_, GuestHost>, (name,): (String,)| {

@@ -131,7 +131,7 @@ async fn an_incomplete_answer_does_not_look_complete() {
     let (runtime, function) = load(&dir).await;
     for (path, why) in [
         ("broken", "the source has failed"),
-        ("stuck", "its stream waits for something that never happens"),
+        ("stuck", "the response stream is waiting for an event that cannot occur"),
     ] {
         let told = call(&runtime, &function, path, LIMITS).await;
         assert_eq!(told.answer, Some(Err(why.to_owned())), "{path}");

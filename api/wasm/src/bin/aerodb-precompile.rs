@@ -7,7 +7,7 @@ use std::error::Error;
 fn main() -> Result<(), Box<dyn Error>> {
     let mut files = args_os().skip(1);
     let (Some(from), Some(to), None) = (files.next(), files.next(), files.next()) else {
-        return Err("it takes two files: a component, and where the result goes".into());
+        return Err("expected two arguments: the component file and the output file".into());
     };
     let compiled = aerodb_wasm::precompile(&std::fs::read(from)?)?;
     Ok(std::fs::write(to, compiled)?)

@@ -159,7 +159,7 @@ impl CsvColumns {
 }
 
 fn unusable(why: impl Into<String>) -> FileFormatError {
-    FileFormatError::new("the first row of the CSV file cannot be its columns' names", why)
+    FileFormatError::new("invalid CSV header row", why)
 }
 
 /// Why a column without a name stands against a file.
@@ -169,17 +169,17 @@ pub(super) fn no_name(column: usize, but: &str) -> FileFormatError {
 
 fn check_path(name: &str, path: &[&str]) -> Result<(), FileFormatError> {
     let why = match path {
-        _ if path.iter().any(|name| name.starts_with('$')) => "no field's name begins with `$`",
+        _ if path.iter().any(|name| name.starts_with('$')) => "field names cannot start with `$`",
         [_] => return Ok(()),
-        ["id", ..] => "the id of a document is a text and has no fields",
+        ["id", ..] => "the document ID is a string and cannot have nested fields",
         _ if path.contains(&"") => {
-            "a dot leads from a field to one within it, and here one of them has no name"
+            "dots separate nested fields, and one of the field names is empty"
         }
-        _ if path.len() > SEGMENTS_MAX => "it leads through too many fields",
+        _ if path.len() > SEGMENTS_MAX => "the field is nested too deeply",
         _ => return Ok(()),
     };
     let shown: String = name.chars().take(64).collect();
-    Err(unusable(format!("'{shown}': {why}; give the column another name")))
+    Err(unusable(format!("'{shown}': {why}; rename the column")))
 }
 
 /// Why a name cannot stand beside those before it.
@@ -190,10 +190,11 @@ fn clash(name: &str, names: &[String]) -> String {
     match names.iter().find(|other| is_within(name, other) || is_within(other, name)) {
         Some(other) => {
             format!(
-                "'{other}' and '{name}': a field has a value, or fields of its own, not both; give one of the columns another name"
+                "'{other}' and '{name}' conflict: a field cannot have both a value and \
+                 nested fields; rename one of the columns"
             )
         }
-        None => format!("two columns are named '{name}'; give one of them another name"),
+        None => format!("two columns are named '{name}'; rename one of them"),
     }
 }
 
@@ -282,12 +283,12 @@ mod tests {
             ("b,b.c", "'b' and 'b.c'"),
             ("b.c.d,a,b.c", "'b.c.d' and 'b.c'"),
             ("b.c,b.c", "two columns"),
-            ("id,id.a", "is a text"),
-            ("No.,a", "'No.': a dot"),
-            ("a..b", "a dot"),
-            ("$a", "begins with `$`"),
-            ("a.$b", "begins with `$`"),
-            (deep.as_str(), "too many"),
+            ("id,id.a", "is a string"),
+            ("No.,a", "'No.': dots separate"),
+            ("a..b", "dots separate"),
+            ("$a", "cannot start with `$`"),
+            ("a.$b", "cannot start with `$`"),
+            (deep.as_str(), "nested too deeply"),
         ] {
             let why = columns_of(first_row.as_bytes()).unwrap_err().to_string();
             assert!(why.contains(says), "{first_row}: {why}");

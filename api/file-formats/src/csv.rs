@@ -63,11 +63,12 @@ impl<R: Read> CsvSource<R> {
         {
             return Err(match names.as_slice() {
                 [name] => format!(
-                    "it has {} values, but '{name}' is the only column; if that is a title, say --skip-lines",
+                    "the row has {} values, but '{name}' is the only column; if that \
+                     line is a title, use --skip-lines",
                     row.fields.len()
                 ),
                 _ => format!(
-                    "it has {} values, but there are {} columns",
+                    "the row has {} values, but there are {} columns",
                     row.fields.len(),
                     names.len()
                 ),
@@ -88,11 +89,11 @@ impl<R: Read> CsvSource<R> {
             // The id is written once, in front.
             let is_id = name == "id" || (name == foreign::ID && self.id_column.is_some());
             let value = if is_id { Ok(None) } else { self.value(reading, text, field.quoted) };
-            values.push(value.map_err(|why| format!("the value of '{name}': {why}"))?);
+            values.push(value.map_err(|why| format!("invalid value in column '{name}': {why}"))?);
         }
         if self.needs_id && id.is_none() {
             let name = self.id_column.map_or("id", |column| &names[column]);
-            return Err(format!("it has no value in '{name}' to take the id from"));
+            return Err(format!("the ID column '{name}' is empty"));
         }
         Ok(ImportDocument { json: self.columns.document(id.as_deref(), &values), id })
     }
@@ -117,15 +118,15 @@ fn id_column(names: &[String], id_field: Option<&str>) -> Result<Option<usize>, 
     let place = |wanted: &str| names.iter().position(|name| name == wanted);
     match (id_field, place("id"), place(foreign::ID)) {
         (None, Some(_), Some(_)) => Err(FileFormatError::new(
-            "there are two columns for the id: 'id' and '_id'",
-            "say --id-field id or --id-field _id; the other one is left out",
+            "ambiguous ID column: the file has both 'id' and '_id'",
+            "use --id-field id or --id-field _id; the other column is ignored",
         )),
         (None, id, foreign) => Ok(id.or(foreign)),
         (Some(field), ..) => match place(field) {
             Some(column) => Ok(Some(column)),
             None => Err(FileFormatError::new(
-                format!("there is no column '{field}' to take the id from"),
-                format!("the columns are: {}", names.join(", ")),
+                format!("ID column '{field}' not found"),
+                format!("available columns: {}", names.join(", ")),
             )),
         },
     }
@@ -187,12 +188,12 @@ mod tests {
             lines,
             [
                 r#"2: {"id":"NO","code":"NO","n":"1"}"#,
-                "3! it has no value in 'code' to take the id from",
+                "3! the ID column 'code' is empty",
                 r#"4: {"id":"null","code":"null","n":"3"}"#
             ]
         );
         let lines = open_with(text, ValueConversion::Inferred, Some("code")).unwrap();
-        assert_eq!(lines[2], "4! it has no value in 'code' to take the id from");
+        assert_eq!(lines[2], "4! the ID column 'code' is empty");
     }
 
     #[test]
@@ -225,9 +226,9 @@ mod tests {
             lines,
             [
                 r#"2: {"a":1,"b":"two\nlines"}"#,
-                "5! it has 1 values, but there are 2 columns",
-                "6! it has 3 values, but there are 2 columns",
-                "7! the value of 'a' is not UTF-8: say --encoding; with windows-1252 (Western Europe) it reads 'ÿ'",
+                "5! the row has 1 values, but there are 2 columns",
+                "6! the row has 3 values, but there are 2 columns",
+                "7! the value of 'a' is not UTF-8: use --encoding; as windows-1252 (Western Europe) it reads 'ÿ'",
                 r#"8: {"a":7,"b":8}"#,
             ]
         );

@@ -164,11 +164,12 @@ impl SeparatorCandidate {
         let (top, row) = (&self.rows[0], &self.rows[first]);
         Err(FileFormatError::new(
             format!(
-                "it is not clear whether the names of the columns are on line {} or on line {}",
+                "cannot determine whether the header row is on line {} or line {}",
                 top.line, row.line
             ),
             format!(
-                "line {} has {}, and the lines from {} on have {}; say --skip-lines {} if a title stands above the names",
+                "line {} has {}, but line {} and later lines have {}; use --skip-lines \
+                 {} if a title precedes the header row",
                 top.line,
                 values(top.fields.len()),
                 row.line,
@@ -261,9 +262,9 @@ fn choose(mut candidates: Vec<SeparatorCandidate>) -> Result<SeparatorCandidate,
 
 fn unclear(one: &SeparatorCandidate, other: &SeparatorCandidate) -> FileFormatError {
     FileFormatError::new(
-        "it is not clear what separates the values of the CSV file",
+        "cannot determine the separator of the CSV file",
         format!(
-            "with both {} and {} its rows have several values; say --separator {} or {}",
+            "both {} and {} split the rows into several values; use --separator {} or {}",
             one.name, other.name, one.name, other.name
         ),
     )

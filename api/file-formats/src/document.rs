@@ -76,7 +76,8 @@ impl ImportDocument {
             Some(field) => Some(field),
             None if is_foreign && members.get("id").is_some() => {
                 return Err(
-                    "it has both 'id' and '_id': say --id-field id or --id-field _id".to_owned()
+                    "the record has both 'id' and '_id': use --id-field id or --id-field _id"
+                        .to_owned(),
                 );
             }
             None => is_foreign.then_some(foreign::ID),
@@ -84,7 +85,7 @@ impl ImportDocument {
         let id = id_field.map(|field| {
             let value = members
                 .get(field)
-                .ok_or_else(|| format!("it has no field '{field}' to take the id from"))?;
+                .ok_or_else(|| format!("the record is missing the ID field '{field}'"))?;
             id_of(field, &foreign::plain(value)?)
         });
         let id = id.transpose()?;
@@ -144,7 +145,7 @@ fn id_of(field: &str, text: &str) -> Result<String, String> {
     if digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(text.to_owned());
     }
-    Err(format!("the field '{field}' is neither a text nor a whole number, so it cannot be the id"))
+    Err(format!("the ID field '{field}' must be a string or an integer"))
 }
 
 /// Whether a name that begins with `$` may be in a text.
@@ -156,10 +157,11 @@ fn has_extended(text: &[u8]) -> bool {
 fn refusal(text: &[u8], error: &serde_json::Error) -> String {
     match std::str::from_utf8(text) {
         Ok(_) if error.is_eof() => {
-            "it is not complete: the file ends, or the next record begins, within it".to_owned()
+            "incomplete record: the file ends or the next record starts before it is closed"
+                .to_owned()
         }
         Ok(_) => place(error),
-        Err(_) => format!("it is {}", not_utf8(text)),
+        Err(_) => format!("the record is {}", not_utf8(text)),
     }
 }
 
@@ -169,7 +171,7 @@ fn place(error: &serde_json::Error) -> String {
     let suffix = format!(" at line {} column {}", error.line(), error.column());
     let what = text.strip_suffix(&suffix).unwrap_or(&text);
     if error.line() > 1 {
-        format!("{what} (in its line {}, column {})", error.line(), error.column())
+        format!("{what} (line {} of the record, column {})", error.line(), error.column())
     } else {
         format!("{what} (column {})", error.column())
     }

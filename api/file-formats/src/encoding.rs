@@ -13,17 +13,19 @@ const PIECE_BYTES: usize = 1 << 16;
 const OTHER_KINDS: [(&[u8], &str); 6] = [
     (
         b"\x1f\x8b",
-        "the file is compressed with gzip: unpack it first, such as `zcat FILE | aerodb import -`",
+        "the file is compressed with gzip: decompress it first, for example with `zcat \
+         FILE | aerodb import -`",
     ),
     (
         b"\x28\xb5\x2f\xfd",
-        "the file is compressed with zstd: unpack it first, such as `zstdcat FILE | aerodb import -`",
+        "the file is compressed with zstd: decompress it first, for example with \
+         `zstdcat FILE | aerodb import -`",
     ),
-    (b"BZh", "the file is compressed with bzip2: unpack it first"),
-    (b"\xfd7zX", "the file is compressed with xz: unpack it first"),
+    (b"BZh", "the file is compressed with bzip2: decompress it first"),
+    (b"\xfd7zX", "the file is compressed with xz: decompress it first"),
     (
         b"PK\x03\x04",
-        "the file is a ZIP archive or an Excel workbook: unpack it, or save the sheet as CSV",
+        "the file is a ZIP archive or an Excel workbook: extract it, or save the sheet as CSV",
     ),
     (b"\xd0\xcf\x11\xe0", "the file is an Excel workbook: save the sheet as CSV"),
 ];
@@ -153,7 +155,8 @@ impl TextDecoder {
             DecoderResult::Malformed(..) => {
                 let name = self.decoder.encoding().name();
                 Err(io::Error::other(format!(
-                    "the file is not {name} throughout: say --encoding with the right one"
+                    "the file is not valid {name}: specify the correct encoding with \
+                     --encoding"
                 )))
             }
             DecoderResult::InputEmpty => {
@@ -206,7 +209,7 @@ pub(super) fn not_utf8(bytes: &[u8]) -> String {
         .position(|byte| byte.is_ascii() && !byte.is_ascii_alphanumeric())
         .unwrap_or(word.len());
     let (word, ..) = encoding_rs::WINDOWS_1252.decode(&word[..end.min(32)]);
-    format!("not UTF-8: say --encoding; with windows-1252 (Western Europe) it reads '{word}'")
+    format!("not UTF-8: use --encoding; as windows-1252 (Western Europe) it reads '{word}'")
 }
 
 #[cfg(test)]

@@ -77,10 +77,9 @@ pub fn examine<R: Read>(
     let columns = CsvColumns::read(&mut rows, dialect.separator, UnnamedColumn::Kept)?;
     let mut examined = CsvAnalysis { columns, notes: Vec::new(), undecoded: None, broken: None };
     if names != FilePosition::START && options.skip_lines.is_none() {
-        examined.notes.push(format!(
-            "the names of the columns are on line {}; what is above is left out",
-            names.line
-        ));
+        examined
+            .notes
+            .push(format!("the header row is on line {}; earlier lines are skipped", names.line));
     }
     check_options(&examined.columns, options)?;
     let is_export = examined.columns.names.iter().any(|name| name == "_revision");
@@ -92,7 +91,7 @@ pub fn examine<R: Read>(
     let more = examined.notes.len().saturating_sub(NOTES_MAX);
     if more > 0 {
         examined.notes.truncate(NOTES_MAX);
-        examined.notes.push(format!("and {more} more such columns"));
+        examined.notes.push(format!("and {more} more columns with similar notes"));
     }
     Ok(examined)
 }
@@ -100,8 +99,8 @@ pub fn examine<R: Read>(
 fn check_options(columns: &CsvColumns, options: &TableOptions) -> Result<(), FileFormatError> {
     match options.types.keys().find(|name| !columns.names.contains(name)) {
         Some(name) => Err(FileFormatError::new(
-            format!("there is no column '{name}' to have a type"),
-            format!("the columns are: {}", columns.names.join(", ")),
+            format!("cannot set the type of unknown column '{name}'"),
+            format!("available columns: {}", columns.names.join(", ")),
         )),
         None => Ok(()),
     }
@@ -144,7 +143,7 @@ impl TableStatistics {
         }
         if let Some(line) = table.totals {
             examined.notes.push(format!(
-                "line {line} looks like totals, and becomes a document like the others"
+                "line {line} looks like a totals row, but is imported as a document"
             ));
         }
         table
@@ -250,9 +249,10 @@ fn of_schema(
 fn two_kinds(name: &str, example: &SampleValue, or: &str) -> FileFormatError {
     let SampleValue { line, text } = example;
     FileFormatError::new(
-        format!("the column '{name}' may hold two kinds of numbers"),
+        format!("the number format of column '{name}' is ambiguous"),
         format!(
-            "{text} on line {line} has a fraction or groups of digits; say --decimal comma, --decimal point{or}"
+            "{text} on line {line} could contain a decimal or a thousands separator; \
+             use --decimal comma, --decimal point{or}"
         ),
     )
 }
@@ -286,12 +286,13 @@ fn unnamed(
         Some(values) if values.is_empty() => {}
         Some(values) if values.are_row_numbers() => {
             notes.push(format!(
-                "column {} has no name and numbers the rows; it is left out",
+                "column {} has no name and contains row numbers; it is skipped",
                 column + 1
             ));
         }
         _ => {
-            let but = " but values; give it one in the file, or say --skip-lines if the names are further down";
+            let but = " but contains values; name it in the file, or use --skip-lines if the \
+                header row is further down";
             return Err(no_name(column, but));
         }
     }
@@ -330,7 +331,11 @@ mod tests {
         check("id\tname\n1\tAnn\n2\tBob\n", &people, "");
         check("Sales 2024\n\nid,name\n1,Ann\n2,Bob\n", &people, "on line 3");
         check("id,name,,\r1,Ann,,\r2,Bob,,\r,,,\r", &people, "");
-        check(",id,name\n0,1,Ann\n1,2,Bob\n", &people, "column 1 has no name and numbers the rows");
+        check(
+            ",id,name\n0,1,Ann\n1,2,Bob\n",
+            &people,
+            "column 1 has no name and contains row numbers",
+        );
         check("\"id\",\"name\"\n\"1\",\"Ann\"\n\"2\",\"Bob\"\n", &people, "");
         check("_id,name\nObjectId(1),Ann\n2,Bob\n", &people, "");
         let prices =
@@ -406,9 +411,9 @@ mod tests {
         let options = TableOptions { schema, ..TableOptions::default() };
         let expected = [
             r#"{"id":"a","age":1200,"price":3.5,"zip":"90210","paid":true,"n":"1"}"#,
-            "the value of 'age': 'n/a' is not a number",
-            "the value of 'price': '?' is not a number",
-            "the value of 'paid': 'maybe' is neither true nor false",
+            "invalid value in column 'age': 'n/a' is not a number",
+            "invalid value in column 'price': '?' is not a number",
+            "invalid value in column 'paid': 'maybe' is neither true nor false",
         ];
         assert_eq!(read(file, &options).unwrap().0, expected);
         // A fraction of zeros is no group of digits.
@@ -445,7 +450,7 @@ mod tests {
         let file = b"id;born\n1;31.12.1984\n2;31.02.2001\n3;2001-02-03\n4;\n";
         let expected = [
             r#"{"id":"1","born":"1984-12-31"}"#,
-            "the value of 'born': '31.02.2001' is not a date",
+            "invalid value in column 'born': '31.02.2001' is not a date",
             r#"{"id":"3","born":"2001-02-03"}"#,
             r#"{"id":"4"}"#,
         ];

@@ -32,10 +32,9 @@ pub(super) fn document_of_row<'a>(
     };
     match (members.0.len(), members.get("doc")) {
         (4, Some(document)) if document.get().starts_with('{') => Ok(Some(document)),
-        (3, None) if id.get() == key.get() && value.get().starts_with("{\"rev\":") => Err(
-            "it is a row of a CouchDB view without its document: ask for it with include_docs=true"
-                .to_owned(),
-        ),
+        (3, None) if id.get() == key.get() && value.get().starts_with("{\"rev\":") => {
+            Err("the CouchDB view row has no document: export it with include_docs=true".to_owned())
+        }
         _ => Ok(None),
     }
 }
@@ -79,7 +78,7 @@ fn extended(members: &ObjectMembers) -> Option<Result<String, String>> {
     let (name, value) = members.0.first()?;
     let second = members.0.get(1).map(|(name, value)| (&**name, *value));
     let text = serde_json::from_str::<String>(value.get());
-    let wrong = || Err(format!("{} is not a value of {name}", value.get()));
+    let wrong = || Err(format!("{} is not a valid {name} value", value.get()));
     let text_or_wrong =
         |text: Result<String, _>| text.map_or_else(|_| wrong(), |text| Ok(quoted(&text)));
     Some(match (&**name, second) {
@@ -180,7 +179,7 @@ mod tests {
             (r#"{"$date":"2024-05-01T10:00:00.5+0200"}"#, r#""2024-05-01T10:00:00.5+02:00""#),
             (r#"{"$date":{"$numberLong":"1714557600123"}}"#, r#""2024-05-01T10:00:00.123Z""#),
             (r#"{"$date":-1000}"#, r#""1969-12-31T23:59:59Z""#),
-            (r#"{"$date":true}"#, "! true is not a value of $date"),
+            (r#"{"$date":true}"#, "! true is not a valid $date value"),
             (r#"{"$binary":{"base64":"AQI=","subType":"00"}}"#, r#""AQI=""#),
             (
                 r#"{"$binary":{"base64":"ASNFZ4mrze8BI0VniavN7w==","subType":"04"}}"#,

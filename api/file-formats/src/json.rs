@@ -92,9 +92,9 @@ impl<R: Read> JsonArraySource<R> {
                 self.find_element()
             }
             (ArrayPosition::End, Some(_)) => {
-                Err(self.broken("something follows the end of the array"))
+                Err(self.broken("unexpected data after the end of the array"))
             }
-            (_, None) => Err(self.broken("the file ends within the array")),
+            (_, None) => Err(self.broken("unexpected end of file inside the array")),
             (_, Some(b']')) => {
                 self.scanner.skip(b']');
                 self.place = ArrayPosition::End;
@@ -103,15 +103,15 @@ impl<R: Read> JsonArraySource<R> {
             (ArrayPosition::BehindElement, Some(b',')) => {
                 self.scanner.skip(b',');
                 match self.scanner.skip_space(None)? {
-                    Some(b']' | b',') => Err(self.broken("an element is missing behind a comma")),
+                    Some(b']' | b',') => Err(self.broken("missing element after a comma")),
                     Some(_) => Ok(true),
-                    None => Err(self.broken("the file ends within the array")),
+                    None => Err(self.broken("unexpected end of file inside the array")),
                 }
             }
             (ArrayPosition::BehindElement, Some(_)) => {
-                Err(self.broken("a comma is missing between two elements"))
+                Err(self.broken("missing comma between elements"))
             }
-            (_, Some(b',')) => Err(self.broken("an element is missing before a comma")),
+            (_, Some(b',')) => Err(self.broken("missing element before a comma")),
             (_, Some(_)) => Ok(true),
         }
     }
@@ -127,7 +127,10 @@ impl<R: Read + Send> RecordSource for JsonArraySource<R> {
         match end {
             ValueEnd::Whole => {}
             ValueEnd::Cut => {
-                return Err(RecordReadError::new(start.line, "the file ends within this record"));
+                return Err(RecordReadError::new(
+                    start.line,
+                    "unexpected end of file inside this record",
+                ));
             }
             ValueEnd::TooLong => {
                 return Err(RecordReadError::new(
@@ -184,12 +187,12 @@ mod tests {
             ("", "1!! the file is empty"),
             ("{\"a\":1}\n{\"a\":2}", "not a JSON array"),
             ("7", "not a JSON array"),
-            ("[{\"a\":1}\n{\"a\":2}]", "2!! a comma is missing"),
-            ("[{\"a\":1},\n]", "2!! an element is missing"),
-            ("[,{}]", "1!! an element is missing"),
-            ("[{\"a\":1},\n{\"a\":", "2!! the file ends within this record"),
-            ("[{\"a\":1}", "the file ends within the array"),
-            ("[{}] x", "something follows"),
+            ("[{\"a\":1}\n{\"a\":2}]", "2!! missing comma"),
+            ("[{\"a\":1},\n]", "2!! missing element"),
+            ("[,{}]", "1!! missing element"),
+            ("[{\"a\":1},\n{\"a\":", "2!! unexpected end of file inside this record"),
+            ("[{\"a\":1}", "unexpected end of file inside the array"),
+            ("[{}] x", "unexpected data after"),
         ] {
             let lines = check(text);
             assert!(lines.last().unwrap().contains(says), "{text}: {lines:?}");

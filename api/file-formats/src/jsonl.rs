@@ -30,7 +30,7 @@ impl<R: Read + Send> RecordSource for JsonlSource<R> {
         let start = self.scanner.at.clone();
         let (text, end) = self.scanner.value(ValueFraming::Lines)?;
         let content = match end {
-            ValueEnd::TooLong => Err(format!("it is longer than {RECORD_BYTES_MAX} bytes")),
+            ValueEnd::TooLong => Err(format!("the line is longer than {RECORD_BYTES_MAX} bytes")),
             ValueEnd::Whole | ValueEnd::Cut => {
                 ImportDocument::from_json(&text, self.id_field.as_deref())
             }
@@ -99,7 +99,7 @@ mod tests {
         let mut source =
             JsonlSource::new(long.chain(&b"\n{\"a\":1}\n"[..]), FilePosition::START, None);
         let lines = transcript(&mut source);
-        assert!(lines[0].starts_with("1! it is longer than"), "{}", lines[0]);
+        assert!(lines[0].starts_with("1! the line is longer than"), "{}", lines[0]);
         assert_eq!(lines[1..], [r#"2: {"a":1}"#]);
     }
 }

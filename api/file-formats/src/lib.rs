@@ -1,5 +1,6 @@
-//! Records as they come out of a file, each with its place in it. Whatever the file holds, memory
-//! is bounded by the longest record that is read, and reading can go on behind any record.
+//! Streaming readers for JSON, JSON Lines and CSV files, and a CSV writer. Each record is returned
+//! with its position in the file, so reading can resume after any record. Memory use is bounded by
+//! the longest record.
 
 pub mod cell;
 mod columns;

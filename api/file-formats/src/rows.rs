@@ -92,7 +92,7 @@ impl<R: Read> CsvReader<R> {
                 if row.place == QuoteState::Quoted {
                     return Err(RecordReadError::new(
                         begun.line,
-                        "a value that begins here with a quote does not end with one",
+                        "the quoted value that starts here has no closing quote",
                     ));
                 }
                 let is_row = self.at.offset > begun.offset;
@@ -116,7 +116,7 @@ impl<R: Read> CsvReader<R> {
             if self.at.offset - begun.offset > RECORD_BYTES_MAX {
                 let why = match row.place {
                     QuoteState::Quoted => {
-                        "a value that begins here with a quote does not end with one".to_owned()
+                        "the quoted value that starts here has no closing quote".to_owned()
                     }
                     _ => format!("this row is longer than {RECORD_BYTES_MAX} bytes"),
                 };

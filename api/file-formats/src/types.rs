@@ -278,7 +278,8 @@ impl ColumnStatistics {
         };
         let date = self.date.as_ref()?;
         Some(format!(
-            "{name}: dates such as {date} are stored as they are written; {options} makes them ISO 8601, which sorts by time"
+            "{name}: dates such as {date} are stored unchanged; use {options} to \
+             convert them to ISO 8601, which sorts chronologically"
         ))
     }
 
@@ -287,7 +288,7 @@ impl ColumnStatistics {
         let date = self.short_date.as_ref()?;
         let stored = dates::read(date, order)?;
         Some(format!(
-            "{name}: {date} becomes {stored}; --type {name}=text keeps it as it is written"
+            "{name}: {date} becomes {stored}; use --type {name}=text to keep it unchanged"
         ))
     }
 
@@ -295,7 +296,8 @@ impl ColumnStatistics {
     pub(super) fn note_of_kept_dates(&self, name: &str, order: DateOrder) -> Option<String> {
         let date = self.date.as_ref().filter(|_| !self.are_dates(order))?;
         Some(format!(
-            "{name}: dates such as {date} are stored as they are written, since not every value is a date in the order of --dates"
+            "{name}: dates such as {date} are stored unchanged, because not every value \
+             is a date in the order given by --dates"
         ))
     }
 
@@ -396,33 +398,38 @@ impl ColumnStatistics {
                 let (text, stored) =
                     self.shortened[usize::from(decimal == DecimalSeparator::Comma)].as_ref()?;
                 Some(format!(
-                    "{name}: {text} becomes the number {stored}; --type {name}=text keeps it as it is written"
+                    "{name}: {text} becomes the number {stored}; use --type {name}=text \
+                     to keep it unchanged"
                 ))
             }
             (ColumnFormat::Text, Some(SampleValue { text, .. }))
                 if self.with_units == self.count =>
             {
                 Some(format!(
-                    "{name}: {text} is stored as a text; take the sign out of the values to have numbers"
+                    "{name}: {text} is stored as a string; remove the symbol from the \
+                     values to import them as numbers"
                 ))
             }
             (ColumnFormat::Text, Some(other)) if self.are_numbers_but_for(other) => {
                 let SampleValue { line, text } = other;
                 Some(format!(
-                    "{name}: all values are texts, because '{text}' on line {line} is not a number"
+                    "{name}: all values are stored as strings, because '{text}' on line \
+                     {line} is not a number"
                 ))
             }
             (ColumnFormat::Text, None)
                 if self.has_telling_quotes(context) && self.amounts < self.count =>
             {
                 Some(format!(
-                    "{name}: all values are texts, because numbers are in quotes; --type {name}=number makes them numbers"
+                    "{name}: all values are stored as strings, because the numbers are \
+                     quoted; use --type {name}=number to convert them"
                 ))
             }
             (ColumnFormat::Text, None) => {
                 let text = &self.marked.as_ref()?.text;
                 Some(format!(
-                    "{name}: all values are texts; if {text} is a number, say --decimal comma or --decimal point"
+                    "{name}: all values are stored as strings; if {text} is a number, \
+                     use --decimal comma or --decimal point"
                 ))
             }
             _ => None,
@@ -432,7 +439,9 @@ impl ColumnStatistics {
     /// Note for the user about the ids.
     pub(super) fn note_of_ids(&self) -> Option<String> {
         let (text, stored) = self.shortened[0].as_ref().filter(|_| self.points == self.count)?;
-        Some(format!("id: ids are texts: {text} stays {text} and does not become {stored}"))
+        Some(format!(
+            "id: IDs are strings, so {text} stays {text} and is not converted to {stored}"
+        ))
     }
 
     /// Whether most are numbers and this one does not look like a code beside them, such as 007 or
@@ -504,7 +513,7 @@ mod tests {
         );
         check(b',', None, &["1", "2", "n/a"], Ok(ColumnFormat::Text), "'n/a' on line 4");
         check(b',', None, &["1", "2", "about 3"], Ok(ColumnFormat::Text), "'about 3' on line 4");
-        check(b',', None, &["$1.5", "$2"], Ok(ColumnFormat::Text), "$1.5 is stored as a text");
+        check(b',', None, &["$1.5", "$2"], Ok(ColumnFormat::Text), "$1.5 is stored as a string");
         check(b',', None, &["1", "\"2\""], Ok(ColumnFormat::Text), "--type c=number");
         check(b',', None, &["\"99.95\"", "\"1,234.50\""], Ok(POINT), "1,234.50 becomes");
         check(b';', None, &["\"12,50\"", "\"0,05\""], Ok(COMMA), "12,50 becomes");

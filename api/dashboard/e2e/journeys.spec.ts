@@ -125,7 +125,7 @@ test('a link signs in once', async ({ page, browser }) => {
   expect(page.url()).not.toContain(code);
   const other = await browser.newPage();
   await other.goto(link);
-  await expect(other.getByText('the link was used already')).toBeVisible();
+  await expect(other.getByText('the sign-in link has expired or was already used')).toBeVisible();
   await other.close();
 });
 
@@ -139,7 +139,7 @@ test('a file is tried, imported, and its bad lines are named', async ({ signedIn
   const file = { name: 'rivers.csv', mimeType: 'text/csv', buffer: Buffer.from(text) };
   await page.locator('input[type=file]').setInputFiles(file);
   await expect(page.getByText('2 documents can be imported, 1 line cannot')).toBeVisible();
-  await expect(page.getByText(/line 3: it has 1 values/)).toBeVisible();
+  await expect(page.getByText(/line 3: the row has 1 values/)).toBeVisible();
   await page.getByRole('button', { name: 'Import 2 documents' }).click();
   await expect(page.getByText('2 inserted, 0 replaced, 1 rejected')).toBeVisible();
 

@@ -215,7 +215,7 @@ async fn proof_of_an_address_takes_the_account_over() {
         } else {
             api.done("POST", "/auth/v1/otp", None, &json!({ "email": ADA })).await;
             links += 1;
-            api.press(&link_of(&api.nth_mail_to(ADA, "sign in", links).await)).await
+            api.press(&link_of(&api.nth_mail_to(ADA, "sign-in link", links).await)).await
         };
         let token = to.split_once("access_token=").unwrap_or_else(|| panic!("{to}")).1;
         let token = token.split('&').next().unwrap();
@@ -229,7 +229,7 @@ async fn proof_of_an_address_takes_the_account_over() {
         api.done("PUT", "/auth/v1/user", Some(token), &password).await;
         api.done("POST", "/auth/v1/otp", None, &json!({ "email": ADA })).await;
         links += 1;
-        let code = code_of(&api.nth_mail_to(ADA, "sign in", links).await);
+        let code = code_of(&api.nth_mail_to(ADA, "sign-in link", links).await);
         let code = json!({ "type": "email", "email": ADA, "token": code });
         api.done("POST", "/auth/v1/verify", None, &code).await;
         assert_eq!(api.password_status(ADA, "battery staple").await, 200);
@@ -335,7 +335,8 @@ async fn both_addresses_confirm_a_change() {
     let token = api.sign_up(ADA, "authenticated").await;
     let new = "countess@x.example";
     api.done("PUT", "/auth/v1/user", Some(&token), &json!({ "email": new })).await;
-    let (present, next) = (api.mail_to(ADA, "change").await, api.mail_to(new, "new address").await);
+    let (present, next) =
+        (api.mail_to(ADA, "change").await, api.mail_to(new, "new email address").await);
     assert!(present.contains(new), "{present}");
     let email =
         async || api.done("GET", "/auth/v1/user", Some(&token), &json!({})).await["email"].clone();
@@ -350,7 +351,7 @@ async fn both_addresses_confirm_a_change() {
     let off = json!({ "secure_email_change": false });
     api.done("PATCH", "/admin/settings/auth", Some(KEY), &off).await;
     api.done("PUT", "/auth/v1/user", Some(&token), &json!({ "email": ADA })).await;
-    api.press(&link_of(&api.mail_to(ADA, "new address").await)).await;
+    api.press(&link_of(&api.mail_to(ADA, "new email address").await)).await;
     assert_eq!(email().await, ADA);
     assert!(api.mail_to(new, "was changed").await.contains(ADA));
     api.end().await;
@@ -558,7 +559,7 @@ async fn wrong_tokens_and_codes_write_nothing_and_end_nothing() {
     api.done("PATCH", "/admin/settings/auth", Some(KEY), &limits).await;
     api.sign_up(ADA, "authenticated").await;
     api.done("POST", "/auth/v1/otp", None, &json!({ "email": ADA })).await;
-    let link = link_of(&api.mail_to(ADA, "sign in").await);
+    let link = link_of(&api.mail_to(ADA, "sign-in link").await);
     let token = link.split_once("token=").unwrap().1.split('&').next().unwrap();
     let revision = || api.state.local().unwrap().revision();
     let (before, mut limited) = (revision(), 0);
@@ -591,7 +592,7 @@ async fn mailed_link_is_used_up_by_its_button_only() {
     let api = TestApi::with_mails(json!({ "autoconfirm": true })).await;
     api.sign_up(ADA, "authenticated").await;
     api.done("POST", "/auth/v1/otp", None, &json!({ "email": ADA })).await;
-    let mail = api.mail_to(ADA, "sign in").await;
+    let mail = api.mail_to(ADA, "sign-in link").await;
     let link = link_of(&mail);
     for method in ["HEAD", "GET", "GET"] {
         let answer = api.ask(method, &link, None, "").await;
@@ -708,7 +709,7 @@ async fn owners_find_the_way_in_without_a_mail() {
     for (count, email) in [ADA, new].into_iter().enumerate() {
         let again = json!({ "type": "email_change", "email": email });
         api.done("POST", "/auth/v1/resend", None, &again).await;
-        api.nth_mail_to(new, "new address", count + 2).await;
+        api.nth_mail_to(new, "new email address", count + 2).await;
     }
     let limits = json!({ "limits": { "mail_pause_seconds": 60 } });
     api.done("PATCH", "/admin/settings/auth", Some(KEY), &limits).await;

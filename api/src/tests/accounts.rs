@@ -186,7 +186,7 @@ async fn reauthentication_needs_a_mailed_code_for_a_new_password() {
         loop {
             let kept = api.done("GET", "/admin/mails", Some(KEY), &json!({})).await;
             let mut mails = kept["items"].as_array().unwrap().iter();
-            match mails.find(|mail| mail["subject"] == "Your code") {
+            match mails.find(|mail| mail["subject"] == "Your verification code") {
                 Some(mail) => return mail.clone(),
                 None => tokio::time::sleep(Duration::from_millis(20)).await,
             }

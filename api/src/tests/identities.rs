@@ -173,7 +173,7 @@ async fn secrets_of_a_guest_end_with_a_provider() {
     let (strong, _, _) = api.with_factor(token_of(&guest)).await;
     let change = json!({ "email": "guest@x.example", "password": "of a stranger" });
     api.done("PUT", "/auth/v1/user", Some(&strong), &change).await;
-    let mailed = link_of(&api.mail_to("guest@x.example", "new address").await);
+    let mailed = link_of(&api.mail_to("guest@x.example", "new email address").await);
     let path = "/auth/v1/user/identities/authorize?provider=company&skip_http_redirect=true";
     let begun = api.done("GET", path, Some(&strong), &json!({})).await;
     let user = api.user_in(&api.sign_in_there(&begun).await).await;
@@ -196,7 +196,7 @@ async fn guests_become_full_users_by_an_address() {
     assert_eq!((alone.status.as_u16(), &alone.json()["code"]), (422, &json!("validation_failed")));
     let both = put(json!({ "email": ADA, "password": "correct horse" })).await.json();
     assert_eq!((&both["new_email"], &both["is_anonymous"]), (&json!(ADA), &json!(true)));
-    let to = api.press(&link_of(&api.mail_to(ADA, "new address").await)).await;
+    let to = api.press(&link_of(&api.mail_to(ADA, "new email address").await)).await;
     let user = api.user_in(&to).await;
     assert_eq!(
         (&user["id"], &user["email"], &user["is_anonymous"]),

@@ -50,6 +50,6 @@ async fn mail_server_is_shown_without_its_password_and_tried() {
     let trial = json!({ "to": "ada@x.example", "smtp_url": "keep:" });
     let answer = api.done("POST", "/admin/mails", Some(KEY), &trial).await;
     assert_eq!(answer["accepted"], true);
-    api.mail_to("ada@x.example", "This mail server works").await;
+    api.mail_to("ada@x.example", "AeroDB test email").await;
     api.end().await;
 }

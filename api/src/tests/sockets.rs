@@ -193,7 +193,7 @@ async fn socket_errors_are_answered_and_the_socket_stays_open() {
             json!(["1", "1", "realtime:a", "broadcast", { "event": "e", "payload": {} }]),
             "join the channel first",
         ),
-        (json!(["1", "1", "realtime:a", "phx_join", { "config": 7 }]), "cannot be read"),
+        (json!(["1", "1", "realtime:a", "phx_join", { "config": 7 }]), "invalid join payload"),
         (json!({ "topic": "phoenix" }), "array"),
     ] {
         client.send(message.clone()).await;

@@ -21,7 +21,7 @@ async fn query_timeouts_end_queries() {
         assert_eq!(answer.status.as_u16(), status, "{time}: {answer:?}");
         if status == 400 {
             let problem = answer.refused(400, "query_too_expensive");
-            assert!(problem["detail"].as_str().unwrap().contains("ran out of time"), "{problem}");
+            assert!(problem["detail"].as_str().unwrap().contains("timed out"), "{problem}");
         }
     }
     api.get("/api/c?timeout_ms=60001").await.refused(400, "invalid_parameter");

@@ -110,7 +110,7 @@ async fn lost_disks_cost_the_last_seconds_only() {
     let node = cluster.node(1);
     let data = node.data_dir().to_str().unwrap();
     let restore = ["backup", "restore", "--from", to, "--data-dir", data];
-    check(&cluster, &restore, 0, &["a cluster of its own"]).await;
+    check(&cluster, &restore, 0, &["a new single-node cluster"]).await;
     node.start().unwrap();
     let is_there = |number: usize| {
         let client = &clients[0];

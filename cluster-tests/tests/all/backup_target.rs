@@ -79,7 +79,7 @@ pub(crate) async fn restore(cluster: &Cluster, other: &Cluster, args: &[&str]) {
     node.wipe().unwrap();
     let data = node.data_dir().to_str().unwrap();
     let all = [&["backup", "restore", "--data-dir", data][..], args].concat();
-    check(cluster, &all, 0, &["a cluster of its own"]).await;
+    check(cluster, &all, 0, &["a new single-node cluster"]).await;
     node.start().unwrap();
     other.wait_ready(SOON).await.unwrap();
 }
@@ -121,7 +121,8 @@ async fn cluster_backs_itself_up_and_any_moment_comes_back() {
     moments.iter().for_each(|(_, then)| assert_eq!(total(then), START * ACCOUNTS as i64));
     let last = accounts(&clients[0], "").await;
     // Restored, the first backup has the digest of the live state; a node has found that, too.
-    check(&cluster, &["backup", "verify", "--from", target], 0, &["it restores"]).await;
+    check(&cluster, &["backup", "verify", "--from", target], 0, &["the test restore succeeded"])
+        .await;
     let proven = whole_backup(&cluster, 1, "done").await;
     assert!(proven["proven_ms"].is_u64(), "{proven}");
 
@@ -132,7 +133,8 @@ async fn cluster_backs_itself_up_and_any_moment_comes_back() {
     let sent = |backup: &Value| backup["sent_bytes"].as_u64().unwrap();
     assert!(sent(&second) <= sent(&first) / 5, "{first} and then {second}");
     assert_eq!(second["is_continuous"], true);
-    check(&cluster, &["backup", "verify", "--from", target], 0, &["it restores"]).await;
+    check(&cluster, &["backup", "verify", "--from", target], 0, &["the test restore succeeded"])
+        .await;
 
     archives_what_is_written(&cluster, folder.path()).await;
     let other = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
@@ -163,8 +165,8 @@ async fn tells_of_a_gap(cluster: &Cluster, folder: &Path) {
     let data = scratch.path().join("data");
     let restore = ["backup", "restore", "--from", target, "--data-dir", data.to_str().unwrap()];
     let late = ["--at", "2999-01-01T00:00:00Z"];
-    check(cluster, &[&restore[..], &late].concat(), 1, &["behind a gap"]).await;
-    check(cluster, &restore, 0, &["the log has a gap", "a cluster of its own"]).await;
+    check(cluster, &[&restore[..], &late].concat(), 1, &["after a gap"]).await;
+    check(cluster, &restore, 0, &["the log has a gap", "a new single-node cluster"]).await;
 }
 
 /// What is written after the last backup is in the target soon.
@@ -274,14 +276,15 @@ async fn names_what_is_damaged(cluster: &Cluster, folder: &Path) {
                 check(cluster, &restore, 1, &[object]).await;
                 assert_eq!(std::fs::read_dir(data).unwrap().count(), 0);
             } else {
-                check(cluster, &restore, 0, &[object, "was used instead"]).await;
+                check(cluster, &restore, 0, &[object, "Using the backup of"]).await;
                 std::fs::remove_dir_all(data).unwrap();
                 std::fs::create_dir(data).unwrap();
             }
         }
         std::fs::write(&path, whole).unwrap();
     }
-    check(cluster, &["backup", "verify", "--from", target], 0, &["it restores"]).await;
+    check(cluster, &["backup", "verify", "--from", target], 0, &["the test restore succeeded"])
+        .await;
     // Log that is newer than the last backup.
     let log = aerodb_backup_target::segments(&place, "open").await.unwrap();
     let last = *LogChain::of(&log, manifest.ranges_index).segments.last().unwrap();
@@ -292,7 +295,7 @@ async fn names_what_is_damaged(cluster: &Cluster, folder: &Path) {
     std::fs::write(&path, &whole[..whole.len() / 2]).unwrap();
     check(cluster, &["backup", "verify", "--from", target, "--checksums"], 1, &[&object]).await;
     let restore = ["backup", "restore", "--from", target, "--data-dir", data];
-    check(cluster, &restore, 1, &[&object, "the same command with --at"]).await;
+    check(cluster, &restore, 1, &[&object, "rerun the command with --at"]).await;
     std::fs::write(&path, whole).unwrap();
 }
 
@@ -378,9 +381,14 @@ async fn s3_target_keeps_encrypted_backups() {
         ["backup", "schedule", "--to", target, "--cron", NEW_YEAR, "--recipient", &public];
     run(&schedule, 0, target).await;
     whole_backup(&cluster, 1, "done").await;
-    run(&["backup", "verify", "--from", target, "--checksums"], 0, "every checksum holds").await;
-    run(&["backup", "verify", "--from", target, "--key-file", &other], 1, "another key").await;
-    run(&["backup", "verify", "--from", target, "--key-file", &key], 0, "it restores").await;
+    run(&["backup", "verify", "--from", target, "--checksums"], 0, "all checksums match").await;
+    run(&["backup", "verify", "--from", target, "--key-file", &other], 1, "a different key").await;
+    run(
+        &["backup", "verify", "--from", target, "--key-file", &key],
+        0,
+        "the test restore succeeded",
+    )
+    .await;
 
     let restored = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
     let node = restored.node(1);
@@ -389,7 +397,7 @@ async fn s3_target_keeps_encrypted_backups() {
     let data = node.data_dir().to_str().unwrap();
     let restore = ["backup", "restore", "--from", target, "--data-dir", data];
     run(&restore, 2, "--key-file").await;
-    run(&[&restore[..], &["--key-file", &key]].concat(), 0, "a cluster of its own").await;
+    run(&[&restore[..], &["--key-file", &key]].concat(), 0, "a new single-node cluster").await;
     node.start().unwrap();
     restored.wait_ready(SOON).await.unwrap();
     let rules = restored.client(1).get(file).await.unwrap().ok().unwrap();

@@ -181,7 +181,7 @@ async fn backups_restore_a_lost_cluster() {
 
     // Restored it has the digest that the node found, and the documents that the cluster had at
     // that revision.
-    check(&cluster, &["backup", "verify", &backup], 0, &["it restores"]).await;
+    check(&cluster, &["backup", "verify", &backup], 0, &["the test restore succeeded"]).await;
     let info = check(&cluster, &["backup", "info", &backup, "--output", "json"], 0, &[]).await;
     let info: Value = serde_json::from_str(&info).unwrap();
     let then = accounts(&clients[0], &format!("?as_of={}", info["revision"])).await;
@@ -198,7 +198,7 @@ async fn backups_restore_a_lost_cluster() {
         &cluster,
         &["backup", "restore", &backup, "--data-dir", &data],
         0,
-        &["a cluster of its own"],
+        &["a new single-node cluster"],
     )
     .await;
     check(&cluster, &["backup", "restore", &backup, "--data-dir", &data], 2, &["is not empty"])
@@ -265,7 +265,7 @@ async fn refuses_what_is_damaged(cluster: &Cluster, backup: &str, folder: &Path)
     let mut changed = whole.clone();
     changed[whole.len() / 2] ^= 1;
     for (bytes, says) in
-        [(&changed[..], "the part state/"), (&whole[..whole.len() / 2], "cut short")]
+        [(&changed[..], "in part state/"), (&whole[..whole.len() / 2], "is truncated")]
     {
         std::fs::write(&bad, bytes).unwrap();
         check(cluster, &["backup", "verify", &bad, "--checksums"], 1, &[says]).await;
@@ -279,9 +279,15 @@ async fn refuses_what_is_damaged(cluster: &Cluster, backup: &str, folder: &Path)
     let (sealed, kept) = (path("sealed.aero"), path("kept"));
     check(cluster, &["backup", "create", &sealed, "--recipient", &path("key.pub")], 0, &["wrote"])
         .await;
-    check(cluster, &["backup", "verify", &sealed, "--key-file", &key], 0, &["it restores"]).await;
+    check(
+        cluster,
+        &["backup", "verify", &sealed, "--key-file", &key],
+        0,
+        &["the test restore succeeded"],
+    )
+    .await;
     let wrong = ["backup", "restore", &sealed, "--data-dir", &data, "--key-file", &other];
-    check(cluster, &wrong, 1, &["another key"]).await;
+    check(cluster, &wrong, 1, &["a different key"]).await;
     assert_eq!(std::fs::read_dir(&data).unwrap().count(), 0);
 
     std::fs::create_dir(&kept).unwrap();
@@ -307,8 +313,13 @@ async fn leaves_a_full_disk_alone(cluster: &Cluster, folder: &Path) {
         eprintln!("left out: a small disk cannot be mounted here");
         return;
     };
-    let said =
-        check(cluster, &["backup", "create", small.to_str().unwrap()], 1, &["no room left"]).await;
+    let said = check(
+        cluster,
+        &["backup", "create", small.to_str().unwrap()],
+        1,
+        &["not enough disk space"],
+    )
+    .await;
     assert_eq!(said.trim().lines().count(), 1, "{said}");
     assert_eq!(std::fs::read_dir(&small).unwrap().count(), 0);
     cluster.client(1).put("/api/ballast/after", &json!({"n": 1})).await.unwrap().ok().unwrap();
@@ -321,7 +332,8 @@ async fn survives_its_majority(mut cluster: Cluster) {
     let before = accounts(&cluster.client(1), "").await;
     cluster.wait_converged(SOON).await.unwrap();
     let data = cluster.node(1).data_dir().to_str().unwrap().to_owned();
-    check(&cluster, &["cluster", "recover", "--data-dir", &data, "--yes"], 1, &["as it was"]).await;
+    check(&cluster, &["cluster", "recover", "--data-dir", &data, "--yes"], 1, &["is unchanged"])
+        .await;
     for node in cluster.nodes() {
         node.kill().unwrap();
     }
@@ -330,7 +342,7 @@ async fn survives_its_majority(mut cluster: Cluster) {
         &cluster,
         &["cluster", "recover", "--data-dir", &data, "--yes"],
         0,
-        &["What may be missing"],
+        &["Later writes are missing if"],
     )
     .await;
     cluster.node(1).start().unwrap();

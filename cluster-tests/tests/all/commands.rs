@@ -109,10 +109,10 @@ async fn cli_manages_indexes_and_shows_plans_and_statistics() {
         .check(
             &["index", "create", "c", "-F", "city", "--unique", "--wait"],
             1,
-            &["the same values", "failed"],
+            &["duplicate values", "failed"],
         )
         .await;
-    operator.check(&["index", "create", "c", "-F", "a", "-f", "{a}"], 2, &["not JSON"]).await;
+    operator.check(&["index", "create", "c", "-F", "a", "-f", "{a}"], 2, &["not valid JSON"]).await;
     operator.check(&["index", "create", "x", "-F", "a"], 1, &["collection_not_found"]).await;
     operator
         .check(
@@ -168,7 +168,7 @@ async fn cli_manages_indexes_and_shows_plans_and_statistics() {
         .check(
             &["query", "large", "-f", r#"{"n":1}"#],
             1,
-            &["full_scan_forbidden", "make an index"],
+            &["full_scan_forbidden", "create an index for the filter"],
         )
         .await;
     operator.check(&["query", "large"], 0, &["0 documents"]).await;
@@ -176,11 +176,11 @@ async fn cli_manages_indexes_and_shows_plans_and_statistics() {
 
     let few = r#"{"n":{"$lt":9},"city":"Oslo"}"#;
     let says = [
-        "1. go through the index n_desc where {\"n\":{\"$lt\":9}}",
+        "1. scan index n_desc where {\"n\":{\"$lt\":9}}",
         "chosen",
-        "every document",
+        "full scan",
         "city",
-        "not possible",
+        "not applicable",
     ];
     operator
         .check(&["explain", "c", "--filter", few, "--order", "n.desc", "--limit", "3"], 0, &says)
@@ -189,7 +189,7 @@ async fn cli_manages_indexes_and_shows_plans_and_statistics() {
         .check(
             &["explain", "c", "--filter", few, "--analyze"],
             0,
-            &["it took: 9 documents looked at", "5 matched"],
+            &["actual: 9 documents examined", "5 matched"],
         )
         .await;
     let plan = operator.json(&["explain", "c", "--filter", few]).await;
@@ -270,9 +270,9 @@ async fn cli_changes_collection_settings() {
     write(r#"{"properties":{"mail":{"format":"emial"}}}"#);
     operator.check(&set, 1, &["invalid_schema", r#""emial" is no format"#, "idn-email"]).await;
     write("{");
-    operator.check(&set, 2, &["holds no JSON"]).await;
+    operator.check(&set, 2, &["is not valid JSON"]).await;
     write(r#"{"required":["n"]}"#);
-    operator.check(&set, 0, &["changed collection c"]).await;
+    operator.check(&set, 0, &["updated collection c"]).await;
     let described = operator.json(&["collection", "describe", "c"]).await;
     assert_eq!(
         (&described["schema"], &described["validation"]),
@@ -343,7 +343,7 @@ async fn cli_runs_transactions() {
         .check(
             &["transaction", file, "--retries", "2"],
             1,
-            &["given up after 3 attempts", "conflict"],
+            &["gave up after 3 attempts", "conflict"],
         )
         .await;
 
@@ -359,13 +359,13 @@ async fn cli_runs_transactions() {
         .check(
             &["transaction", file, "--retries", "9"],
             1,
-            &["not tried again", "not at revision 1"],
+            &["not retried", "no longer at revision 1"],
         )
         .await;
     operator.check(&["transaction", "no-such-file"], 2, &["cannot read no-such-file"]).await;
     operator.check(&["transaction"], 2, &["FILE"]).await;
     write("{");
-    operator.check(&["transaction", file], 2, &["holds no transaction"]).await;
+    operator.check(&["transaction", file], 2, &["does not contain a valid transaction"]).await;
     write("[]");
     operator.check(&["transaction", file], 1, &["at least one operation"]).await;
 
@@ -392,7 +392,11 @@ async fn cli_runs_transactions() {
         )
         .await;
     operator
-        .check(&["transaction", "--read", "c/a", "--build", "cat"], 1, &["are no operations"])
+        .check(
+            &["transaction", "--read", "c/a", "--build", "cat"],
+            1,
+            &["did not print valid operations"],
+        )
         .await;
     operator.check(&["transaction", "--read", "c/a"], 2, &["--build"]).await;
 }

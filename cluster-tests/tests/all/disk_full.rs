@@ -71,7 +71,10 @@ async fn full_disk_makes_a_node_wait_for_room() {
         client.put(&format!("/api/c/{n}"), &json!({"pad": pad})).await.unwrap().ok().unwrap();
     }
     let waits = || async {
-        ensure!(log().contains("this node waits for room"), "it does not say that it waits");
+        ensure!(
+            log().contains("the node will restart when disk space is available"),
+            "it does not say that it waits"
+        );
         Ok(())
     };
     cluster.wait_until(LATER, "the node to find its disk full", waits).await.unwrap();
@@ -80,7 +83,7 @@ async fn full_disk_makes_a_node_wait_for_room() {
         cluster.client(victim).get("/health/live").await.is_err(),
         "it must not serve anything"
     );
-    assert!(!log().contains("there is room"));
+    assert!(!log().contains("disk space is available: starting"));
 
     disk.empty();
     cluster.wait_converged(LATER).await.unwrap();

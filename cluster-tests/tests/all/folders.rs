@@ -158,7 +158,10 @@ async fn folder_of_a_running_node_is_refused_untouched() {
     let ended =
         wait_until(SOON, "the node to be refused", || std::future::ready(second.exit_code()));
     let (ended, said) = (ended.await.unwrap(), std::fs::read_to_string(&log).unwrap());
-    assert!(ended == 1 && said.contains("another node runs on this folder"), "{ended}: {said}");
+    assert!(
+        ended == 1 && said.contains("another node is running on this directory"),
+        "{ended}: {said}"
+    );
     let after = samples().unwrap();
     assert!(before.iter().all(|name| after.contains(name)), "{before:?} became {after:?}");
 }

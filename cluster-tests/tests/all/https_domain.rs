@@ -123,7 +123,7 @@ impl DomainCluster {
     /// Orders that the node has finished well.
     fn orders(&self, id: usize) -> usize {
         let log = std::fs::read_to_string(self.path(&format!("db{id}.log"))).unwrap_or_default();
-        log.matches("the certificate was issued").count()
+        log.matches("certificate issued").count()
     }
 
     /// A client that trusts pebble's CA, and finds the domain at the machine `id`.
@@ -285,7 +285,7 @@ async fn node_without_certificate_serves_the_commands_of_its_machine() {
     let client = http().no_proxy().resolve(DOMAIN, at).tls_danger_accept_invalid_certs(true);
     let url = format!("https://{DOMAIN}:{}/health/live", at.port());
     client.build().unwrap().get(url).send().await.unwrap_err();
-    for text in ["has no certificate for it yet", "let this node reach it"] {
+    for text in ["has no certificate for it yet", "check that this node can reach it"] {
         let look = || async {
             let log = std::fs::read_to_string(path("log"))?;
             ensure!(log.contains(text), "{log}");

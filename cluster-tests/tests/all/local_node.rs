@@ -154,7 +154,7 @@ async fn lost_service_key_is_replaced_on_the_machine_of_any_node() {
     cluster.node(follower).kill().unwrap();
     let refused = run("300ms");
     assert_eq!(refused.status.code(), Some(3));
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("no node has taken it"));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("no node processed the request"));
     assert!(!cluster.node(follower).data_dir().join("new-service-key").exists());
 }
 

@@ -226,7 +226,7 @@ async fn schema_errors_say_what_is_wrong() {
     assert!(
         taken
             .header("aerodb-schema-warning")
-            .is_some_and(|text| text.starts_with("1 documents do not fit; /n: ")),
+            .is_some_and(|text| text.starts_with("1 documents violate the schema; /n: ")),
         "{taken}"
     );
     // Setting it again reports results for the existing documents.

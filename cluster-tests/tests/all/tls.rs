@@ -85,7 +85,7 @@ async fn tls_refuses_foreign_nodes_and_heartbeats_go_on() {
     let mut plain = TcpStream::connect(&port).unwrap();
     plain.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
     let _ = plain.read(&mut [0; 64]);
-    logged(&cluster, &log, "it does not speak TLS").await;
+    logged(&cluster, &log, "it is not using TLS").await;
 
     // A node of another CA, which trusts this one.
     let foreign = cluster.folder().join("foreign");
@@ -105,7 +105,7 @@ async fn tls_refuses_foreign_nodes_and_heartbeats_go_on() {
         ],
         &foreign.join("log"),
     );
-    logged(&cluster, &log, "its certificate is not from a CA in ca.crt").await;
+    logged(&cluster, &log, "its certificate is not signed by a CA in ca.crt").await;
     drop(stranger);
 
     // A node that comes back gets in past 1,000 connections that never finish the handshake. A
@@ -115,7 +115,7 @@ async fn tls_refuses_foreign_nodes_and_heartbeats_go_on() {
     cluster.node(other).restart().unwrap();
     cluster.wait_ready(SOON).await.unwrap();
     cluster.client(other).put("/api/notes/a", &json!({"n": 1})).await.unwrap().ok().unwrap();
-    logged(&cluster, &log, "connections are in their handshake").await;
+    logged(&cluster, &log, "handshakes are in progress").await;
     drop(idle);
 
     // Another cluster is founded in the place of a node, with its certificate.
@@ -133,7 +133,7 @@ async fn tls_refuses_foreign_nodes_and_heartbeats_go_on() {
         SeparateServer::start(&args, &log)
     };
     let founding = found(ports[0].addr());
-    logged(&cluster, &log, "this node serves").await;
+    logged(&cluster, &log, "ready to serve requests").await;
     drop(founding);
     let another = found(cluster.node(other).peer_addr());
     logged(&cluster, &log, "belongs to another cluster").await;

@@ -77,7 +77,7 @@ fn invalid_schema_is_refused_with_its_path() {
     }
     let mistyped = check(br#"{"properties":{"title":{"type":"strng"}}}"#).unwrap_err().message;
     assert!(
-        mistyped.starts_with(r#"the type of the field "title" is "strng""#)
+        mistyped.starts_with(r#"unknown type "strng" for field "title""#)
             && mistyped.contains("string, "),
         "{mistyped}"
     );
@@ -107,7 +107,7 @@ fn schema_formats_are_asserted_and_unknown_ones_refused() {
     let mistyped = r#"{"format":"emial"}"#;
     let message = check(mistyped.as_bytes()).unwrap_err().message;
     assert!(
-        message.starts_with(r#""emial" is no format"#) && message.contains("email, "),
+        message.starts_with(r#"unknown format "emial""#) && message.contains("email, "),
         "{message}"
     );
     // A field may be called like that, and a schema from before goes on as it was.

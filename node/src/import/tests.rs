@@ -413,6 +413,6 @@ async fn import_reports_the_line_of_a_broken_file() {
     let world = ImportFixture::new().await;
     let file = world.file("a.json", "[{\"n\":1},\n{\"n\":2}");
     let error = world.import(&file, &[]).await;
-    assert!(error.contains("line 2") && error.contains("the file ends"), "{error}");
+    assert!(error.contains("line 2") && error.contains("unexpected end of file"), "{error}");
     assert_eq!(world.documents(), 2);
 }

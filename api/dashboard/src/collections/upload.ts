@@ -86,7 +86,7 @@ export async function legacyEncoding(file: Blob): Promise<string | undefined> {
 export const withoutOptions = (text: string): string =>
   text
     .replace(/(?:;|:|,)[^;:]*(?<![\w-])--[a-z].*$/s, '')
-    .replace(/ \(parameters of the request.*$/s, '');
+    .replace(/ \(request parameters.*$/s, '');
 
 /** A JSON file may hold an array or an object over several lines: each record becomes a line. */
 export async function prepare(file: File): Promise<Upload> {

@@ -109,7 +109,7 @@ async function main() {
     // By the caller's: nobody has opened the collection.
     assert.ok([401, 403, 404].includes((await call("/fetch/api/notes/a")).status))
 
-    const ends = { loop: "cpu_ms_max (300)", memory: "memory_bytes_max (4194304)", recurse: "stack_bytes_max", trap: "unreachable", none: "without an answer" }
+    const ends = { loop: "cpu_ms_max (300)", memory: "memory_bytes_max (4194304)", recurse: "stack_bytes_max", trap: "unreachable", none: "without a response" }
     const reading = Promise.all(Object.entries(ends).map(async ([path, limit]) => {
       const failed = await call(`/${path}`)
       assert.equal(failed.name, "FunctionsRelayError", JSON.stringify(failed))

@@ -93,7 +93,7 @@ class Device {
     const task = `${this.name} ${round}`
     const isRefused = below(12) === 0
     // Another change may arrive between the look and the deed.
-    const gone = (error) => assert.match(String(error), /there is no document/)
+    const gone = (error) => assert.match(String(error), /document ".*" not found/)
     switch (below(8)) {
       case 0:
       case 1:

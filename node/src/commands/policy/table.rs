@@ -265,7 +265,7 @@ mod tests {
             ("bob", "select", "notes/a", true)
         );
         assert!(
-            found.reason.contains(r#""own" wants {"owner":{"$eq":"bob"}}"#),
+            found.reason.contains(r#""own" requires {"owner":{"$eq":"bob"}}"#),
             "{}",
             found.reason
         );

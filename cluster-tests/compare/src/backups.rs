@@ -60,10 +60,10 @@ const RESTORE_MAX: f64 = 2.0;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct BackupCostArgs {
-    /// GB of documents. The disk needs about six times as much
+    /// Size of the data set in GB. Requires about six times as much disk space
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1_000))]
     gigabytes: u64,
-    /// The AeroDB to measure [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }
@@ -157,10 +157,10 @@ async fn first_backup(aerodb: &Aerodb, target: &Path, rows: &mut BackupCostRows<
         let place = json!({ "type": "folder", "path": target });
         let schedule = json!({ "target": place, "schedule": NEW_YEAR });
         client.put(SCHEDULE, &schedule).await?.ok()?;
-        wait_backup(client, 1, "a backup under way", |backup| backup["node"] != 0).await?;
+        wait_backup(client, 1, "a running backup", |backup| backup["node"] != 0).await?;
         let begun = Instant::now();
         let whole = async {
-            wait_backup(client, 1, "a whole backup", is_whole).await?;
+            wait_backup(client, 1, "a complete backup", is_whole).await?;
             anyhow::Ok(Instant::now())
         };
         let (whole, beside) = future::try_join(whole, write_rates(aerodb)).await?;
@@ -173,18 +173,18 @@ async fn first_backup(aerodb: &Aerodb, target: &Path, rows: &mut BackupCostRows<
 
     // What came after the backup is no part of it.
     beside.retain(|window| window.ended <= whole);
-    ensure!(!beside.is_empty(), "the backup was over before a write was counted");
+    ensure!(!beside.is_empty(), "the backup finished before any write was measured");
     let [alone, beside] = [alone, beside]
         .map(|windows| MedianSpread::of(windows.iter().map(|window| window.per_second)).median);
-    let what = "small writes per second before and during it; share that is left";
+    let what = "small writes per second before and during the backup; ratio";
     rows.add(what, [alone, beside, beside / alone], None);
 
     let is_done = |backup: &Value| backup["state"] == "done";
-    let proven = wait_backup(client, 1, "a proven backup", is_done).await?;
-    ensure!(proven["proven_ms"].is_u64(), "the backup was not proven: {proven}");
+    let proven = wait_backup(client, 1, "a verified backup", is_done).await?;
+    ensure!(proven["proven_ms"].is_u64(), "backup verification failed: {proven}");
     let (making, proving) = ((whole - begun).as_secs_f64(), whole.elapsed().as_secs_f64());
     // A node that leads leaves each step to others for some seconds, also if there are none.
-    let what = "seconds of the backup and of its proof, with the wait before that; ratio";
+    let what = "seconds for the backup and for its verification, including the wait; ratio";
     rows.add(what, [making, proving, proving / making], None);
     Ok(())
 }
@@ -210,7 +210,7 @@ async fn restore(
 
     let [data, target, restored] =
         [node.data_dir(), target, &restored].map(|folder| folder_bytes(folder) as f64 / 1e9);
-    let what = "GB on disk of the node and of the target; with the restored folder";
+    let what = "GB on disk of the node and of the target; including the restored directory";
     rows.add(what, [data, target, data + target + restored], None);
     Ok(())
 }
@@ -258,7 +258,7 @@ async fn wait_quiet(aerodb: &Aerodb) -> Result<()> {
         let before = usage(pids).cpu;
         tokio::time::sleep(QUIET_TIME).await;
         let used = usage(pids).cpu.saturating_sub(before);
-        ensure!(used <= QUIET_TIME / 20, "{used:.1?} of processor time in {QUIET_TIME:?}");
+        ensure!(used <= QUIET_TIME / 20, "{used:.1?} of CPU time in {QUIET_TIME:?}");
         Ok(())
     };
     wait_until(STEP_TIME_MAX, "a quiet node", is_quiet).await

@@ -75,7 +75,7 @@ impl SmallRequests {
                 Err(_) => failed += 1,
             }
         }
-        ensure!(!millis.is_empty(), "no small request was answered within {time:?}");
+        ensure!(!millis.is_empty(), "no small request completed within {time:?}");
         millis.sort_by(f64::total_cmp);
         let p99_ms = millis[(millis.len() - 1) * 99 / 100];
         Ok((done, FeltLatency { time, p99_ms, failed }))

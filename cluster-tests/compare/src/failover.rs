@@ -17,10 +17,10 @@ const BYTES: u32 = 256;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct FailoverArgs {
-    /// How often the leader of each is killed
+    /// Number of times each product's leader is killed
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// The AeroDB to measure [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }

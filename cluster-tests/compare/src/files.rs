@@ -24,10 +24,10 @@ pub(crate) struct FileComparisonArgs {
     /// Size of the file, MB
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     megabytes: u32,
-    /// How often each transfer is measured
+    /// Number of rounds per transfer
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// The AeroDB to measure [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }
@@ -104,7 +104,7 @@ async fn upload(http: &reqwest::Client, url: &str, content: Bytes) -> Result<Dur
         http.put(url).bearer_auth(SERVICE_KEY).header("content-type", "application/octet-stream");
     let answer = request.body(content).send().await?;
     let status = answer.status();
-    ensure!(status.is_success(), "an upload was refused: {status} {}", answer.text().await?);
+    ensure!(status.is_success(), "upload failed: {status} {}", answer.text().await?);
     Ok(began.elapsed())
 }
 
@@ -112,9 +112,9 @@ async fn download(http: &reqwest::Client, url: &str, bytes: usize) -> Result<Dur
     let began = Instant::now();
     let mut answer = http.get(url).bearer_auth(SERVICE_KEY).send().await?.error_for_status()?;
     let mut found = 0;
-    while let Some(part) = answer.chunk().await.context("a download broke off")? {
+    while let Some(part) = answer.chunk().await.context("download interrupted")? {
         found += part.len();
     }
-    ensure!(found == bytes, "{found} bytes came of {bytes}");
+    ensure!(found == bytes, "received {found} of {bytes} bytes");
     Ok(began.elapsed())
 }

@@ -41,16 +41,16 @@ const STEP_TIME_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct GrowthArgs {
-    /// How many documents there are at first, of 500 bytes each
+    /// Initial number of documents, of 500 bytes each
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(10_000..))]
     documents: u64,
-    /// How many times as many there are then
+    /// Factor by which the number of documents grows
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(2..=100))]
     times: u64,
     /// Bytes of each node's cache
     #[arg(long, default_value_t = 1 << 30)]
     cache: u64,
-    /// The AeroDB to measure [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }
@@ -85,12 +85,12 @@ pub(crate) async fn run(args: &GrowthArgs, report: &mut ComparisonReport) -> Res
     }
     report.add(table);
     let mut table =
-        ComparisonTable::new("The most memory of a node beside its cache", &["MB", "then"]);
+        ComparisonTable::new("Peak memory of a node, excluding its cache", &["MB", "then"]);
     let memory = [&few, &many].map(|run| run.memory_bytes.saturating_sub(args.cache));
     table.row(memory.iter().map(|bytes| thousands(*bytes as f64 / 1e6)).collect());
     report.add(table);
     if memory[1] > MEMORY_BYTES_MAX {
-        report.differ(format!("a node takes {} bytes beside its cache", memory[1]));
+        report.differ(format!("a node uses {} bytes in addition to its cache", memory[1]));
     }
     Ok(())
 }
@@ -198,10 +198,10 @@ async fn insert(client: &TestClient, key: &str, batch: &Value) -> Result<()> {
         if ![503, 504].contains(&answer.status.as_u16()) {
             return answer.ok().map(drop);
         }
-        eprintln!("{key} is sent again: {}", answer.body["code"]);
+        eprintln!("retrying {key}: {}", answer.body["code"]);
         tokio::time::sleep(RETRY_PAUSE).await;
     }
-    bail!("{key} was not taken in {ATTEMPTS_MAX} attempts")
+    bail!("{key} failed after {ATTEMPTS_MAX} attempts")
 }
 
 async fn build_index(aerodb: &Aerodb, client: &TestClient) -> Result<()> {
@@ -287,7 +287,7 @@ pub(crate) async fn run_program(
     // Not `output`, which would take standard output away from the file.
     let child = command.spawn().context("start aerodb")?;
     let done = tokio::time::timeout(STEP_TIME_MAX, child.wait_with_output()).await;
-    let done = done.with_context(|| format!("aerodb {} has no end", args.join(" ")))?;
+    let done = done.with_context(|| format!("aerodb {} timed out", args.join(" ")))?;
     let done = done.context("run aerodb")?;
     let said = String::from_utf8_lossy(&done.stderr);
     ensure!(done.status.success(), "aerodb {}: {said}", args.join(" "));

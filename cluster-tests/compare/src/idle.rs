@@ -12,13 +12,13 @@ use crate::table::{ComparisonReport, ComparisonTable};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct IdleUsageArgs {
-    /// Seconds of idleness that are measured
+    /// Seconds to measure
     #[arg(long, default_value_t = 30)]
     time: u64,
-    /// Seconds before that
+    /// Seconds to wait before measuring
     #[arg(long, default_value_t = 10)]
     warmup: u64,
-    /// The AeroDB to measure [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }

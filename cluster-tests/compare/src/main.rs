@@ -1,15 +1,15 @@
-//! AeroDB beside etcd and PostgreSQL: the same load by the same code, on the same machine, in the
-//! same run, one product after the other and round after round.
+//! Benchmarks and differential tests that compare AeroDB with etcd and PostgreSQL. The same code
+//! generates the same load for each product, in alternating rounds on one machine.
 //!
-//! Every product runs on three nodes of this machine (`documents`: on one) and acknowledges a write
-//! when a majority has it on disk. The labels name the compared setups: over which protocol, to
-//! which nodes, with which promise of reads. PostgreSQL is spoken to over its own protocol; the
-//! bare axum handler is the most that this machine, with this client, can do over HTTP.
+//! Each product runs on three local nodes (one for `documents`) and acknowledges a write once a
+//! majority has it on disk. Labels give the protocol, the target nodes and the read consistency.
+//! PostgreSQL is accessed through its native protocol. A bare axum handler shows the highest HTTP
+//! throughput that the machine and client can reach.
 //!
-//! The peers come from Debian's packages: only their programs are unpacked, nothing is installed,
-//! no service is started.
+//! The other products' binaries are extracted from Debian packages, without installing them or
+//! starting a service.
 
-// This stands outside of what is simulated: it measures real time.
+// This crate is not simulated: it measures wall-clock time.
 #![allow(clippy::disallowed_methods)]
 
 mod abuse;
@@ -47,50 +47,50 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use table::ComparisonReport;
 
 #[derive(Debug, Parser)]
-#[command(version, about = "AeroDB beside its peers, on this machine, in one run")]
+#[command(version, about = "Compare AeroDB with other products on this machine")]
 struct CompareCli {
     #[command(subcommand)]
     what: CompareCommand,
-    /// Also write all figures to this file, as JSON
+    /// Also write all results to this file as JSON
     #[arg(long, global = true, value_name = "FILE")]
     json: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 enum CompareCommand {
-    /// Writes and reads at several numbers of connections
+    /// Measure write and read throughput at several connection counts
     Throughput(throughput::ThroughputArgs),
-    /// The document engine beside PostgreSQL: reads, groups and writes of a million documents
+    /// Compare reads, aggregations and writes on a million documents with PostgreSQL
     Documents(documents::DocumentComparisonArgs),
-    /// From kill -9 of the leader to the first write that is acknowledged
+    /// Measure the time from killing the leader to the first acknowledged write
     Failover(failover::FailoverArgs),
-    /// Uploads beside synced local files, downloads beside a bare handler
+    /// Compare uploads with fsynced local writes, and downloads with a bare HTTP handler
     Files(files::FileComparisonArgs),
-    /// Requests to each service beside the same ones a layer below
+    /// Measure the overhead of each service over the layer below it
     Services(services::ServiceComparisonArgs),
-    /// What a message to many subscribers costs, beside a bare writer
+    /// Compare the cost of message fan-out with plain socket writes
     Messages(messages::MessageCostArgs),
-    /// What small requests feel of a user who calls functions, previews and large queries
+    /// Measure small-request latency while another user runs expensive requests
     Neighbours(neighbours::NeighbourArgs),
-    /// Whether nodes of 1 GiB stay up and keep writing while two callers abuse each service
+    /// Check that 1 GiB nodes keep serving writes while two callers abuse each service
     Abuse(abuse::AbuseArgs),
-    /// Each step of a cluster's life with ten times the documents
+    /// Measure how operations scale with ten times as many documents
     Growth(growth::GrowthArgs),
-    /// Memory, writes, bytes and time that a backup and its restore cost
+    /// Measure the memory, throughput, storage and time cost of backup and restore
     Backups(backups::BackupCostArgs),
-    /// Memory and processor time of three nodes that do nothing
+    /// Measure the memory and CPU use of three idle nodes
     Idle(idle::IdleUsageArgs),
-    /// Whether `/rest/v1` gives the rows that PostgreSQL gives, for random filters and orders
+    /// Compare `/rest/v1` results with PostgreSQL for random filters and sort orders
     Rows(rows::RowComparisonArgs),
-    /// Whether supabase-js gets what SQL gives, for random relations, aggregates and filters
+    /// Compare supabase-js results with SQL for random relations, aggregates and filters
     Relations(relations::RelationComparisonArgs),
-    /// Copies for apps without a network: what they cost the cluster
+    /// Measure the cost of offline sync
     Offline(offline::OfflineCostArgs),
-    /// Searches by text, place and vector: rates, and how good the order is
+    /// Measure the throughput and quality of full-text, geospatial and vector search
     Search(search::SearchComparisonArgs),
-    /// Whether `aerodb move` brings a whole Supabase project over, and in what time
+    /// Verify and time the migration of a Supabase project with `aerodb move`
     Moves(moves::ProjectMoveArgs),
-    /// Serves the same bytes for ever; the yardstick of `throughput` starts it
+    /// Serve a constant response, as the baseline for `throughput`
     #[command(hide = true)]
     Bare(product::bare::BareServerArgs),
 }

@@ -1,5 +1,4 @@
-//! What a message to many subscribers costs three nodes, beside a bare writer of the same bytes to
-//! as many sockets. Each message is sent once all have the one before: none share a write.
+//! Compare the cost of message fan-out with plain socket writes
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -33,16 +32,16 @@ const BUFFER_BYTES: usize = 4 << 10;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MessageCostArgs {
-    /// How often everything is measured
+    /// Number of rounds
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// Messages of each measurement
+    /// Messages per measurement
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(10..=1_000))]
     messages: u32,
     /// Subscribers, spread over three nodes
     #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(1..=5_000))]
     subscribers: u32,
-    /// The AeroDB to measure [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }

@@ -28,19 +28,19 @@ const RATIO_MAX: f64 = 2.0;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct NeighbourArgs {
-    /// How often everything is measured
+    /// Number of rounds
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// Seconds of each measurement
+    /// Seconds per measurement
     #[arg(long, value_name = "SECONDS", default_value_t = 10.0)]
     time: f64,
-    /// How many documents the large queries read
+    /// Number of documents that the large queries read
     #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u64).range(1_000..))]
     documents: u64,
-    /// Requests of the busy user that run at the same time
+    /// Concurrent requests of the busy user
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=350))]
     connections: u32,
-    /// The AeroDB to measure [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }
@@ -81,7 +81,7 @@ pub(crate) async fn run(args: &NeighbourArgs, report: &mut ComparisonReport) -> 
     }
     let columns =
         [" the busy user calls", "per second", "p99 of small requests, ms", "ratio", "failed"];
-    let mut table = ComparisonTable::new("Small requests beside a busy user", &columns);
+    let mut table = ComparisonTable::new("Small-request latency with a noisy neighbor", &columns);
     for (at, work) in WORK.into_iter().enumerate() {
         let rounds = felt[at].iter().zip(&felt[0]);
         let ratio = MedianSpread::of(rounds.map(|(own, quiet)| own.p99_ms / quiet.p99_ms)).median;
@@ -93,7 +93,7 @@ pub(crate) async fn run(args: &NeighbourArgs, report: &mut ComparisonReport) -> 
             felt[at].iter().map(|one| one.failed).sum::<u64>().to_string(),
         ]);
         if ratio > RATIO_MAX {
-            report.differ(format!("beside {work:?} small requests take {ratio:.1} times as long"));
+            report.differ(format!("small requests take {ratio:.1} times as long during {work:?}"));
         }
     }
     report.add(table);
@@ -142,7 +142,8 @@ async fn request(client: &TestClient, work: BusyWork, number: u32) -> Result<boo
 async fn fill(client: &TestClient, documents: u64) -> Result<String> {
     let user = json!({ "email": "busy@example.com", "password": "a long word for a user 7" });
     let session = client.post("/auth/v1/signup", &user).await?.ok()?.body;
-    let token = session["access_token"].as_str().context("the user has no token")?;
+    let token =
+        session["access_token"].as_str().context("the sign-up response has no access token")?;
     client.post("/admin/collections", &json!({ "name": "notes" })).await?.ok()?;
     let policy = json!({
         "name": "read", "operation": "select", "roles": ["authenticated"], "using": {},

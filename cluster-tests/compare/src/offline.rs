@@ -1,5 +1,4 @@
-//! Copies for apps without a network: what the first copy, a week away and a thousand clients at
-//! the same time cost.
+//! Measure the cost of offline sync
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -39,16 +38,16 @@ const RATE_MIN: f64 = 0.9;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct OfflineCostArgs {
-    /// How many documents the collection has
+    /// Number of documents in the collection
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1_000..))]
     documents: u64,
-    /// How many clients come back at the same time
+    /// Number of clients that reconnect at the same time
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     clients: u64,
-    /// Seconds in which the rate of others is measured, before and after
+    /// Seconds for which other clients' throughput is measured, before and after
     #[arg(long, value_name = "SECONDS", default_value_t = 10.0)]
     time: f64,
-    /// The AeroDB to measure [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }
@@ -208,8 +207,8 @@ pub(crate) async fn run(args: &OfflineCostArgs, report: &mut ComparisonReport) -
     let beside = rate_beside(args, &aerodb, Some((since, &access))).await?;
     let kept = beside / alone;
     let mut table = ComparisonTable::new(
-        &format!("Writes while {} clients come back", thousands(args.clients as f64)),
-        &["before", "meanwhile", "ratio"],
+        &format!("Writes while {} clients reconnect", thousands(args.clients as f64)),
+        &["before", "during", "ratio"],
     );
     table.row(vec![thousands(alone), thousands(beside), format!("{kept:.2}")]);
     report.add(table);
@@ -241,7 +240,7 @@ async fn come_back(http: &reqwest::Client, node: &str, mut since: u64, access: &
             continue;
         }
         let part: PulledPart = serde_json::from_slice(&answer.error_for_status()?.bytes().await?)?;
-        ensure!(!part.compare, "the changes since {since} cannot be told");
+        ensure!(!part.compare, "the changes since {since} are unavailable");
         if !part.more {
             return Ok(());
         }
@@ -294,8 +293,12 @@ async fn rate_beside(
                     let pulls = future::try_join_all(pulls);
                     tokio::time::timeout(PULLED_WITHIN, pulls)
                         .await
-                        .context("not all clients have come back")??;
-                    eprintln!("{} clients came back by {:.1?}", args.clients, started.elapsed());
+                        .context("not all clients have caught up")??;
+                    eprintln!(
+                        "{} clients caught up within {:.1?}",
+                        args.clients,
+                        started.elapsed()
+                    );
                 }
             }
         }

@@ -39,7 +39,7 @@ impl RequiredProgram {
         if !path.is_file() {
             self.unpack(&folder).with_context(|| {
                 format!(
-                    "{} is not here; `apt-get install {}` brings it",
+                    "{} not found: install it with `apt-get install {}`",
                     self.name,
                     self.packages.join(" ")
                 )
@@ -75,7 +75,8 @@ pub(crate) fn libraries(program: &Path) -> Option<PathBuf> {
 /// Where what others made is kept.
 pub(crate) fn tools_folder() -> Result<PathBuf> {
     let program = std::env::current_exe()?;
-    let target = program.ancestors().nth(2).context("this program lies in no target directory")?;
+    let target =
+        program.ancestors().nth(2).context("this binary is not in a Cargo target directory")?;
     let folder = target.join("tools/peers");
     std::fs::create_dir_all(&folder)?;
     Ok(folder)
@@ -88,7 +89,7 @@ pub(crate) fn run(command: &mut Command) -> Result<String> {
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success(),
-        "{:?} ended with {}: {}",
+        "{:?} exited with {}: {}",
         command.get_program(),
         output.status,
         said.trim()

@@ -28,16 +28,16 @@ const SHOWN_MAX: usize = 10;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RowComparisonArgs {
-    /// How many questions both are asked
+    /// Number of queries to compare
     #[arg(long, default_value_t = 500)]
     questions: u32,
-    /// How many rows there are
+    /// Number of rows
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..=1_000))]
     rows: u64,
-    /// The first number of the random sequence
+    /// Random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// The AeroDB to ask [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<std::path::PathBuf>,
 }
@@ -81,15 +81,15 @@ pub(crate) async fn run(args: &RowComparisonArgs, report: &mut ComparisonReport)
     }
     ensure!(
         different.is_empty(),
-        "{} of {} answers differ with seed {}:\n{}",
+        "{} of {} results differ with seed {}:\n{}",
         different.len(),
         args.questions,
         args.seed,
         different[..different.len().min(SHOWN_MAX)].join("\n")
     );
     let mut table = ComparisonTable::new(
-        "Rows as PostgreSQL gives them",
-        &[" questions", "rows", "different answers"],
+        "Rows compared with PostgreSQL",
+        &[" questions", "rows", "mismatches"],
     );
     table.row(vec![args.questions.to_string(), args.rows.to_string(), different.len().to_string()]);
     report.add(table);

@@ -26,19 +26,19 @@ const FUNCTION: &[u8] = include_bytes!("../../../api/wasm/tests/guest.wasm");
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ServiceComparisonArgs {
-    /// How often everything is measured
+    /// Number of rounds
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// Seconds of each measurement
+    /// Seconds per measurement
     #[arg(long, value_name = "SECONDS", default_value_t = 4.0)]
     time: f64,
-    /// How many documents there are
+    /// Number of documents
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1_000..))]
     documents: u64,
     /// Connections, spread over three nodes
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u32).range(1..=350))]
     connections: u32,
-    /// The AeroDB to measure [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }
@@ -96,7 +96,7 @@ pub(crate) async fn run(args: &ServiceComparisonArgs, report: &mut ComparisonRep
     }));
     let token = fill(&aerodb, args.documents).await?;
     let columns = [" request", "per second", "ratio", "server µs", "failed"];
-    let mut table = ComparisonTable::new("Services beside the layer below", &columns);
+    let mut table = ComparisonTable::new("Service overhead", &columns);
     let mut all: [Vec<LoadMeasurement>; REQUESTS.len()] = Default::default();
     for round in 0..args.rounds {
         for (request, measured) in REQUESTS.iter().zip(&mut all) {
@@ -161,7 +161,8 @@ async fn fill(aerodb: &Aerodb, documents: u64) -> Result<String> {
     let client = aerodb.cluster.client(1);
     let user = json!({ "email": "user@example.com", "password": "a long word for a user 7" });
     let session = client.post("/auth/v1/signup", &user).await?.ok()?.body;
-    let token = session["access_token"].as_str().context("the user has no token")?;
+    let token =
+        session["access_token"].as_str().context("the sign-up response has no access token")?;
     client.post("/admin/collections", &json!({ "name": "authors" })).await?.ok()?;
     let author = |number| json!({ "id": format!("a{number}"), "name": format!("Author {number}") });
     client.post("/api/authors", &(0..AUTHORS).map(author).collect()).await?.ok()?;

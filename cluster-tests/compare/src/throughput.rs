@@ -14,13 +14,13 @@ use crate::table::{ComparisonReport, ComparisonTable, MedianSpread, millis};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ThroughputArgs {
-    /// How often everything is measured
+    /// Number of rounds
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// Seconds of each measurement
+    /// Seconds per measurement
     #[arg(long, value_name = "SECONDS", default_value_t = 4.0)]
     time: f64,
-    /// Seconds before each measurement
+    /// Warm-up seconds before each measurement
     #[arg(long, value_name = "SECONDS", default_value_t = 1.0)]
     warmup: f64,
     /// Numbers of connections
@@ -32,19 +32,19 @@ pub(crate) struct ThroughputArgs {
     /// Kinds of requests
     #[arg(long, value_delimiter = ',', value_enum, default_values_t = [BenchmarkMix::Write, BenchmarkMix::Read, BenchmarkMix::Mixed, BenchmarkMix::Stale])]
     modes: Vec<BenchmarkMix>,
-    /// How many documents there are
+    /// Number of documents
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u64).range(1..))]
     documents: u64,
     /// How documents are chosen
     #[arg(long, value_enum, default_value_t = KeysArg::Zipfian)]
     keys: KeysArg,
-    /// Beside whom
+    /// Products to compare with
     #[arg(long, value_delimiter = ',', value_enum, default_values_t = [CompetitorArg::Etcd, CompetitorArg::Postgres, CompetitorArg::Bare])]
     peers: Vec<CompetitorArg>,
-    /// The AeroDB to measure [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// A second AeroDB to measure beside the first: an older build, say
+    /// A second AeroDB binary to compare with, such as an older build
     #[arg(long, value_name = "FILE")]
     other_binary: Option<PathBuf>,
 }
@@ -62,9 +62,9 @@ enum CompetitorArg {
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum KeysArg {
-    /// A few documents most of the time, as real users do
+    /// Skewed toward a few hot documents
     Zipfian,
-    /// All alike: nobody waits for another's row lock
+    /// Uniform, which avoids row lock contention
     Uniform,
 }
 

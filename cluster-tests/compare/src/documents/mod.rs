@@ -1,10 +1,4 @@
-//! The document engine beside PostgreSQL: a million documents, the same requests over each one's
-//! own protocol, the same answers.
-//!
-//! Both have the documents on disk at each acknowledgement, and an index of each field that is
-//! asked by. AeroDB is asked over HTTP, PostgreSQL by prepared statements over `jsonb` that is
-//! answered as text. The requests to both stand in [`BenchmarkKind`]; that they answer alike is
-//! checked before anything is measured.
+//! Compare reads, aggregations and writes on a million documents with PostgreSQL
 
 mod aerodb;
 mod answer;
@@ -60,46 +54,46 @@ const HEAVY_TIMES: f64 = 3.0;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct DocumentComparisonArgs {
-    /// How many documents there are
+    /// Number of documents
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1_000..=100_000_000))]
     documents: u64,
-    /// How often everything is measured
+    /// Number of rounds
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// Seconds of each measurement; three times as long for requests that look at many documents
+    /// Seconds per measurement; tripled for requests that scan many documents
     #[arg(long, value_name = "SECONDS", default_value_t = 3.0)]
     time: f64,
-    /// Seconds before each measurement
+    /// Warm-up seconds before each measurement
     #[arg(long, value_name = "SECONDS", default_value_t = 1.0)]
     warmup: f64,
-    /// Connections; requests that look at many documents come one after the other
+    /// Number of connections; requests that scan many documents run sequentially
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=350))]
     connections: u32,
-    /// Measurements, in this order: reads first, then what changes documents
+    /// Measurements to run; reads run before writes
     #[arg(long, value_delimiter = ',', value_enum, default_values_t = [
         BenchmarkKind::Get, BenchmarkKind::Range, BenchmarkKind::Sort, BenchmarkKind::Topk, BenchmarkKind::Count, BenchmarkKind::CountAll, BenchmarkKind::Group, BenchmarkKind::Update,
         BenchmarkKind::Insert, BenchmarkKind::Bulk,
     ])]
     rows: Vec<BenchmarkKind>,
-    /// Nodes of each: by itself, or with two others of which one must have a write on disk
+    /// Nodes per product: 1, or 3 with synchronous replication to one other node
     #[arg(long, default_value_t = 1, value_parser = nodes)]
     nodes: usize,
-    /// MiB of memory that each keeps blocks of its files in
+    /// Block cache size of each product, in MiB
     #[arg(long, value_name = "MIB", default_value_t = 1_024, value_parser = clap::value_parser!(u32).range(16..=65_536))]
     cache: u32,
-    /// Give the load generator a processor of its own, and what is compared the others
+    /// Pin the load generator to one core and the servers to the others
     #[arg(long)]
     apart: bool,
-    /// Measure AeroDB by itself
+    /// Measure only AeroDB
     #[arg(long)]
     alone: bool,
-    /// Another AeroDB, in the place of PostgreSQL
+    /// A second AeroDB binary to compare with instead of PostgreSQL
     #[arg(long, value_name = "FILE", conflicts_with = "alone")]
     other_binary: Option<PathBuf>,
-    /// The AeroDB to measure [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// The places that documents are made of
+    /// The city data set from which documents are generated
     #[arg(long, value_name = "FILE", default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/data/cities.jsonl"))]
     data: PathBuf,
 }

@@ -30,7 +30,7 @@ pub(super) async fn verify(
             let number = time * (cities.documents - 1) / (times - 1);
             // Each has its own count of what it was given: they go on side by side.
             let (question, same) = (ask_ours(number), ask_theirs(number));
-            anyhow::ensure!(question == same, "they are asked {question:?} and {same:?}");
+            anyhow::ensure!(question == same, "the queries differ: {question:?} and {same:?}");
             check(ours, theirs, &question).await?;
             match question {
                 BenchmarkQuery::Update { from, to, .. } => {
@@ -44,7 +44,7 @@ pub(super) async fn verify(
                 _ => {}
             }
         }
-        eprintln!("both give the same answers: {}", work.label());
+        eprintln!("results match: {}", work.label());
     }
     check(ours, theirs, &BenchmarkQuery::CountAll).await
 }
@@ -54,10 +54,11 @@ async fn check(
     theirs: &ComparedProduct,
     question: &BenchmarkQuery,
 ) -> Result<()> {
-    let what = |name: &str| format!("{name} asked {question:?}");
+    let what = |name: &str| format!("running {question:?} on {name}");
     let mine = ours.answer(question).await.with_context(|| what(ours.name()))?;
     let other = theirs.answer(question).await.with_context(|| what(theirs.name()))?;
-    let differ =
-        || format!("{} and {} answer {question:?} differently", ours.name(), theirs.name());
+    let differ = || {
+        format!("{} and {} return different results for {question:?}", ours.name(), theirs.name())
+    };
     mine.check_same(&other, question).with_context(differ)
 }

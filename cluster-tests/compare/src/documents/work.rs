@@ -28,13 +28,13 @@ pub(super) enum BenchmarkKind {
     Sort,
     /// The first 10 of all documents by a field without an index
     Topk,
-    /// How many documents a country has, by an index
+    /// Count of one country's documents, using an index
     Count,
-    /// How many documents there are
+    /// Count of all documents
     CountAll,
-    /// Number, sum and mean for each country
+    /// Count, sum and average per country
     Group,
-    /// One change of the 100 documents in a range of an index
+    /// Update of 100 documents in an index range
     Update,
     /// One new document
     Insert,
@@ -57,7 +57,7 @@ pub(super) enum BenchmarkQuery {
     Count { country: String },
     /// How many there are.
     CountAll,
-    /// Number, sum and mean of populations for each country.
+    /// Count, sum and average per country
     Group,
     /// Sets a member of those with a population in this range.
     Update { from: i64, to: i64, value: i64 },

@@ -56,7 +56,7 @@ impl MoveRun {
         let mut child = self.start(cluster)?;
         let status = tokio::time::timeout(ENDED_WITHIN, child.wait()).await;
         let status = status.with_context(|| {
-            format!("no end within {ENDED_WITHIN:.0?}:\n{}", Self::said(cluster))
+            format!("timed out after {ENDED_WITHIN:.0?}:\n{}", Self::said(cluster))
         })??;
         Ok((began.elapsed(), status))
     }

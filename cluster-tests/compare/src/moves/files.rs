@@ -39,8 +39,7 @@ pub(super) async fn store_files(files: &[ProjectFile]) -> Result<Option<S3Server
     }
     let server = S3Server::start(&BUCKETS).await?;
     let server = server.context(
-        "the Python of AERODB_PYTHON has no moto: `pip install 'moto[server]'` brings it, and \
-         --files 0 goes without",
+        "moto is not installed for AERODB_PYTHON: run `pip install 'moto[server]'`, or pass --files 0",
     )?;
     let stored = futures::stream::iter(files.iter().cloned())
         .map(|ProjectFile { bucket, name, bytes }| {

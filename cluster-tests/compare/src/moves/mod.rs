@@ -32,31 +32,31 @@ use crate::table::{ComparisonReport, ComparisonTable, thousands};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ProjectMoveArgs {
-    /// Rows of the project's tables
+    /// Number of rows in the project
     #[arg(long, default_value_t = 1_000_000)]
     rows: u64,
-    /// Its users
+    /// Number of users
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(10..))]
     users: u64,
-    /// Its files
+    /// Number of files
     #[arg(long, default_value_t = 5_000)]
     files: u64,
     /// How the project is read
     #[arg(long, value_enum, default_value_t)]
     from: ProjectForm,
-    /// How many queries both are asked, and how many questions about rights and sign-ins
+    /// Number of queries, permission checks and sign-ins to compare
     #[arg(long, default_value_t = 200)]
     questions: u64,
-    /// Move it again, into another cluster, and kill the command so often on its way
+    /// Repeat the migration into another cluster, killing the command this many times
     #[arg(long, default_value_t = 0, value_name = "TIMES")]
     kill: u32,
-    /// The first number of the random sequence
+    /// Random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Only write the dumps of the project to this folder
+    /// Only write the project's dumps to this directory
     #[arg(long, value_name = "FOLDER")]
     dumps: Option<PathBuf>,
-    /// The AeroDB to move to [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }

@@ -32,11 +32,11 @@ const END_WITHIN: Duration = Duration::from_secs(10);
 pub(crate) enum BenchmarkMix {
     /// Documents are replaced
     Write,
-    /// Reads that see every write acknowledged before, at all nodes
+    /// Linearizable reads on all nodes
     Read,
-    /// Half and half
+    /// Half reads and half writes
     Mixed,
-    /// Reads of what one node has
+    /// Stale reads on one node
     Stale,
 }
 

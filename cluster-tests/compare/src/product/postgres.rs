@@ -36,7 +36,7 @@ struct PostgresPrograms {
 impl PostgresPrograms {
     fn find() -> Result<Self> {
         let server = packages::POSTGRES.find()?;
-        let folder = server.parent().context("the program lies in no folder")?.to_owned();
+        let folder = server.parent().context("the binary has no parent directory")?.to_owned();
         let user = rustix::process::geteuid().is_root().then_some(NOBODY);
         Ok(Self { libraries: packages::libraries(&server), folder, user })
     }

@@ -26,16 +26,16 @@ const TOLERANCE: f64 = 1e-9;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RelationComparisonArgs {
-    /// How many questions both are asked
+    /// Number of queries to compare
     #[arg(long, default_value_t = 300)]
     questions: usize,
-    /// The first number of the random sequence
+    /// Random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// The folder whose node_modules have @supabase/supabase-js and ws
+    /// The directory whose node_modules contains @supabase/supabase-js and ws
     #[arg(long, env = "AERODB_NPM", value_name = "FOLDER")]
     packages: PathBuf,
-    /// The AeroDB to ask [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }
@@ -76,15 +76,15 @@ pub(crate) async fn run(
     }
     ensure!(
         different.is_empty(),
-        "{} of {} answers differ with seed {}:\n{}",
+        "{} of {} results differ with seed {}:\n{}",
         different.len(),
         args.questions,
         args.seed,
         different[..different.len().min(SHOWN_MAX)].join("\n")
     );
     let mut table = ComparisonTable::new(
-        "Related rows as PostgreSQL gives them",
-        &[" questions", "different answers"],
+        "Related rows compared with PostgreSQL",
+        &[" questions", "mismatches"],
     );
     table.row(vec![args.questions.to_string(), different.len().to_string()]);
     report.add(table);

@@ -1,5 +1,4 @@
-//! What a search by meaning adds to one by words: which package is meant by the line that says what
-//! it is, with vectors that a small public model makes.
+//! Semantic and hybrid search with a real embedding model
 
 use std::time::Instant;
 
@@ -43,7 +42,7 @@ pub(super) async fn run(args: &SearchComparisonArgs, report: &mut ComparisonRepo
 
     let near = |at: usize, exact: bool| json!({ "embedding": { "$near": { "vector": asked[at], "exact": exact } } });
     let mut table =
-        table("Which package is meant? By words, by meaning and by both", &[" search", "nDCG@10"]);
+        table("Known-item search: full-text, semantic and hybrid", &[" search", "nDCG@10"]);
     let mut found = Vec::new();
     for (what, order) in [
         ("words", "_relevance"),
@@ -71,12 +70,9 @@ pub(super) async fn run(args: &SearchComparisonArgs, report: &mut ComparisonRepo
     let nearest = found[1].iter().zip(&found[2]);
     let same = nearest.map(|(found, exact)| exact.iter().filter(|id| found.contains(id)).count());
     let recall = same.sum::<usize>() as f64 / (questions.asked.len() * RESULTS) as f64;
-    eprintln!(
-        "{recall:.3} of the true nearest of {} vectors",
-        thousands(questions.texts.len() as f64)
-    );
+    eprintln!("recall of {recall:.3} on {} vectors", thousands(questions.texts.len() as f64));
     if recall < RECALL_MIN {
-        report.differ(format!("{recall:.3} of the true nearest by meaning, not {RECALL_MIN}"));
+        report.differ(format!("semantic search recall is {recall:.3}, below {RECALL_MIN}"));
     }
     Ok(())
 }

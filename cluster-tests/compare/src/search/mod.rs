@@ -41,47 +41,47 @@ pub(crate) struct SearchComparisonArgs {
         SearchPart::Vectors,
     ])]
     parts: Vec<SearchPart>,
-    /// How many articles there are
+    /// Number of articles
     #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u64).range(1_000..))]
     articles: u64,
-    /// How many places there are
+    /// Number of geo points
     #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u64).range(1_000..))]
     places: u64,
-    /// How many vectors there are
+    /// Number of vectors
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1_000..))]
     vectors: u64,
-    /// How many packages are searched by meaning: a model reads 30 to 100 of them a second. From
-    /// 20,000 on their vectors have groups
+    /// Number of packages for semantic search. The model embeds 30 to 100 per second; an IVF index
+    /// is used from 20,000
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u32).range(100..))]
     packages: u32,
-    /// How many searches each part has
+    /// Number of searches per part
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(10..))]
     searches: u64,
-    /// Searches at the same time
+    /// Concurrent searches
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u64).range(1..=64))]
     connections: u64,
-    /// MiB of memory that each keeps blocks of its files in
+    /// Block cache size of each product, in MiB
     #[arg(long, value_name = "MIB", default_value_t = 1_024, value_parser = clap::value_parser!(u32).range(16..=65_536))]
     cache: u32,
-    /// The first number of the random sequence
+    /// Random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// The AeroDB to measure [default: the one built beside this program]
+    /// The AeroDB binary [default: the one built beside this binary]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum SearchPart {
-    /// Searches of articles
+    /// Full-text search
     Texts,
-    /// The order of results beside the one of `bm25s`
+    /// Ranking quality compared with `bm25s`
     Quality,
-    /// What a search by meaning adds, with vectors of a real model
+    /// Semantic and hybrid search with a real embedding model
     Meaning,
-    /// The nearest places
+    /// Geospatial nearest-neighbor search
     Places,
-    /// The most similar vectors
+    /// Vector search
     Vectors,
 }
 

@@ -1,8 +1,4 @@
-//! The order of results beside the one of `bm25s`: which package is meant by the line that says
-//! what it is?
-//!
-//! The texts are the longer parts of the descriptions, without those lines. A package counts as
-//! found if it has the line that was asked for.
+//! Ranking quality compared with `bm25s`
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -104,7 +100,7 @@ pub(super) async fn run(args: &SearchComparisonArgs, report: &mut ComparisonRepo
     let ours = args.time(asked, ask).await?.found;
     let (ours, theirs) = (questions.quality(&ours), questions.quality(&theirs));
     let mut table = ComparisonTable::new(
-        "Which package is meant? nDCG@10",
+        "Known-item search: nDCG@10",
         &[" texts", "questions", "AeroDB", "bm25s", "ratio"],
     );
     table.row(vec![
@@ -145,7 +141,9 @@ pub(super) fn run_python<T: DeserializeOwned>(
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .with_context(|| format!("starting {python}, which AERODB_PYTHON can name"))?;
+        .with_context(|| {
+            format!("starting {python} (set AERODB_PYTHON to use another interpreter)")
+        })?;
     let mut pipe = running.stdin.take().context("it has no input")?;
     // A script that lacks a package ends before it reads.
     let written = pipe.write_all(input.to_string().as_bytes());
@@ -153,7 +151,7 @@ pub(super) fn run_python<T: DeserializeOwned>(
     let output = running.wait_with_output()?;
     ensure!(
         output.status.success(),
-        "{python} ended with {}, see above; `{python} -m pip install {packages}` brings what may be missing",
+        "{python} exited with {}, see above; `{python} -m pip install {packages}` brings what may be missing",
         output.status
     );
     written?;

@@ -132,7 +132,7 @@ async fn aerodb(
     add_row(table, "AeroDB", [filled, built], memory_mb(&aerodb.pids()), &times);
     // What the index costs a write.
     let mut writes = ComparisonTable::new(
-        "Processor time of a write with a text of 1 KB",
+        "CPU time of a write with 1 KB of text",
         &[" collection", "one by one µs", "in batches µs"],
     );
     for (name, index) in [("plain", None), ("indexed", Some(&index))] {

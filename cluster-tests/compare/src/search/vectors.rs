@@ -50,7 +50,7 @@ pub(super) async fn run(args: &SearchComparisonArgs, report: &mut ComparisonRepo
     let truth = nearest(args, &searches)?;
     let mut table = ComparisonTable::new(
         &format!("The ten most similar of {} vectors", thousands(args.vectors as f64)),
-        &[&[" search", "true ones found"][..], &TIMES].concat(),
+        &[&[" search", "recall"][..], &TIMES].concat(),
     );
     let [all, filtered] = &truth;
     for (what, part, truth, index) in [
@@ -79,13 +79,13 @@ pub(super) async fn run(args: &SearchComparisonArgs, report: &mut ComparisonRepo
         let about = [what.to_owned(), format!("{recall:.3}")];
         table.row(about.into_iter().chain(times.cells()).collect());
         if recall < RECALL_MIN {
-            report.differ(format!("{what}: {recall:.3} of the true nearest, not {RECALL_MIN}"));
+            report.differ(format!("{what}: recall is {recall:.3}, below {RECALL_MIN}"));
         }
     }
     report.add(table);
     let mut costs = ComparisonTable::new(
-        "What the vectors cost",
-        &["filled in s", "grouped in s", "memory MB"],
+        "Cost of the vector index",
+        &["filled in s", "IVF index built in s", "memory MB"],
     );
     let seconds = [filled, grouped].map(|time| thousands(time.as_secs_f64()));
     costs.row(seconds.into_iter().chain([memory_mb(&aerodb.pids())]).collect());

@@ -1,6 +1,6 @@
-//! The change cache: the last changes of each collection with subscribers. They are read once, and
-//! all subscribers take them from here. They are bounded together, and the oldest go first. A
-//! subscriber that is further behind then reads them from disk.
+//! The change cache: recent changes of each collection that has subscribers, read once and shared
+//! by all of them. It has one size limit for all collections and evicts the oldest changes first.
+//! Subscribers that are further behind read from disk.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-/// A collection in an epoch of the cluster: in another one its revisions mean something else.
+/// A collection within a cluster epoch. Revisions of different epochs are not comparable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct CollectionEpoch {
     pub(super) epoch: u64,
@@ -22,7 +22,7 @@ pub(super) struct CollectionEpoch {
 pub(super) struct CachedBatch {
     /// Whole revisions, in order.
     pub(super) changes: Vec<Arc<FeedEvent>>,
-    /// Everything up to this revision is in this batch and those before it.
+    /// This batch and earlier ones contain all changes up to this revision.
     to: u64,
     pub(super) bytes: usize,
 }
@@ -34,8 +34,7 @@ impl CachedBatch {
     }
 }
 
-/// Memory of a change. Small ones count for more than their documents, or there would be no end to
-/// them.
+/// The memory used by a change, including overhead, which bounds the number of small changes.
 fn bytes_of(change: &FeedEvent) -> usize {
     let image = |body: &Option<Bytes>| body.as_ref().map_or(0, Bytes::len);
     size_of::<FeedEvent>() + change.id.len() + image(&change.after) + image(&change.before)
@@ -43,10 +42,9 @@ fn bytes_of(change: &FeedEvent) -> usize {
 
 /// Events after a revision.
 pub(super) struct CacheLookup {
-    /// The next changes; those up to the revision that was asked for may be among them. `None`:
-    /// there are none yet.
+    /// The next batch, which may start before the requested revision. `None` if there is none yet.
     pub(super) batch: Option<Arc<CachedBatch>>,
-    /// Everything up to this revision is known with it.
+    /// The revision up to which the lookup is complete.
     pub(super) to: u64,
     /// Whether there is another batch.
     pub(super) more: bool,
@@ -58,28 +56,28 @@ pub(super) struct FollowedCollection {
     pub(super) collection: Arc<Collection>,
     /// Everything up to this revision was read.
     pub(super) to: u64,
-    /// The mark of its events then; `None`: there may be more whatever it says.
+    /// The collection's event marker at that revision. `None` if more events may be pending.
     pub(super) mark: Option<u64>,
 }
 
-/// The last changes of all collections that are followed.
+/// Recent changes of all subscribed collections.
 pub(super) struct ChangeCache {
     bytes_max: usize,
     state: Mutex<ChangeCacheState>,
-    /// Notified when a collection gets its first subscriber, or is to be looked at soon.
+    /// Notified when a collection gets its first subscriber, or a check is requested.
     joined: Notify,
 }
 
 #[derive(Default)]
 struct ChangeCacheState {
     tracks: BTreeMap<CollectionEpoch, CachedChanges>,
-    /// Of all batches together.
+    /// The total size of all batches.
     bytes: usize,
-    /// The mark of the keys, when they were looked at last.
+    /// The marker of the API keys at the last check.
     keys: Option<u64>,
 }
 
-/// The last changes of one collection.
+/// Recent changes of one collection.
 struct CachedChanges {
     collection: Arc<Collection>,
     /// Everything after this revision and up to `to` is in the batches.
@@ -87,7 +85,7 @@ struct CachedChanges {
     to: u64,
     mark: Option<u64>,
     batches: VecDeque<Arc<CachedBatch>>,
-    /// Wakes the subscribers. It goes with this entry, which wakes them too.
+    /// Wakes the subscribers, also when this entry is dropped.
     news: watch::Sender<()>,
 }
 
@@ -98,13 +96,13 @@ impl CachedChanges {
 }
 
 impl ChangeCache {
-    /// Nothing yet, and later at most `bytes_max` bytes.
+    /// Creates an empty cache that holds at most `bytes_max` bytes.
     pub(super) fn new(bytes_max: usize) -> Self {
         Self { bytes_max, state: Mutex::default(), joined: Notify::new() }
     }
 
-    /// Follows a collection, of which everything up to `since` is known. The returned receiver
-    /// wakes for each new event, and at the end.
+    /// Starts caching a collection's changes after `since`. The receiver is notified of new changes
+    /// and when caching ends.
     pub(super) fn follow(
         &self,
         place: CollectionEpoch,
@@ -137,7 +135,7 @@ impl ChangeCache {
         Some(CacheLookup { batch, to, more: next + 1 < track.batches.len() })
     }
 
-    /// Has the collections looked at soon, also if nothing happens.
+    /// Asks the tailer to check the collections even if nothing was written.
     pub(super) fn request_check(&self) {
         self.joined.notify_one();
     }
@@ -147,12 +145,12 @@ impl ChangeCache {
         self.joined.notified().await;
     }
 
-    /// Whether any collection had subscribers when they were looked at last.
+    /// Whether any collection had subscribers at the last check.
     pub(super) fn is_followed(&self) -> bool {
         !self.state.lock().tracks.is_empty()
     }
 
-    /// The followed collections. Those without followers are removed.
+    /// Returns the subscribed collections, and removes those without subscribers.
     pub(super) fn followed(&self) -> Vec<FollowedCollection> {
         let mut state = self.state.lock();
         let ChangeCacheState { tracks, bytes, .. } = &mut *state;
@@ -170,8 +168,8 @@ impl ChangeCache {
         followed.collect()
     }
 
-    /// Takes in all changes of a collection between those that are here and `to`. Wakes its
-    /// followers if there are any. Returns them.
+    /// Appends a collection's changes up to `to` and wakes its subscribers. Returns the new batch,
+    /// if there were any changes.
     pub(super) fn add(
         &self,
         place: CollectionEpoch,
@@ -193,8 +191,8 @@ impl ChangeCache {
         batch
     }
 
-    /// Wakes all subscribers when keys have changed since they were looked at last: one may be
-    /// valid no longer.
+    /// Wakes all subscribers if API keys have changed since the last check, since a key may have
+    /// been revoked.
     pub(super) fn note_keys(&self, mark: u64) {
         let mut state = self.state.lock();
         if state.keys.replace(mark) != Some(mark) {
@@ -202,7 +200,7 @@ impl ChangeCache {
         }
     }
 
-    /// The collection can be read no further. Its followers are woken and find out why.
+    /// Stops caching a collection, and wakes its subscribers so that they detect the cause.
     pub(super) fn forget(&self, place: CollectionEpoch) {
         let mut state = self.state.lock();
         if let Some(track) = state.tracks.remove(&place) {
@@ -210,14 +208,14 @@ impl ChangeCache {
         }
     }
 
-    /// Ends the changes of all collections. Their subscribers are woken and find out why.
+    /// Stops caching all collections, and wakes their subscribers so that they detect the cause.
     pub(super) fn forget_all(&self) {
         *self.state.lock() = ChangeCacheState::default();
     }
 }
 
 impl ChangeCacheState {
-    /// Lets the oldest changes go until the rest takes no more than `bytes_max`.
+    /// Evicts the oldest changes until at most `bytes_max` bytes remain.
     fn trim(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max {
             let oldest = |track: &&mut CachedChanges| {
@@ -258,7 +256,7 @@ mod tests {
         recent.add(place(id), revisions.iter().map(change).collect(), to, None);
     }
 
-    /// The revisions of the batch behind `since`, how far it goes, and whether there is another.
+    /// The revisions in the batch after `since`, its end, and whether another batch follows.
     fn after(recent: &ChangeCache, id: u32, since: u64) -> Option<(Vec<u64>, u64, bool)> {
         let found = recent.after(place(id), since)?;
         let changes = found.batch.as_ref().map_or(&[][..], |batch| batch.changes.as_slice());
@@ -272,7 +270,7 @@ mod tests {
         assert_eq!(after(&recent, 1, 0), Some((vec![], 0, false)));
         add(&recent, 1, &[3, 4]);
         add(&recent, 1, &[7]);
-        // The collection stays as it is, and others change.
+        // Only other collections change.
         recent.add(place(1), Vec::new(), 9, None);
         for (since, expected) in [
             (0, (vec![3, 4], 4, true)),
@@ -284,10 +282,10 @@ mod tests {
         ] {
             assert_eq!(after(&recent, 1, since), Some(expected), "behind {since}");
         }
-        assert_eq!(after(&recent, 2, 0), None, "nobody follows it");
+        assert_eq!(after(&recent, 2, 0), None, "it has no subscribers");
         assert!(
             recent.after(CollectionEpoch { epoch: 1, collection: 1 }, 0).is_none(),
-            "it is another state"
+            "the epoch differs"
         );
     }
 
@@ -304,7 +302,7 @@ mod tests {
         add(&recent, 1, &[5]);
         assert_eq!(after(&recent, 2, 0), None);
         assert_eq!(after(&recent, 2, 2), Some((vec![], 2, false)));
-        // More than there is room for: nothing is left, and nothing is taken for complete.
+        // A batch larger than the cache evicts everything, and no range counts as complete.
         add(&recent, 2, &[6, 7, 8, 9]);
         assert_eq!((after(&recent, 1, 4), after(&recent, 2, 8)), (None, None));
         assert_eq!(after(&recent, 2, 9), Some((vec![], 9, false)));
@@ -325,8 +323,9 @@ mod tests {
         add(&recent, 1, &[1]);
         assert_eq!(woken(), [true, false]);
         recent.add(place(1), Vec::new(), 2, None);
-        assert_eq!(woken(), [false, false], "nothing has happened there");
-        // Keys: the first look at them has no earlier mark to compare, and wakes all subscribers.
+        assert_eq!(woken(), [false, false], "the collection did not change");
+        // The first check of the keys has no earlier marker to compare with, and wakes all
+        // subscribers.
         for (mark, expected) in [(5, true), (5, false), (6, true)] {
             recent.note_keys(mark);
             assert_eq!(woken(), [expected; 2], "{mark}");
@@ -335,7 +334,7 @@ mod tests {
         let [one, two] = &following;
         assert!(
             one.has_changed().is_err() && two.has_changed().is_ok(),
-            "who followed it finds out"
+            "only its subscribers are notified"
         );
     }
 

@@ -2,7 +2,7 @@
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
-/// Figures of the feed. Cheap to clone.
+/// The feed's metrics. Cheap to clone.
 #[derive(Clone)]
 pub struct Metrics {
     pub(super) subscriptions: IntGauge,
@@ -11,11 +11,11 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Creates the figures and registers them.
+    /// Creates and registers the metrics.
     pub fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let help = "Subscriptions to the changes of a collection that are open now.";
+        let help = "Open change feed subscriptions.";
         let subscriptions = IntGauge::new("aerodb_feed_subscriptions", help)?;
-        let help = "Times that a subscription read on, by where it found what it looked for.";
+        let help = "Reads by change feed subscriptions, by source.";
         let reads = IntCounterVec::new(Opts::new("aerodb_feed_reads_total", help), &["from"])?;
         registry.register(Box::new(subscriptions.clone()))?;
         registry.register(Box::new(reads.clone()))?;

@@ -1,11 +1,11 @@
-//! The change feed within a node: a subscriber of a collection gets the changes of its documents,
-//! whole revisions in order, from any kept revision on. It is the same on every node.
+//! The change feed of a node. A subscriber receives a collection's changes in revision order,
+//! starting from any retained revision. Every node delivers the same changes.
 //!
-//! One task reads what is new, once for all subscribers ([`tail`]), and keeps the last of it in
-//! memory ([`change_cache`]). A [`Subscription`] holds the revision up to which it has told
-//! everything, and no queue. What comes next it takes from memory, or from disk when it is no
-//! longer there ([`page`]). So a slow subscriber delays neither apply nor another subscription, and
-//! costs no memory. Services with thousands of equal subscribers use [`groups`].
+//! One task reads new changes for all subscribers ([`tail`]) and caches the most recent ones
+//! ([`change_cache`]). A [`Subscription`] has a position but no queue: it takes its next batch from
+//! the cache, or from disk after a cache miss ([`page`]). A slow subscriber therefore delays
+//! neither apply nor other subscribers. Services with thousands of identical subscriptions use
+//! [`groups`].
 
 mod change_cache;
 mod filter_work;
@@ -35,68 +35,67 @@ pub use page::{ChangeBatch, SubscribedChange};
 pub use subscription::Subscription;
 use tail::FeedTailer;
 
-/// Bounds of the feed.
+/// Limits of the change feed.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Events that are read at a time.
+    /// The maximum number of events per read.
     pub(crate) page_events_max: usize,
-    /// Bytes of images that a subscription reads from disk at a time. To finish a revision it reads
-    /// up to twice as many; a larger revision is read in parts.
+    /// Bytes of document images per page from disk. A page can be twice as large in order to finish
+    /// a revision; larger revisions are split.
     pub page_bytes_max: usize,
-    /// Bytes of images that are read at a time for all subscribers of a collection.
+    /// Bytes of document images per batch read for all subscribers of a collection.
     pub(crate) batch_bytes_max: usize,
-    /// Bytes of changes that are kept in memory.
+    /// The size of the change cache.
     pub(crate) recent_bytes_max: usize,
-    /// Bytes of events that are kept in memory for groups of equal subscriptions.
+    /// The total size of the events cached for subscriber groups.
     pub(crate) events_bytes_max: usize,
-    /// Pages that are read from disk at once.
+    /// The maximum number of concurrent disk reads.
     pub(crate) reads_running_max: usize,
 }
 
 impl Options {
-    /// Bytes of images beyond which a revision is read in parts.
+    /// The size of document images above which a revision is split across pages.
     fn split_bytes(&self) -> usize {
         self.page_bytes_max.saturating_mul(2)
     }
 }
 
-/// Content and caller of a subscription.
+/// The parameters of a subscription.
 pub struct SubscriptionRequest {
-    /// Its key has to be valid for as long as it lasts.
+    /// The subscriber. Its credential must stay valid throughout the subscription.
     pub caller: Caller,
-    /// The collection that is followed.
+    /// The subscribed collection.
     pub collection: Arc<Collection>,
     /// The epoch that its revisions belong to.
     pub epoch: u64,
-    /// Only changes of documents that match, before or after.
+    /// Deliver only changes whose old or new document matches.
     pub filter: Option<Filter>,
-    /// The images that are needed: there may be more.
+    /// The required document images. Events may include others too.
     pub images: EventImages,
-    /// Where it ends. `None`: it goes on with whatever happens next.
+    /// Where the subscription ends, or `None` to continue indefinitely.
     pub end: Option<SubscriptionEnd>,
-    /// The snapshot that all parts are read from, with the caller's rights at that revision: for a
-    /// request that ends soon, as the storage frees nothing that a snapshot shows. `None`: each
-    /// part is read from the newest one.
+    /// The snapshot from which all batches and the caller's permissions are read, or `None` to use
+    /// the latest one for each batch. Only for short requests: a snapshot prevents storage from
+    /// being reclaimed.
     pub view: Option<Arc<StateView>>,
 }
 
 /// Where a subscription ends, whichever comes first.
 #[derive(Clone, Copy, Debug)]
 pub struct SubscriptionEnd {
-    /// With this revision.
+    /// The last revision to deliver.
     pub revision: u64,
-    /// With the revision in which it has told of so many changes.
+    /// End with the revision in which this many changes have been delivered.
     pub changes: usize,
 }
 
 impl SubscriptionRequest {
-    /// The documents that the caller may read now. This may read from disk where a policy looks
-    /// for documents of another collection.
+    /// The documents that the caller can currently read. Policy lookups may read from disk.
     fn access(&self, view: &StateView) -> Result<DocumentAccess, QueryError> {
         if !self.caller.is_bound_by_policies() {
             return Ok(DocumentAccess::Open);
         }
-        // Callers without access are refused before this.
+        // Callers without access were rejected earlier.
         let Ok(who) = self.caller.who(view) else { return Ok(DocumentAccess::Closed) };
         view.access(
             &self.collection,
@@ -111,28 +110,27 @@ impl SubscriptionRequest {
         CollectionEpoch { epoch: self.epoch, collection: self.collection.id }
     }
 
-    /// Refuses when, as `view` has it, the key is not valid or the collection is no longer the one
-    /// that was meant.
+    /// Fails if, in `view`, the credential is invalid, the collection was dropped, or the cluster
+    /// was restored.
     fn confirm(&self, view: &StateView) -> Result<(), Problem> {
         self.caller.confirm(view)?;
         if !is_there(&self.collection, view) {
             return Err(Problem::collection_not_found(&self.collection.name));
         }
         if view.epoch() != self.epoch {
-            let detail = "the cluster was restored, and its revisions mean something else now: read the collection anew, and go \
-                          on from the revision of that";
+            let detail = "the cluster was restored, so earlier revisions are no longer valid: read the collection again and resume from the revision of that read";
             return Err(Problem::new(Code::Compacted, detail).with("oldest", view.revision()));
         }
         Ok(())
     }
 }
 
-/// Whether a collection is there, and not another one of its name.
+/// Whether the collection still exists, as opposed to a new one with the same name.
 fn is_there(collection: &Collection, view: &StateView) -> bool {
     view.collection(&collection.name).is_some_and(|found| found.id == collection.id)
 }
 
-/// Where subscriptions come from. Cheap to clone.
+/// Creates subscriptions. Cheap to clone.
 #[derive(Clone)]
 pub struct FeedHandle(Arc<FeedState>);
 
@@ -142,18 +140,18 @@ struct FeedState {
     metrics: Metrics,
     recent: Arc<ChangeCache>,
     groups: Arc<SubscriberGroups>,
-    /// Places for reads from disk. They are the feed's own: queries and subscriptions do not wait
-    /// for each other.
+    /// Permits for disk reads. They are separate from query permits, so that queries and
+    /// subscriptions do not block each other.
     reads: Arc<Semaphore>,
-    /// Nothing new will come any more.
+    /// Cancelled when the feed stops.
     stopped: CancellationToken,
-    /// With the last subscription and handle the task that reads goes, too.
+    /// Stops the tailer when the last subscription and handle are dropped.
     _end: DropGuard,
 }
 
 impl FeedHandle {
-    /// Starts the feed of `node`, whose revisions `changed` follows; it ends with `shutdown`. Call
-    /// it within the runtime that serves.
+    /// Starts the feed of `node`, which runs until `shutdown`. `changed` reports the applied
+    /// revision. Must be called within the serving runtime.
     pub fn start(
         node: aerodb_raft::Handle,
         changed: watch::Receiver<u64>,

@@ -1,4 +1,4 @@
-//! A part of a feed, and how it is read from disk.
+//! Batches of changes, and how they are read from disk.
 
 use std::sync::Arc;
 
@@ -18,33 +18,32 @@ use aerodb_api_http::panics;
 
 /// One batch of a subscription.
 pub struct ChangeBatch {
-    /// Changes in order, whole revisions unless `resume_at` is set. None, where nothing matched or
-    /// nothing has happened.
+    /// The changes in order, as whole revisions unless `resume_at` is set. May be empty.
     pub changes: Vec<SubscribedChange>,
-    /// Everything up to this revision was told.
+    /// All changes up to this revision have been delivered.
     pub revision: u64,
-    /// Whether there is more already.
+    /// Whether more changes are already available.
     pub more: bool,
-    /// Whether the subscription ends with it.
+    /// Whether this is the subscription's last batch.
     pub last: bool,
     /// Set if the batch ends within the revision after `revision`: the position at which the next
     /// batch continues it.
     pub resume_at: Option<u32>,
 }
 
-/// A change that a subscription tells of.
+/// A change delivered to a subscriber.
 pub struct SubscribedChange {
-    /// The change as the feed has it.
+    /// The underlying feed event.
     pub change: Arc<FeedEvent>,
-    /// Whether the filter matches the document now, where there is one.
+    /// Whether the new document matches the filter, or `None` without a filter.
     pub matches: Option<bool>,
 }
 
-/// The changes of documents that `access` admits and `filter` matches, before or after.
+/// Selects the changes whose old or new document is allowed by `access` and matches `filter`.
 ///
-/// `is_visible_now` says whether it admits a document as it is now. If not, its former versions are
-/// hidden, also from the filter: all that is told is when the document left the caller's sight. It
-/// may not know: the result then is `None`.
+/// `is_visible_now` reports whether the current version of a document is readable. If it is not,
+/// earlier versions are hidden too, even from the filter, and only the change that hid the document
+/// is delivered. Returns `None` if `is_visible_now` does.
 pub(super) fn matching_changes(
     changes: impl Iterator<Item = Arc<FeedEvent>>,
     access: &DocumentAccess,
@@ -102,8 +101,8 @@ pub(super) fn matching_changes(
     Ok(Some(told))
 }
 
-/// A change for a caller that could see the document `before` and can see it `after`. A document
-/// that comes into sight is inserted. Of one that leaves it nothing is told but its id.
+/// Adapts a change to whether the caller can read the document `before` and `after` it. A document
+/// that becomes visible is an insert. One that becomes hidden is a delete with only its ID.
 fn seen(change: Arc<FeedEvent>, before: bool, after: bool) -> Option<Arc<FeedEvent>> {
     match (before, after) {
         (false, false) => None,
@@ -114,24 +113,24 @@ fn seen(change: Arc<FeedEvent>, before: bool, after: bool) -> Option<Arc<FeedEve
     }
 }
 
-/// `change` as one of another kind, without the document before it.
+/// A copy of `change` with another kind and without the old document.
 pub(super) fn partly(change: &FeedEvent, kind: ChangeKind, after: Option<Bytes>) -> Arc<FeedEvent> {
     let FeedEvent { revision, position, ref id, .. } = *change;
     Arc::new(FeedEvent { revision, position, kind, id: id.clone(), after, before: None })
 }
 
-/// Reads on from disk at `position` of the revision behind `since`, about `changes_max` changes,
-/// once there is a place for that.
+/// Waits for a read permit, then reads about `changes_max` changes from disk, starting at
+/// `position` in the revision after `since`.
 pub(super) async fn read_changes(
     feed: FeedHandle,
     wanted: Arc<SubscriptionRequest>,
     (since, position): (u64, u32),
     changes_max: usize,
 ) -> Result<ChangeBatch, Problem> {
-    // Of a node that has much to do a feed is slow; it does not end for that.
+    // No timeout: on a busy node, a subscription slows down instead of failing.
     let place = feed.0.reads.clone().acquire_owned().await.map_err(Problem::internal)?;
     if wanted.caller.is_bound_by_policies() {
-        // A node that is cut off would go by policies that have changed.
+        // A partitioned node could apply outdated policies.
         feed.0
             .node
             .read(ReadConsistency::Stale { max_staleness: Some(RIGHTS_AGE_MAX) }, RIGHTS_AGE_MAX)
@@ -139,7 +138,8 @@ pub(super) async fn read_changes(
     }
     let view = match &wanted.view {
         Some(view) => view.clone(),
-        // Not that of the part before: a slow client must not hold back what the storage can free.
+        // Use a fresh snapshot, so that a slow client does not prevent storage from being
+        // reclaimed.
         None => feed.0.node.local_view()?,
     };
     wanted.confirm(&view)?;
@@ -160,8 +160,7 @@ fn read(
     options: &Options,
 ) -> Result<ChangeBatch, QueryError> {
     let access = wanted.access(view)?;
-    // With a filter, how many events few matches take is not known: a page of few would be one of
-    // many.
+    // A filter can discard any number of events, so read a full page.
     let (events, images) = match wanted.filter.is_some() || access != DocumentAccess::Open {
         true => (usize::MAX, EventImages::Both),
         false => (changes_max, wanted.images),
@@ -186,15 +185,15 @@ fn read(
         let (revision, resume_at) = (revision - 1, Some(position));
         return Ok(ChangeBatch { changes, revision, more: true, last: false, resume_at });
     }
-    // Short of what there is, if it is there that more begins.
+    // The revision at which this batch stops, if later ones are available.
     let stopped_at = cut_at.or(page_end).filter(|revision| *revision < reached);
     let (revision, more) = (stopped_at.unwrap_or(reached.max(since)), stopped_at.is_some());
     let last = wanted.end.is_some() && (!more || changes.len() >= changes_max);
     Ok(ChangeBatch { changes, revision, more, last, resume_at: None })
 }
 
-/// Keeps about the first `wanted`, none of a revision that is not kept whole; the last revision
-/// that is, if others go.
+/// Truncates to about `wanted` changes at a revision boundary. Returns the last retained revision
+/// if anything was removed.
 fn cut(told: &mut Vec<SubscribedChange>, wanted: usize) -> Option<u64> {
     let last = told.get(wanted.checked_sub(1)?)?.change.revision;
     let kept = told.partition_point(|told| told.change.revision <= last);
@@ -221,7 +220,7 @@ mod tests {
         })
     }
 
-    /// What is told of `changes` to a caller that may see their documents now, or not.
+    /// The changes delivered to a caller, depending on whether their documents are visible now.
     fn told(
         changes: impl IntoIterator<Item = Arc<FeedEvent>>,
         access: &DocumentAccess,
@@ -296,7 +295,7 @@ mod tests {
             (ChangeKind::Delete, None, mine),
         ];
         assert_eq!(shown(None, true), expected);
-        // Of a document that is hidden now no former version is told, and no filter finds one.
+        // Earlier versions of a hidden document are neither delivered nor matched by a filter.
         let left = [(ChangeKind::Delete, None, None), (ChangeKind::Delete, None, None)];
         assert_eq!(shown(None, false), left);
         assert_eq!(shown(Some(&filter(r#"{"n":5}"#)), false), left);

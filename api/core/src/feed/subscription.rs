@@ -1,4 +1,4 @@
-//! One subscriber: how far it has come, and where it reads on.
+//! A single subscription and its position in the feed.
 
 use std::sync::Arc;
 
@@ -14,34 +14,32 @@ use aerodb_api_http::error::Problem;
 use aerodb_api_http::metrics::GaugeGuard;
 use aerodb_api_http::panics;
 
-/// Changes of a collection's documents, batch by batch. It holds its place and the part that is
-/// being read, nothing else.
+/// Delivers a collection's changes in batches. It holds only its position and the batch being read.
 pub struct Subscription {
     feed: FeedHandle,
     wanted: Arc<SubscriptionRequest>,
-    /// Everything up to this revision was told.
+    /// All changes up to this revision have been delivered.
     since: u64,
     /// Where it continues within the next revision, if it has delivered a part of that.
     resume_at: Option<u32>,
-    /// How many more changes it may tell of, about.
+    /// The approximate number of changes left to deliver.
     left: usize,
     doing: SubscriptionState,
-    /// Wakes it. `None` until it has come so far that it has to wait.
+    /// Signals new changes. `None` until the subscription first has to wait.
     news: Option<watch::Receiver<()>>,
-    /// The part that is being read from disk. It stays here when its caller stops waiting, and
-    /// continues by itself: a task in the queue for a permit must take it and return it.
+    /// The disk read in progress. It runs as a task that survives cancellation of `next`, because a
+    /// waiter that is no longer polled would block the queue for permits.
     reading: Option<AbortOnDropHandle<Result<ChangeBatch, Problem>>>,
     _counted: GaugeGuard,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SubscriptionState {
-    /// It is behind, or was: what is in memory may not be all, and only the disk can tell that it
-    /// has caught up.
+    /// The cache may be incomplete, so only a disk read can confirm that it has caught up.
     CatchingUp,
-    /// It goes on with what is in memory.
+    /// It is reading from the cache.
     KeepingUp,
-    /// It has told everything.
+    /// It has delivered all changes.
     Waiting,
     Ended,
 }
@@ -64,14 +62,14 @@ impl Subscription {
         }
     }
 
-    /// The next part. Once everything is told, it waits until something happens; the first call
-    /// waits for nothing. `None`: it has come to its end, or everything is told and the node stops.
+    /// Returns the next batch, waiting for new changes if necessary. The first call never waits.
+    /// Returns `None` when the subscription has ended, or has caught up and the node is stopping.
     ///
-    /// Cancelling the future loses nothing: the next call goes on.
+    /// This method is cancellation safe.
     ///
     /// # Errors
-    /// When it cannot go on: what comes next is no longer kept, the key is not valid any more, the
-    /// collection was dropped, or the node's storage failed.
+    /// When the next changes are no longer retained, the credential is no longer valid,
+    /// the collection was dropped, or storage failed.
     pub async fn next(&mut self) -> Result<Option<ChangeBatch>, Problem> {
         if self.reading.is_none() {
             let goes_on = match self.doing {
@@ -120,7 +118,7 @@ impl Subscription {
         self.resume_at.is_some()
     }
 
-    /// The revision up to which everything was told, and whether there is more already.
+    /// The revision up to which all changes were delivered, and whether more are available.
     pub fn progress(&mut self) -> (u64, bool) {
         let waits = self.doing == SubscriptionState::Waiting;
         // Changes in other collections do not wake the subscription, but its position advances.
@@ -133,13 +131,13 @@ impl Subscription {
         (self.since, !waits)
     }
 
-    /// Waits until there may be news; false when there will be none.
+    /// Waits until there may be new changes. Returns false if the feed has stopped.
     async fn wait(&mut self) -> bool {
         let Some(news) = &mut self.news else {
             let recent = &self.feed.0.recent;
             self.news =
                 Some(recent.follow(self.wanted.place(), &self.wanted.collection, self.since));
-            // Changes just before are not announced again.
+            // Changes that arrived just before this are not signalled again.
             return true;
         };
         let is_followed = tokio::select! {
@@ -153,14 +151,14 @@ impl Subscription {
         true
     }
 
-    /// The next part, if what it takes is in memory.
+    /// The next batch, if it can be built from memory.
     fn take_recent(&mut self) -> Result<Option<ChangeBatch>, Problem> {
-        // Where it ends was said by a view that may be newer than what is there; and all nodes then
-        // make the same parts.
+        // The end revision may be newer than the cache. Reading from disk also makes the batches
+        // identical on all nodes.
         if self.wanted.end.is_some() || self.resume_at.is_some() {
             return Ok(None);
         }
-        // Before it looks: whatever comes later wakes it again.
+        // Reset before the lookup, so that later changes wake the subscription again.
         if let Some(news) = &mut self.news {
             news.mark_unchanged();
         }
@@ -172,11 +170,10 @@ impl Subscription {
             return Ok(None);
         }
         if found.batch.as_ref().is_some_and(|batch| batch.bytes > feed.options.split_bytes()) {
-            // It is read from disk in parts, or each client would have all of it as text.
+            // Read it from disk in parts, or every client would serialize all of it at once.
             return Ok(None);
         }
-        // After it has looked: a key that was valid when the last of it was written is in this
-        // view.
+        // Take the view after the lookup, so that it is at least as recent as the cached changes.
         let view = feed.node.local_view()?;
         self.wanted.confirm(&view)?;
         if self.wanted.caller.is_bound_by_policies()

@@ -14,12 +14,10 @@ use super::change_cache::{ChangeCache, FollowedCollection};
 use super::groups::{DeliveryPass, SubscriberGroups};
 use super::{Options, is_there};
 
-/// After a change it waits so long for more: they are then read together, and a busy node is not
-/// asked for each.
+/// How long to wait for further changes, so that a busy node reads them in batches.
 const GATHER: Duration = Duration::from_millis(2);
 
-/// The task that reads new changes. While no collection has subscribers it sleeps, whatever is
-/// written.
+/// The task that reads new changes. It is idle while there are no subscribers.
 pub(super) struct FeedTailer {
     pub(super) node: Handle,
     /// The revision applied on this node.
@@ -42,13 +40,13 @@ impl FeedTailer {
         }
     }
 
-    /// Waits until there may be something to read; false at the end.
+    /// Waits until there may be changes to read. Returns false when the feed stops.
     async fn wait(&mut self) -> bool {
         let is_followed = self.recent.is_followed();
         tokio::select! {
             biased;
             () = self.stopped.cancelled() => false,
-            // Changes since the collection was read are not announced again.
+            // Changes made before the subscriber joined are not signalled again.
             () = self.recent.joined() => true,
             changed = self.changed.changed(), if is_followed => {
                 sleep(GATHER).await;
@@ -57,9 +55,10 @@ impl FeedTailer {
         }
     }
 
-    /// Reads a batch of each collection that has changed; whether there is more.
+    /// Reads one batch from each changed collection. Returns whether more are available.
     async fn read(&self) -> Result<bool, JoinError> {
-        // Before the view: the view then has everything that the subscribers have seen.
+        // Read this before taking the view, so that the view includes everything subscribers have
+        // seen.
         let followed = self.recent.followed();
         let Ok(view) = self.node.local_view() else {
             self.recent.forget_all();
@@ -90,7 +89,7 @@ fn read(
     for one in followed {
         match read_on(recent, &mut pass, view, one, options) {
             Ok(Some(has_more)) => more |= has_more,
-            // Each subscriber looks for itself then, and ends with what it finds.
+            // Each subscriber then reads from disk and finds any error itself.
             Ok(None) | Err(_) => {
                 recent.forget(one.place);
                 groups.end(one.place);
@@ -101,8 +100,9 @@ fn read(
     more
 }
 
-/// Reads on in one collection; whether there is more, `None` when subscribers have to read for
-/// themselves: the collection is gone, or a revision is too large to keep in memory.
+/// Reads the next batch of one collection, and returns whether more are available. Returns `None`
+/// if subscribers must read from disk, because the collection was dropped or a revision is too
+/// large to cache.
 fn read_on(
     recent: &ChangeCache,
     pass: &mut DeliveryPass<'_>,
@@ -116,7 +116,7 @@ fn read_on(
     }
     let revision = view.revision();
     if view.settled_revision(collection) < revision {
-        // What a restore writes is read once that is done.
+        // Changes written by a restore are read after it finishes.
         recent.add(*place, Vec::new(), *to, None);
         pass.hold(*place, revision);
         return Ok(Some(false));

@@ -20,26 +20,26 @@ pub struct GroupEvent {
     pub collection: Arc<Collection>,
     /// The types of the collection's columns.
     pub types: Arc<TableSchema>,
-    /// The change as the feed has it.
+    /// The underlying feed event.
     pub change: Arc<FeedEvent>,
-    /// Change as the members see it: a document that becomes visible is inserted, one that becomes
-    /// hidden is deleted, and so may be one that is no longer wanted.
+    /// The kind of change for the members. A document that becomes visible is an insert. One that
+    /// becomes hidden is a delete, as is one that leaves the filter if `tells_exits` is set.
     pub kind: ChangeKind,
     text: OnceLock<Bytes>,
 }
 
 impl GroupEvent {
-    /// The event as it is sent, made when it is first asked for.
+    /// The serialized event, rendered on first use.
     pub fn text(&self, render: impl FnOnce(&Self) -> Bytes) -> Bytes {
         self.text.get_or_init(|| render(self)).clone()
     }
 
-    /// Its place in the order of all changes.
+    /// The event's position in the order of all changes.
     pub fn place(&self) -> (u64, u32) {
         (self.change.revision, self.change.position)
     }
 
-    /// About how much memory it takes, with its text.
+    /// The approximate memory use, including the serialized form.
     pub(super) fn bytes(&self) -> usize {
         let image = |body: &Option<Bytes>| body.as_ref().map_or(0, Bytes::len);
         size_of::<Self>()
@@ -48,7 +48,7 @@ impl GroupEvent {
     }
 }
 
-/// A change with its documents, read when a filter first asks for them.
+/// A change whose documents are parsed on first use.
 pub(super) struct LazyChange<'c> {
     pub(super) change: &'c Arc<FeedEvent>,
     before: OnceLock<Option<Value>>,
@@ -65,8 +65,8 @@ impl<'c> LazyChange<'c> {
         Ok([read(&self.before, &self.change.before)?, read(&self.after, &self.change.after)?])
     }
 
-    /// The change as `sight` shows it when the document is hidden now: all that is told is when it
-    /// left the members' sight, whatever they want. A filter would find former versions.
+    /// The event for a document that is currently hidden. Only the change that hid it is delivered,
+    /// regardless of the members' filter, which could otherwise reveal earlier versions.
     pub(super) fn departed(
         &self,
         sight: &CollectionAccess,
@@ -86,7 +86,7 @@ impl<'c> LazyChange<'c> {
         }))
     }
 
-    /// The change as `sight` shows it, if it does.
+    /// The event that `sight` receives for this change, if any.
     pub(super) fn seen(
         &self,
         sight: &CollectionAccess,
@@ -125,7 +125,7 @@ impl<'c> LazyChange<'c> {
             None => Ok(true),
             Some(wanted) => matches(wanted, document),
         };
-        // A filter is asked of what there is, and of a deleted document as it was.
+        // The filter applies to the new document, or to the old one for a delete.
         let subject = if sees { after } else { before };
         if is_wanted(subject)? {
             return Ok(event(kind));
@@ -141,8 +141,8 @@ fn read<'r>(
 ) -> Result<Option<&'r Value>, QueryError> {
     if known.get().is_none() {
         let parsed = body.as_ref().map(|body| json::parse(body, &json::STORED)).transpose();
-        let parsed = parsed
-            .map_err(|error| Error::Inconsistent(format!("a document is damaged: {error}")))?;
+        let parsed =
+            parsed.map_err(|error| Error::Inconsistent(format!("corrupted document: {error}")))?;
         let _ = known.set(parsed);
     }
     Ok(known.get().and_then(Option::as_ref))
@@ -172,7 +172,7 @@ mod tests {
             (updated, Some(yours), Some(yours), None, None),
             (deleted, Some(mine), None, None, Some(deleted)),
             (deleted, Some(yours), None, None, None),
-            // Of these only some are wanted.
+            // With a filter.
             (inserted, None, Some(mine), filter(r#"{"n":1}"#), Some(inserted)),
             (inserted, None, Some(mine), filter(r#"{"n":2}"#), None),
             (deleted, Some(mine), None, filter(r#"{"n":1}"#), Some(deleted)),

@@ -1,4 +1,4 @@
-//! A member of some groups: how far it has come, and where it reads on.
+//! A member of subscriber groups, and its position in the feed.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -19,48 +19,48 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::metrics::GaugeGuard;
 use aerodb_api_http::panics;
 
-/// Events that are taken at a time, about: a revision is never split.
+/// The approximate number of events per batch. A revision is never split.
 const TAKEN_MAX: usize = 256;
-/// Changes that are read from disk at once, in each collection.
+/// Changes per disk read and collection.
 const READ_MAX: usize = TAKEN_MAX;
-/// Bytes of their documents.
+/// Bytes of documents per disk read.
 const READ_BYTES_MAX: usize = 1 << 20;
-/// Reads for one page, while few of the changes are for the follower.
+/// Disk reads per page, when few changes match.
 const READS_MAX: usize = 16;
 
-/// Follows what some groups see, in one order. It holds its place and the groups, nothing else.
+/// Reads the events of several groups in revision order.
 pub struct GroupFollower {
     feed: FeedHandle,
     groups: Vec<Arc<SubscriberGroup>>,
-    /// Told when there may be something to take.
+    /// Notified when events may be available.
     woken: Arc<Notify>,
-    /// Everything up to this revision was taken.
+    /// All events up to this revision have been taken.
     since: u64,
-    /// Events up to this revision happened before it joined, and are read from disk: the groups
-    /// have them as they were told then, and a document may be hidden since.
+    /// Events up to this revision precede the subscription and are read from disk, because the
+    /// cached ones may show documents that have since become hidden.
     replayed: u64,
-    /// The revision of the catalog that says what it sees.
+    /// The catalog revision that its permissions were derived from.
     catalog: u64,
-    /// It goes no further: a restore writes to a collection that it sees. The end of that is a
-    /// change of the catalog.
+    /// The revision at which it pauses while one of its collections is being restored. The end of
+    /// the restore changes the catalog.
     held: u64,
     reading: Option<PendingPage>,
     _counted: GaugeGuard,
 }
 
-/// A page on its way from disk.
+/// A page that is being read from disk.
 struct PendingPage {
     page: oneshot::Receiver<Result<EventBatch, Problem>>,
     _task: AbortOnDropHandle<()>,
 }
 
-/// One batch for a follower.
+/// A batch of events for a subscriber.
 pub struct EventBatch {
-    /// Events in order, each with the place of the group that sees it.
+    /// The events in order, each with the index of its group.
     pub events: Vec<(usize, Arc<GroupEvent>)>,
-    /// Everything up to this revision was taken.
+    /// All events up to this revision have been taken.
     pub revision: u64,
-    /// Whether there is more already.
+    /// Whether more changes are already available.
     pub more: bool,
 }
 
@@ -70,7 +70,7 @@ impl EventBatch {
         Self { events, revision, more }
     }
 
-    /// Keeps about the first events, none of a revision that is not kept whole.
+    /// Truncates to about [`TAKEN_MAX`] events at a revision boundary.
     fn cut(mut self) -> Self {
         if let Some((_, last)) = self.events.get(TAKEN_MAX) {
             let last = last.change.revision;
@@ -85,9 +85,9 @@ impl EventBatch {
 }
 
 impl FeedHandle {
-    /// Follows what each of `seen` shows in its `form`, in one order, behind the revision `since`.
-    /// `view` is one that this node has applied. `woken` is told when there may be something to
-    /// take.
+    /// Subscribes to the events after `since` for each entry of `seen`, which pairs collections
+    /// with an output format. `view` must be one that this node has applied. `woken` is notified
+    /// when events may be available.
     pub fn follow(
         &self,
         view: &StateView,
@@ -108,7 +108,7 @@ impl FeedHandle {
             self.0.groups.join(self, (epoch, at), sights, &form, woken)
         };
         let groups = seen.into_iter().map(join).collect();
-        // Earlier events are not announced again.
+        // Earlier events are not signalled again.
         woken.notify_one();
         let _counted = GaugeGuard::new(self.0.metrics.subscriptions.clone());
         GroupFollower {
@@ -126,23 +126,23 @@ impl FeedHandle {
 }
 
 impl GroupFollower {
-    /// Everything up to this revision was taken.
+    /// All events up to this revision have been taken.
     pub fn since(&self) -> u64 {
         self.since
     }
 
-    /// Whether collections or policies have changed: it takes no more events, and its owner
-    /// subscribes again after the last one. So no follower misses a new collection, or sees what
-    /// was closed.
+    /// Whether collections or policies have changed. If so, no more events are returned and the
+    /// owner must subscribe again, so that it neither misses a new collection nor reads a closed
+    /// one.
     pub fn is_outdated(&self) -> bool {
         self.feed.0.node.catalog().revision != self.catalog
     }
 
-    /// Moves the position past revisions without events for this follower, and returns it. Changes
-    /// in other collections do not wake the follower.
+    /// Moves the position past revisions without events for this subscriber, and returns it.
+    /// Changes in other collections do not wake the subscriber.
     pub fn advance(&mut self) -> u64 {
         let reached = self.feed.0.groups.reached().min(self.held);
-        // Asked after it has looked: the catalog is not older than what was reached.
+        // Check the catalog afterwards, so that it is at least as recent as `reached`.
         let passes = self.reading.is_none()
             && !self.is_outdated()
             && reached > self.since
@@ -150,30 +150,32 @@ impl GroupFollower {
         if passes {
             self.since = reached;
         } else if self.since < self.replayed.min(reached) {
-            // No event of its groups need follow what it has yet to read.
+            // No new event may arrive to wake it for the replay.
             self.woken.notify_one();
         }
         self.since
     }
 
-    /// The next events, if there are any. It never waits: when it has to read from disk, `woken` is
-    /// told once that is done.
+    /// Returns the next events, if any, without waiting. If they must be read from disk, `woken` is
+    /// notified when they are ready.
     ///
     /// # Errors
-    /// When it cannot go on: what comes next is no longer kept, a collection was dropped, or the
-    /// node's storage failed.
+    /// When the next changes are no longer retained, a collection was dropped, or storage
+    /// failed.
     pub fn take(&mut self) -> Result<Option<EventBatch>, Problem> {
         let taken = match &mut self.reading {
             Some(reading) => match reading.page.try_recv() {
                 Err(oneshot::error::TryRecvError::Empty) => return Ok(None),
                 Err(oneshot::error::TryRecvError::Closed) => {
                     self.reading = None;
-                    return Err(Problem::internal("a page of changes was not read to its end"));
+                    return Err(Problem::internal(
+                        "the task that reads a page of changes ended unexpectedly",
+                    ));
                 }
                 Ok(page) => {
                     self.reading = None;
                     self.feed.0.metrics.from_disk.inc();
-                    // Changes since the page was read may have been announced meanwhile.
+                    // The signal for newer changes may have been consumed during the read.
                     EventBatch { more: true, ..page? }
                 }
             },
@@ -182,7 +184,7 @@ impl GroupFollower {
                 if self.groups.iter().any(|group| group.has_ended.load(Ordering::Acquire)) {
                     return Err(self.end());
                 }
-                // One that has yet to begin wakes its members when it does.
+                // A group wakes its members when it starts.
                 let begun = self.groups.iter().all(|group| group.ring.lock().has_begun());
                 if !begun || reached <= self.since {
                     return Ok(None);
@@ -224,7 +226,7 @@ impl GroupFollower {
         Some(EventBatch::new(events, reached, false).cut())
     }
 
-    /// Has the next page read from disk.
+    /// Starts reading the next page from disk.
     fn read(&mut self) {
         let (sender, page) = oneshot::channel();
         let (feed, groups, woken) = (self.feed.clone(), self.groups.clone(), self.woken.clone());
@@ -236,16 +238,15 @@ impl GroupFollower {
         self.reading = Some(PendingPage { page, _task: AbortOnDropHandle::new(task) });
     }
 
-    /// Why nothing will come any more.
+    /// The reason that the subscription has ended.
     fn end(&self) -> Problem {
         match self.feed.0.node.local_view() {
             Err(error) => error.into(),
             Ok(view) => match self.groups.iter().try_for_each(|group| confirm(group, &view)) {
                 Err(problem) => problem,
-                Ok(()) => Problem::new(
-                    Code::CollectionNotFound,
-                    "a collection was dropped while it was followed",
-                ),
+                Ok(()) => {
+                    Problem::new(Code::CollectionNotFound, "a subscribed collection was dropped")
+                }
             },
         }
     }
@@ -257,14 +258,14 @@ impl Drop for GroupFollower {
     }
 }
 
-/// Refuses when the collections of `group` are no longer those that were meant.
+/// Fails if a collection of `group` was dropped or the cluster was restored.
 fn confirm(group: &SubscriberGroup, view: &StateView) -> Result<(), Problem> {
     let dropped = |collection: &&Arc<Collection>| !crate::feed::is_there(collection, view);
     if let Some(collection) = group.sights.iter().map(|sight| &sight.collection).find(dropped) {
         return Err(Problem::collection_not_found(&collection.name));
     }
     if view.epoch() != group.epoch {
-        let detail = "the cluster was restored, and its revisions mean something else now";
+        let detail = "the cluster was restored, so earlier revisions are no longer valid";
         return Err(Problem::new(Code::Compacted, detail).with("oldest", view.revision()));
     }
     Ok(())
@@ -289,7 +290,7 @@ async fn from_disk(
     Ok(reading.await.map_err(Problem::from_join_error)??)
 }
 
-/// Reads until there is about a page of events, or nothing more.
+/// Reads about one page of events, or all that are available.
 fn read(
     view: &StateView,
     groups: &[Arc<SubscriberGroup>],
@@ -308,7 +309,7 @@ fn read(
     Ok(taken.cut())
 }
 
-/// Reads on in each collection, as far as all of them have been read.
+/// Reads each collection once, and returns the events up to the revision that all reads reached.
 fn read_once(
     view: &StateView,
     groups: &[Arc<SubscriberGroup>],
@@ -318,7 +319,8 @@ fn read_once(
     let settled = sights.map(|sight| view.settled_revision(&sight.collection)).min();
     let reached = settled.unwrap_or(view.revision()).max(since);
     let (mut events, mut to) = (Vec::new(), reached);
-    // Groups share the page of a collection, and its size: a subscriber chooses their number.
+    // Groups share each collection's page and the size limit, because the subscriber controls their
+    // number.
     let mut pages: HashMap<u32, Vec<Arc<FeedEvent>>> = HashMap::new();
     let bytes_max = READ_BYTES_MAX / groups.len().max(1);
     for (place, group) in groups.iter().enumerate() {

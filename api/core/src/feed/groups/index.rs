@@ -1,4 +1,4 @@
-//! Which groups may see a change of a collection.
+//! Finds the groups that a change may concern.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,21 +10,21 @@ use aerodb_engine::view::QueryError;
 use super::event::LazyChange;
 use super::{CollectionAccess, SubscriberGroup};
 
-/// Listed values by which a group can be found. One with more is asked for every change.
+/// The longest `$in` list that is indexed. A group with a longer one is evaluated for every change.
 const VALUES_MAX: usize = 16;
 
 /// The groups that follow one collection.
 #[derive(Default)]
 pub(super) struct GroupIndex {
-    /// Those that are asked for every change.
+    /// Groups that are evaluated for every change.
     all: Vec<Arc<SubscriberGroup>>,
-    /// Those that only see documents with a certain value at a path.
+    /// Groups that require a specific value at a path.
     by_value: Vec<(FieldPath, ValueGroups)>,
 }
 
 type ValueGroups = HashMap<Scalar, Vec<Arc<SubscriberGroup>>>;
 
-/// A value that can be looked up. Numbers that a filter takes for equal are equal here.
+/// A hashable value. Numbers that are equal in a filter are equal here.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Scalar {
     Boolean(bool),
@@ -34,8 +34,7 @@ enum Scalar {
 
 impl Scalar {
     fn of(value: &Value) -> Option<Self> {
-        // Integers beyond 2^53 that become the same number are told apart by the filter. Zero has
-        // two forms.
+        // Integers above 2^53 can collide; the filter tells them apart. Adding 0.0 normalizes -0.0.
         let number = |number: f64| Some(Self::Number((number + 0.0).to_bits()));
         match value {
             Value::Bool(value) => Some(Self::Boolean(*value)),
@@ -48,11 +47,11 @@ impl Scalar {
     }
 }
 
-/// A path, and the values of which every document that `filter` matches has one there.
+/// A path and a set of values, one of which every document matching `filter` has at that path.
 fn equality(filter: &Filter) -> Option<(&FieldPath, Vec<Scalar>)> {
     filter.conditions.iter().find_map(|condition| match condition {
         FilterCondition::And(filters) => filters.iter().find_map(equality),
-        // Equal times may be different texts.
+        // Equal timestamps can have different strings.
         FilterCondition::Field { path, .. } if path.is_date_time() => None,
         FilterCondition::Field { path, tests } => tests.iter().find_map(|test| {
             let values = match test {
@@ -96,7 +95,7 @@ impl GroupIndex {
         self.all.is_empty() && self.by_value.is_empty()
     }
 
-    /// All groups; some may come several times.
+    /// All groups, possibly with duplicates.
     pub(super) fn groups(&self) -> Vec<Arc<SubscriberGroup>> {
         let by_value = self.by_value.iter().flat_map(|(_, groups)| groups.values().flatten());
         self.all.iter().chain(by_value).cloned().collect()
@@ -123,7 +122,7 @@ impl GroupIndex {
             for document in documents.into_iter().flatten() {
                 path.any(document, &mut |value| {
                     match value {
-                        // A comparison holds for an array if it does for an element.
+                        // An array matches if any of its elements does.
                         Value::Array(items) => items.iter().for_each(&mut look_up),
                         scalar => look_up(scalar),
                     }

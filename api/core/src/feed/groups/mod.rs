@@ -1,13 +1,12 @@
-//! Groups of equal subscriptions, for services with many subscribers.
+//! Groups of identical subscriptions, for services with many subscribers.
 //!
-//! Subscribers with the same filters over the same collections form one [`SubscriberGroup`]. Each
-//! change is filtered once for a group, and becomes one [`GroupEvent`] that all members share, with
-//! the text that is made of it. A member is a [`GroupFollower`]: it holds the revision that it has
-//! come to and no queue. The last events of all groups are kept in memory. A member that is further
-//! behind reads from disk.
+//! Subscribers with the same filters on the same collections form a [`SubscriberGroup`]. Each
+//! change is filtered and serialized once per group, as a shared [`GroupEvent`]. A member is a
+//! [`GroupFollower`], which has a position but no queue. Recent events of all groups are cached,
+//! and a member that is further behind reads from disk.
 //!
-//! Groups that compare one field with a value stand in a hash table by that value ([`index`]). So a
-//! change costs a look-up, not a test for each user with documents of their own.
+//! Groups that test a field for equality are indexed by its value ([`index`]), so a change costs
+//! one hash lookup instead of one filter evaluation per user.
 
 mod event;
 mod follower;
@@ -36,38 +35,38 @@ use ring::{EventRetention, EventRing};
 /// Access of a group's members to one collection.
 #[derive(Clone)]
 pub struct CollectionAccess {
-    /// The collection that is followed.
+    /// The subscribed collection.
     pub collection: Arc<Collection>,
-    /// How its documents look as rows.
+    /// The column types of its rows.
     pub types: Arc<TableSchema>,
-    /// The documents that they may see; `None`: all.
+    /// The documents that members can read, or `None` for all.
     pub visible: Option<Filter>,
-    /// The documents that they want of these; `None`: all.
+    /// The members' own filter, or `None` for all readable documents.
     pub wanted: Option<Filter>,
-    /// They are told of a document that they no longer want, as if it was deleted.
+    /// Whether a document that stops matching `wanted` is delivered as a delete.
     pub tells_exits: bool,
 }
 
 /// Key of a group.
 type GroupKey = blake3::Hash;
 
-/// Subscribers with equal rights and filters, to which changes are shown in one form.
+/// Subscribers with the same permissions, filters and output format.
 pub(crate) struct SubscriberGroup {
     key: GroupKey,
     epoch: u64,
-    /// By the collections' ids.
+    /// Sorted by collection ID.
     sights: Vec<CollectionAccess>,
     ring: Mutex<EventRing>,
     /// Wakes the members. A member that follows the group twice is listed twice.
     members: Mutex<Vec<Arc<Notify>>>,
-    /// A collection was dropped, or the cluster restored: nothing will come any more.
+    /// Set when a collection was dropped or the cluster was restored.
     has_ended: AtomicBool,
-    /// Has the collections read for as long as the group lives.
+    /// Keeps the collections in the change cache while the group exists.
     _followed: Vec<watch::Receiver<()>>,
 }
 
 impl SubscriberGroup {
-    /// The places in the feed that it takes from.
+    /// The collections that the group subscribes to.
     fn places(&self) -> impl Iterator<Item = CollectionEpoch> {
         self.sights
             .iter()
@@ -88,7 +87,7 @@ impl SubscriberGroup {
 #[derive(Default)]
 pub(super) struct SubscriberGroups {
     state: RwLock<GroupsState>,
-    /// All events up to this revision are in the groups.
+    /// All events up to this revision have been added to the groups.
     reached: AtomicU64,
     kept: Mutex<EventRetention>,
 }
@@ -98,7 +97,7 @@ struct GroupsState {
     groups: HashMap<GroupKey, Arc<SubscriberGroup>>,
     /// Groups that see changes of each collection.
     by_place: HashMap<CollectionEpoch, GroupIndex>,
-    /// Those that get nothing yet: it has to be known first from where on they get everything.
+    /// Groups whose starting revision is not known yet. They receive no events until it is.
     new: Vec<Arc<SubscriberGroup>>,
 }
 
@@ -107,7 +106,7 @@ impl SubscriberGroups {
         self.reached.load(Ordering::Acquire)
     }
 
-    /// Puts `member` into the group that sees this, in the state that the node has applied at `at`.
+    /// Adds `member` to the matching group, creating it at revision `at` if necessary.
     fn join(
         &self,
         feed: &FeedHandle,
@@ -143,12 +142,12 @@ impl SubscriberGroups {
         }
         state.new.push(group.clone());
         drop(state);
-        // The next pass lets it begin.
+        // The next delivery pass starts the group.
         recent.request_check();
         group
     }
 
-    /// Takes a member out. With the last one the group goes.
+    /// Removes a member, and the group with its last member.
     fn leave(&self, group: &Arc<SubscriberGroup>, member: &Arc<Notify>) {
         let mut state = self.state.write();
         let mut members = group.members.lock();
@@ -160,7 +159,7 @@ impl SubscriberGroups {
         }
     }
 
-    /// The collection can be read no further: its groups end, and their members find out why.
+    /// Ends the groups of a collection, and wakes their members so that they detect the cause.
     pub(super) fn end(&self, place: CollectionEpoch) {
         let mut state = self.state.write();
         let ended = state.by_place.get(&place).map(GroupIndex::groups).unwrap_or_default();
@@ -195,7 +194,7 @@ impl GroupsState {
     }
 }
 
-/// Key of a group: equal for subscribers with equal rights and filters, in one form.
+/// The key shared by subscribers with the same permissions, filters and output format.
 fn key_of(epoch: u64, sights: &[CollectionAccess], form: &str) -> GroupKey {
     let mut hasher = blake3::Hasher::new();
     let mut add = |part: &[u8]| {

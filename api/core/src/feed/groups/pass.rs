@@ -1,5 +1,5 @@
-//! How changes come into the groups: in passes over all collections that are followed. Members see
-//! a pass when it has ended, so that they get the changes of several collections in one order.
+//! Delivers changes to groups in passes over all subscribed collections. A pass becomes visible to
+//! members only when it ends, so that changes of different collections arrive in revision order.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,7 +11,7 @@ use super::{SubscriberGroup, SubscriberGroups};
 use crate::feed::change_cache::{CollectionEpoch, FollowedCollection};
 use crate::feed::filter_work::shared_thread_meter;
 
-/// One pass over the collections that are followed.
+/// One pass over the subscribed collections.
 pub(in crate::feed) struct DeliveryPass<'g> {
     groups: &'g SubscriberGroups,
     /// Everything up to this revision was read in all collections that have groups.
@@ -21,7 +21,7 @@ pub(in crate::feed) struct DeliveryPass<'g> {
 }
 
 impl SubscriberGroups {
-    /// Begins a pass, which reads on where `followed` says.
+    /// Starts a pass at the positions in `followed`.
     pub(in crate::feed) fn pass(&self, followed: &[FollowedCollection]) -> DeliveryPass<'_> {
         let mut told = Vec::new();
         if !self.state.read().new.is_empty() {
@@ -30,7 +30,7 @@ impl SubscriberGroups {
                 let read_to = |place| {
                     followed.iter().find(|known| known.place == place).map(|known| known.to)
                 };
-                // Not all of its collections are in this pass: it begins with the next.
+                // Some of its collections are not in this pass, so it starts with the next one.
                 let Some(from) = group.places().map(read_to).collect::<Option<Vec<_>>>() else {
                     return true;
                 };
@@ -49,7 +49,7 @@ impl DeliveryPass<'_> {
         self.groups.state.read().by_place.contains_key(&place)
     }
 
-    /// Hands over the changes of a collection that come next; everything up to `to` was read.
+    /// Delivers a collection's next changes, which are complete up to `to`.
     pub(in crate::feed) fn add(
         &mut self,
         place: CollectionEpoch,
@@ -71,7 +71,8 @@ impl DeliveryPass<'_> {
                     Ok(Some(event)) => event,
                     Ok(None) => return Ok(()),
                     Err(QueryError::TooExpensive(_)) => {
-                        // Its members read these changes from disk, where no one else waits.
+                        // Its members read these changes from disk instead, which delays no other
+                        // group.
                         group.ring.lock().restart(to);
                         self.told.push(group.clone());
                         return Ok(());
@@ -89,8 +90,8 @@ impl DeliveryPass<'_> {
         Ok(())
     }
 
-    /// Passes over a collection to which a restore writes. Its events come late: groups that see
-    /// them read everything up to `revision` from disk, in order.
+    /// Skips a collection that is being restored. Its events arrive late, so its groups read from
+    /// disk up to `revision` to keep them in order.
     pub(in crate::feed) fn hold(&mut self, place: CollectionEpoch, revision: u64) {
         let state = self.groups.state.read();
         let Some(index) = state.by_place.get(&place) else { return };
@@ -98,7 +99,7 @@ impl DeliveryPass<'_> {
         index.groups().iter().for_each(|group| group.ring.lock().restart(revision));
     }
 
-    /// Shows members what was handed over.
+    /// Makes the delivered events visible and wakes the members.
     pub(in crate::feed) fn end(mut self, kept_bytes_max: usize) {
         if let Some(reached) = self.reached {
             self.groups.reached.store(reached, Ordering::Release);

@@ -1,25 +1,26 @@
-//! The last events of each group. All together are bounded, and the oldest go first.
+//! Recent events of each group. One size limit covers all groups, and the oldest events are evicted
+//! first.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
 use super::{GroupEvent, SubscriberGroup};
 
-/// The last events of a group.
+/// Recent events of one group.
 #[derive(Default)]
 pub(super) struct EventRing {
-    /// Everything after this revision is here; `None`: the group has not begun.
+    /// The ring has all events after this revision. `None` if the group has not started.
     from: Option<u64>,
     events: VecDeque<Arc<GroupEvent>>,
 }
 
 impl EventRing {
-    /// From now on everything after `from` comes here.
+    /// Starts collecting the events after `from`.
     pub(super) fn begin(&mut self, from: u64) {
         self.from = Some(from);
     }
 
-    /// Events up to `from` are read from disk, whatever was here.
+    /// Discards the cached events, so that members read from disk up to `from`.
     pub(super) fn restart(&mut self, from: u64) {
         if self.from.is_some() {
             self.begin(from);
@@ -32,7 +33,7 @@ impl EventRing {
         self.from.is_some_and(|from| revision > from)
     }
 
-    /// Adds an event. False: the group has not begun, or its members read it from disk.
+    /// Adds an event. Returns false if the group has not started or the event precedes the ring.
     pub(super) fn push(&mut self, event: Arc<GroupEvent>) -> bool {
         if self.takes(event.change.revision) {
             self.events.push_back(event);
@@ -41,7 +42,7 @@ impl EventRing {
         false
     }
 
-    /// Forgets the oldest event.
+    /// Evicts the oldest event.
     fn pop(&mut self) {
         if let Some(event) = self.events.pop_front() {
             self.from = self.from.max(Some(event.change.revision));
@@ -67,7 +68,7 @@ impl EventRing {
     }
 }
 
-/// Which group has each event that is kept, oldest first.
+/// The group and size of each cached event, oldest first.
 #[derive(Default)]
 pub(super) struct EventRetention {
     events: VecDeque<(Weak<SubscriberGroup>, usize)>,
@@ -80,7 +81,7 @@ impl EventRetention {
         self.bytes += bytes;
     }
 
-    /// Lets the oldest events go until the rest takes no more than `bytes_max`.
+    /// Evicts the oldest events until at most `bytes_max` bytes remain.
     pub(super) fn trim(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max {
             let Some((group, bytes)) = self.events.pop_front() else { return };

@@ -23,7 +23,8 @@ impl FromStr for IpNetwork {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const SHAPE: &str = "an address such as 10.0.0.7, or a network such as 10.0.0.0/8";
+        const SHAPE: &str =
+            "expected an IP address such as 10.0.0.7, or a CIDR range such as 10.0.0.0/8";
         let (address, bits) =
             text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
         let address: IpAddr = address.parse().map_err(|_| SHAPE)?;

@@ -63,7 +63,7 @@ impl ClientStream {
             Ok(stream) => Some(Self::Secure(Box::new(stream))),
             Err(error) => {
                 // Clients that do not trust the certificate end here, and say so themselves.
-                tracing::debug!(%error, "a client's TLS handshake failed");
+                tracing::debug!(%error, "client TLS handshake failed");
                 None
             }
         }
@@ -136,7 +136,7 @@ impl Read for NonBlockingReader<'_> {
 
 /// Answers a client that speaks HTTP to a port that speaks HTTPS.
 async fn refuse_plain(mut stream: TcpStream) {
-    const TEXT: &str = "this port speaks HTTPS: begin the URL with https://\n";
+    const TEXT: &str = "this port requires HTTPS: use a URL that starts with https://\n";
     // A connection that is closed before its request was read may take the answer along.
     let _ = stream.read(&mut vec![0; PLAIN_REQUEST_BYTES]).await;
     let answer = format!(

@@ -1,6 +1,7 @@
-//! Connections and what every request passes through. Knows nothing of documents.
+//! The HTTP layer shared by all services: connections, TLS, memory budgets, error codes and common
+//! headers. It does not depend on documents.
 
-// This crate stands outside of what replicas decide: it reads the clock and draws ids.
+// This crate is not part of the replicated state machine, so it may use the clock and randomness.
 #![allow(clippy::disallowed_methods)]
 
 pub mod address;

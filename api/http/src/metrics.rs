@@ -41,19 +41,17 @@ impl<G: Borrow<IntGauge>> Drop for GaugeGuard<G> {
 impl HttpMetrics {
     /// Registers the metrics of requests.
     pub fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let help = "Time from a request's headers to its answer's headers, in seconds.";
+        let help =
+            "Time from receiving the request headers to sending the response headers, in seconds.";
         let options = HistogramOpts::new("aerodb_http_request_duration_seconds", help)
             .buckets(BUCKETS.to_vec());
         let duration = HistogramVec::new(options, &["route", "method", "status_class"])?;
         let read = [DOCUMENT, method_label(&Method::GET), class_label(StatusCode::OK)];
         let document = duration.with_label_values(&read);
-        let in_flight = IntGauge::new(
-            "aerodb_http_requests_in_flight",
-            "Requests that are being answered now.",
-        )?;
+        let in_flight = IntGauge::new("aerodb_http_requests_in_flight", "Requests in progress.")?;
         let streams = IntGauge::new(
             "aerodb_http_streams_open",
-            "Change feeds, event streams, exports and NDJSON inserts that are open now.",
+            "Open change feeds, event streams, exports and NDJSON inserts.",
         )?;
         registry.register(Box::new(duration.clone()))?;
         registry.register(Box::new(in_flight.clone()))?;

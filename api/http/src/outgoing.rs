@@ -70,24 +70,24 @@ impl OutgoingNetwork for HostNetwork {
 #[derive(Debug, thiserror::Error)]
 pub enum OutgoingError {
     /// The URL has no host, or another scheme.
-    #[error("the URL begins with http:// or https:// and names a host")]
+    #[error("invalid URL: expected http:// or https:// followed by a host")]
     Url,
     /// The name has no address.
-    #[error("{0} has no address")]
+    #[error("cannot resolve host {0}")]
     Unknown(String),
     /// All of its addresses are private.
     #[error(
-        "{0} is not a public address: requests go to public ones only, and to private_networks in the node's configuration"
+        "{0} is not a public IP address: add its network to private_networks in the node's configuration to allow it"
     )]
     Private(String),
     /// It does not answer.
-    #[error("no connection: {0}")]
+    #[error("connection failed: {0}")]
     Connect(io::Error),
     /// Its certificate is not valid, or it speaks no TLS.
     #[error("TLS: {0}")]
     Tls(io::Error),
     /// It does not speak HTTP.
-    #[error("the connection broke: {0}")]
+    #[error("HTTP request failed: {0}")]
     Http(#[from] hyper::Error),
 }
 
@@ -195,7 +195,9 @@ fn trusting_machine() -> Arc<ClientConfig> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let versions =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let versions = versions.unwrap_or_else(|_| unreachable!("the provider has them"));
+    let versions = versions.unwrap_or_else(|_| {
+        unreachable!("the TLS provider supports the default protocol versions")
+    });
     Arc::new(versions.with_root_certificates(roots).with_no_client_auth())
 }
 
@@ -326,7 +328,11 @@ mod tests {
             ask(&[&["192.168.1.7"]], &["192.168.0.0/16"], "http://name.example/").await;
         assert_eq!(answer.unwrap(), "192.168.1.7:80 name.example /");
         assert!(
-            ask(&[], &[], "http://nowhere.example/").await.0.unwrap_err().contains("no address")
+            ask(&[], &[], "http://nowhere.example/")
+                .await
+                .0
+                .unwrap_err()
+                .contains("cannot resolve")
         );
         assert!(ask(&[], &[], "ftp://name.example/").await.0.unwrap_err().contains("http://"));
     }

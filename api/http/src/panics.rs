@@ -199,7 +199,9 @@ impl HttpBody for GuardedBody {
         });
         polled.unwrap_or_else(|_| {
             self.inner = None;
-            Poll::Ready(Some(Err(axum::Error::new("a bug has cut off this answer"))))
+            Poll::Ready(Some(Err(axum::Error::new(
+                "the response was aborted by an internal error",
+            ))))
         })
     }
 

@@ -135,7 +135,7 @@ pub fn record_caller(id: &Arc<str>) {
 /// Answers a request whose path takes other methods.
 pub async fn no_method(method: Method, route: Option<MatchedPath>) -> Problem {
     record_route(route.into());
-    let detail = format!("the path does not take {method}: `Allow` says what it takes");
+    let detail = format!("method {method} is not allowed for this path: see the `Allow` header");
     Problem::new(Code::MethodNotAllowed, detail)
 }
 

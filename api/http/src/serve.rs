@@ -132,7 +132,7 @@ async fn close(
     let open = connections.receiver_count();
     connections.send_replace(());
     if timeout(drain, connections.closed()).await.is_err() {
-        tracing::warn!(open, "some requests did not finish in time and are cut off");
+        tracing::warn!(open, "aborting requests that did not finish before the shutdown deadline");
     }
     cut_off.cancel();
 }
@@ -230,7 +230,7 @@ async fn accept(
                 io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset
             );
             if ours {
-                tracing::warn!(%error, "no connection could be accepted");
+                tracing::warn!(%error, "failed to accept a connection");
                 sleep(ACCEPT_PAUSE).await;
             }
             None
@@ -312,7 +312,7 @@ async fn http(
         }
     });
     if let Some(Err(error)) = ended.await {
-        tracing::debug!(%error, "a connection ended");
+        tracing::debug!(%error, "connection closed with an error");
     }
 }
 

@@ -51,7 +51,7 @@ impl ProtocolUpgrade {
         match upgrade.await {
             Ok(upgraded) => work(TokioIo::new(upgraded), closing).await,
             Err(error) => {
-                tracing::debug!(%error, "a connection ended before it changed its protocol")
+                tracing::debug!(%error, "connection closed before the protocol upgrade")
             }
         }
     }

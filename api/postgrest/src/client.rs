@@ -8,8 +8,8 @@ use aerodb_api_http::response::typed;
 /// The JavaScript module, which is also the npm package in `api/client`.
 const MODULE: &str = include_str!("../../client/index.js");
 
-/// A JavaScript module: `anyNode(urls)` is a `fetch` for supabase-js that goes on at another node
-/// when one does not answer.
+/// Returns a JavaScript module whose `anyNode(urls)` creates a `fetch` for supabase-js that fails
+/// over to another node when one does not respond.
 #[utoipa::path(
     get, path = "/client.js", tag = "rest", operation_id = "readClientModule", security(()),
     responses((status = 200, content_type = "text/javascript", body = String))

@@ -19,8 +19,10 @@ pub(super) const SORTED_ROWS_MAX: usize = 10_000;
 
 /// Refuses to sort more rows than [`SORTED_ROWS_MAX`], or than one answer has bytes for.
 pub(super) fn too_many_to_sort() -> RestError {
-    let most = format!("embedded rows order at most {SORTED_ROWS_MAX} rows, of 32 MiB");
-    RestError::new(400, "54000", most).hint("narrow the filter, or order by columns of the rows")
+    let most =
+        format!("ordering by an embedded column is limited to {SORTED_ROWS_MAX} rows and 32 MiB");
+    RestError::new(400, "54000", most)
+        .hint("narrow the filter, or order by the table's own columns")
 }
 
 /// Sorts `rows`, all that match, by columns of rows that they embed. It reads only what the order

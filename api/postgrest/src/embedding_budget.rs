@@ -31,8 +31,12 @@ impl EmbeddingBudget {
     /// Counts rows and bytes, and refuses what is too much.
     pub(super) fn take(&mut self, rows: usize, bytes: usize) -> Result<(), RestError> {
         let too_much = |limit: String| {
-            RestError::new(400, "54000", format!("more than {limit} are embedded"))
-                .hint("ask for fewer rows, or for the other collection by itself")
+            RestError::new(
+                400,
+                "54000",
+                format!("the embedded resources exceed the limit of {limit}"),
+            )
+            .hint("request fewer rows, or query the embedded collection separately")
         };
         let (rows, bytes) = (self.rows.checked_sub(rows), self.bytes.checked_sub(bytes));
         self.rows = rows.ok_or_else(|| too_much(format!("{EMBEDDED_ROWS_MAX} rows")))?;

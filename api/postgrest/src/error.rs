@@ -44,7 +44,7 @@ impl RestError {
         match self.code {
             "42703" => Self { hint: None, ..self },
             "PGRST201" => {
-                let hint = "name the column that refers, such as `users!author_id(..)`";
+                let hint = "specify the foreign key column, such as `users!author_id(..)`";
                 Self { details: None, ..self }.hint(hint)
             }
             _ => self,
@@ -91,8 +91,8 @@ impl RestFailure {
     /// This failure, of an answer to a write that is done.
     pub(super) fn after_write(self) -> Self {
         match self {
-            Self::Refused(error) => Self::Refused(error.details("The rows are written")),
-            Self::Problem(problem) => Self::Problem(problem.advising("the rows are written")),
+            Self::Refused(error) => Self::Refused(error.details("The write was committed")),
+            Self::Problem(problem) => Self::Problem(problem.advising("the write was committed")),
         }
     }
 

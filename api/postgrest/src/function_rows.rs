@@ -122,9 +122,7 @@ impl FunctionRowQuery {
                 "PGRST200",
                 "Could not find a relationship between the function and another collection",
             )
-            .hint(
-                "the rows of a function have no embedded collections: ask for these by themselves",
-            )
+            .hint("a function's result cannot embed collections: query them separately")
             .into());
         }
         let types = TableSchema::untyped();
@@ -170,10 +168,12 @@ impl FunctionRowQuery {
         let body = read.map_err(|problem| match problem.code() {
             Code::BodyTooLarge => too_large(&format!("{ANSWER_BYTES_MAX} bytes")),
             // Not 503: clients would call the function again.
-            _ => {
-                RestError::new(500, "53200", format!("the function's answer: {}", problem.detail()))
-                    .details(HAS_RUN)
-            }
+            _ => RestError::new(
+                500,
+                "53200",
+                format!("invalid function response: {}", problem.detail()),
+            )
+            .details(HAS_RUN),
         })?;
         let (form, count, offset) = (self.preferences.form, self.preferences.count, self.offset);
         let (_turn, text) = (turn(state, body.bytes.len()).await?, body.bytes.clone());
@@ -211,7 +211,10 @@ impl FunctionRowQuery {
         };
         let parse = |row: &RawValue| {
             json::parse(row.get().as_bytes(), &json::STORED).map_err(|error| {
-                Problem::new(Code::FunctionFailed, format!("a row of the function: {error}"))
+                Problem::new(
+                    Code::FunctionFailed,
+                    format!("invalid row in the function response: {error}"),
+                )
             })
         };
         let (mut matched, meter) =
@@ -285,12 +288,12 @@ pub(super) async fn turn(state: &ApiState, bytes: usize) -> Result<impl Sized, P
     })
 }
 
-const HAS_RUN: &str = "The function has run";
+const HAS_RUN: &str = "The function was executed";
 
 fn too_large(bound: &str) -> RestError {
-    RestError::new(400, "54000", format!("the function's answer has more than {bound}"))
+    RestError::new(400, "54000", format!("the function's response exceeds {bound}"))
         .details(HAS_RUN)
-        .hint("have the function select the rows")
+        .hint("filter the rows inside the function")
 }
 
 /// The columns of a row that were selected. What is no object has none, and stays as it is.

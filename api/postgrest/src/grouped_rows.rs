@@ -272,11 +272,10 @@ impl Embedder<'_> {
                 400,
                 "54000",
                 format!(
-                    "rows are grouped by more than {GROUP_PATHS_MAX} columns, or have too many \
-                     aggregates"
+                    "the query groups by more than {GROUP_PATHS_MAX} columns, or has too many aggregates"
                 ),
             )
-            .hint("select fewer columns beside the aggregates")
+            .hint("select fewer columns or aggregates")
             .into());
         }
         Ok(GroupPlan { grouping: Grouping { group_by, aggregates }, members, embedded })
@@ -374,7 +373,7 @@ impl GroupPlan {
                     key.path
                 ),
             )
-            .hint("select the column that orders the groups")
+            .hint("add the ordering column to `select`")
             .into()),
         }
     }
@@ -481,7 +480,7 @@ fn parts(
     let Some(path) = &aggregate.path else { return Ok(Vec::new()) };
     let is_sum = matches!(aggregate.function, AggregateFunction::Sum | AggregateFunction::Avg);
     if is_sum && types.has_integer_id(path) {
-        return Err(not_implemented(format!("ids have no sum: {path}")));
+        return Err(not_implemented(format!("cannot sum or average the ID column {path}")));
     }
     let path = parse_path(path)?;
     let value = match aggregate.function {
@@ -527,8 +526,12 @@ fn without_star(items: &[SelectItem], types: &TableSchema) -> Result<Vec<SelectI
 fn all_columns(types: &TableSchema) -> Result<Vec<SelectItem>, RestError> {
     let own: Vec<&str> = types.columns().filter(|name| *name != types.id_name()).collect();
     if own.is_empty() {
-        return Err(RestError::new(400, "42803", "rows without a schema are not grouped by `*`")
-            .hint("name the columns that stand beside the aggregates"));
+        return Err(RestError::new(
+            400,
+            "42803",
+            "cannot group by `*` in a collection without a schema",
+        )
+        .hint("list the grouping columns in `select`"));
     }
     let column = |name: &str| SelectedColumn {
         name: name.to_owned(),
@@ -540,15 +543,14 @@ fn all_columns(types: &TableSchema) -> Result<Vec<SelectItem>, RestError> {
 }
 
 fn too_many_groups() -> RestFailure {
-    RestError::new(400, "54000", format!("there are more than {GROUPS_MAX} groups"))
-        .hint("narrow the filter, or group by less")
+    RestError::new(400, "54000", format!("the result exceeds {GROUPS_MAX} groups"))
+        .hint("narrow the filter, or group by fewer columns")
         .into()
 }
 
 fn not_to_one(collection: &str, target: &str) -> RestFailure {
     not_implemented(format!(
-        "'{collection}' and '{target}' do not form a many-to-one or one-to-one relationship, and \
-         groups have no lists"
+        "'{collection}' and '{target}' do not form a many-to-one or one-to-one relationship, which grouping requires"
     ))
 }
 
@@ -556,6 +558,6 @@ fn not_implemented(details: String) -> RestFailure {
     // PostgREST answers so, too, where it does not support a combination.
     RestError::new(400, "PGRST127", "Feature not implemented")
         .details(details)
-        .hint("put the aggregate in parentheses behind its collection: `orders(amount.sum())`")
+        .hint("put the aggregate inside the embedded collection: `orders(amount.sum())`")
         .into()
 }

@@ -1,7 +1,7 @@
-//! `/rest/v1`: collections as tables, in the protocol of PostgREST that supabase-js speaks.
-//! References are foreign keys. Reads and writes take the same path as those of `/api`.
+//! `/rest/v1`: a PostgREST-compatible API, as used by supabase-js. Collections appear as tables and
+//! references as foreign keys. Reads and writes share their implementation with `/api`.
 
-// This crate stands outside of what replicas decide: it reads the clock and draws ids.
+// This crate is not part of the replicated state machine, so it may use the clock and randomness.
 #![allow(clippy::disallowed_methods)]
 
 mod aggregates;

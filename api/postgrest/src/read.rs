@@ -29,23 +29,23 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 /// Bytes of the documents of one answer, after which it ends early.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 
-/// Reads documents as rows: `select`, filters, `order`, `limit` and `offset`.
+/// Reads documents as rows, with `select`, filters, `order`, `limit` and `offset`.
 ///
-/// An answer has at most 1,000 rows; `Content-Range` says which.
+/// A response has at most 1,000 rows. `Content-Range` gives their range.
 #[utoipa::path(
     get, path = "/rest/v1/{collection}", tag = "rest", operation_id = "readRows",
     security((), ("bearer" = ["user", "scoped"])),
     params(
         CollectionPath,
-        ("select" = Option<String>, Query, description = "Such as `id,task,author:users(name),comments(count)`"),
-        ("order" = Option<String>, Query, description = "Such as `due.desc.nullslast,id`"),
-        ("limit" = Option<u32>, Query, description = "Rows, at most 1000"),
-        ("offset" = Option<u32>, Query, description = "Rows to skip"),
+        ("select" = Option<String>, Query, description = "Columns and embedded resources, such as `id,task,author:users(name),comments(count)`"),
+        ("order" = Option<String>, Query, description = "Sort order, such as `due.desc.nullslast,id`"),
+        ("limit" = Option<u32>, Query, description = "Maximum number of rows, up to 1000"),
+        ("offset" = Option<u32>, Query, description = "Number of rows to skip"),
         ("Prefer" = Option<String>, Header, description = "`count=exact` or `count=estimated`"),
-        ("Aerodb-As-Of" = Option<String>, Header, description = "Read at this revision, or at that of the snapshot of this name"),
-        ("Aerodb-Min-Revision" = Option<u64>, Header, description = "Read a state that is at least as new as this revision"),
+        ("Aerodb-As-Of" = Option<String>, Header, description = "Read at this revision or named snapshot"),
+        ("Aerodb-Min-Revision" = Option<u64>, Header, description = "Read data that is at least as recent as this revision"),
     ),
-    responses((status = 200, body = Vec<aerodb_api_http::response::shapes::DocumentShape>), (status = 206, description = "There are more rows"), ProblemResponses)
+    responses((status = 200, body = Vec<aerodb_api_http::response::shapes::DocumentShape>), (status = 206, description = "Partial result; more rows match"), ProblemResponses)
 )]
 pub(super) async fn rows(
     State(state): State<ApiState>,

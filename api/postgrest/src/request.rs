@@ -142,8 +142,7 @@ pub(super) fn not_embedded(place: &str) -> RestError {
         format!("'{place}' is not an embedded resource in this request"),
     )
     .hint(format!(
-        "Verify that '{place}' is included in the 'select' query parameter. A path within a column \
-         is written `data->city`."
+        "Verify that '{place}' is included in the 'select' query parameter. For a path within a column, use `data->city`."
     ))
 }
 
@@ -165,7 +164,7 @@ fn check_headers(headers: &HeaderMap) -> Result<(), RestError> {
             "PGRST107",
             format!("None of these media types are available: {accept}"),
         )
-        .hint("`POST /api/{collection}/explain` shows how a query is answered"));
+        .hint("use `POST /api/{collection}/explain` to see a query plan"));
     }
     if text("prefer").contains("tx=rollback") {
         return Err(RestError::new(
@@ -174,7 +173,7 @@ fn check_headers(headers: &HeaderMap) -> Result<(), RestError> {
             "Invalid preferences given with handling=strict",
         )
         .details("Invalid preferences: tx=rollback")
-        .hint("nothing was written; every write is committed"));
+        .hint("transactions cannot be rolled back on request; nothing was written"));
     }
     Ok(())
 }
@@ -220,7 +219,7 @@ impl RowSelection {
                 false => RestError::new(
                     400,
                     "PGRST100",
-                    format!("{name}: a whole number of at least 0, not `{value}`"),
+                    format!("invalid {name} `{value}`: expected a non-negative integer"),
                 ),
             })
         };
@@ -297,7 +296,9 @@ pub(super) fn freshness(headers: &HeaderMap) -> Result<Freshness, RestFailure> {
                 RestError::new(
                     400,
                     "PGRST100",
-                    format!("{name}: a revision, as answers have it in Aerodb-Revision"),
+                    format!(
+                        "{name}: expected a revision, as returned in the Aerodb-Revision header"
+                    ),
                 )
             })
         }

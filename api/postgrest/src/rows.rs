@@ -314,7 +314,7 @@ pub(super) fn in_form(
     }
     let Value::Array(mut rows) = json::parse(&rows, &json::STORED).map_err(Problem::internal)?
     else {
-        return Err(Problem::internal("an array is none").into());
+        return Err(Problem::internal("expected a JSON array").into());
     };
     if let RowFormat::Array { without_nulls: true } | RowFormat::Object { without_nulls: true } =
         form

@@ -20,14 +20,14 @@ use aerodb_api_http::error::Code;
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{self, ReadRevision};
 
-/// Does several operations, all or none: `{"operations": [..]}`, as `POST /transactions` takes
-/// them. The answer has one element for each: the document as it was written or read, or null. Ids
-/// that are integers are numbers, as in all rows.
+/// Runs several operations atomically. The body is `{"operations": [..]}`, as for `POST
+/// /transactions`. The response has one element per operation: the document that was written or
+/// read, or null. Integer IDs are returned as numbers, as in all rows.
 #[utoipa::path(
     post, path = "/rest/v1/rpc/transaction", tag = "rest", operation_id = "callTransaction",
     security((), ("bearer" = ["user", "scoped"])),
-    request_body(content = Object, description = "The operations"),
-    responses((status = 200, description = "What became of each"), ProblemResponses)
+    request_body(content = Object, description = "The operations to run"),
+    responses((status = 200, description = "The result of each operation"), ProblemResponses)
 )]
 pub(super) async fn call(
     State(state): State<ApiState>,

@@ -14,7 +14,8 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::response;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
-/// Describes the collections: their columns, as far as schemas name them, and their references.
+/// Describes the collections, including their references and the columns that their schemas
+/// declare.
 #[utoipa::path(
     get, path = "/rest/v1/", tag = "rest", operation_id = "describeTables",
     responses((status = 200, description = "OpenAPI 2.0", body = Object), ProblemResponses)

@@ -52,20 +52,20 @@ const ROUNDS_MAX: usize = 20;
 /// Bytes of an argument in a command that an error names.
 const ARGUMENT_BYTES_MAX: usize = 1_000;
 
-/// Inserts one row or an array of rows. With `Prefer: resolution=merge-duplicates` rows that are
-/// there are updated, with `resolution=ignore-duplicates` they are left as they are; `on_conflict`
-/// names the columns that tell, `id` without it.
+/// Inserts a row or an array of rows. Existing rows are updated with `Prefer:
+/// resolution=merge-duplicates` and skipped with `resolution=ignore-duplicates`. `on_conflict`
+/// lists the columns that identify duplicates; the default is `id`.
 #[utoipa::path(
     post, path = "/rest/v1/{collection}", tag = "rest", operation_id = "insertRows",
     security((), ("bearer" = ["user", "scoped"])),
     params(
         CollectionPath,
-        ("select" = Option<String>, Query, description = "The columns of the answer"),
-        ("on_conflict" = Option<String>, Query, description = "Columns of a unique index"),
+        ("select" = Option<String>, Query, description = "Columns to return"),
+        ("on_conflict" = Option<String>, Query, description = "Columns of the unique index that detects duplicates"),
         ("Prefer" = Option<String>, Header, description = "`return=representation`, `resolution=merge-duplicates` or `resolution=ignore-duplicates`"),
     ),
     request_body = DocumentShape,
-    responses((status = 201, body = Vec<DocumentShape>), (status = 200, description = "Every row was there"), ProblemResponses)
+    responses((status = 201, body = Vec<DocumentShape>), (status = 200, description = "All rows already existed"), ProblemResponses)
 )]
 pub(super) async fn insert(
     State(state): State<ApiState>,
@@ -85,17 +85,17 @@ pub(super) async fn insert(
     })
 }
 
-/// Updates the rows that the filters select: the columns of the body are replaced whole.
+/// Updates the rows that match the filters. Each column in the body replaces the stored value.
 #[utoipa::path(
     patch, path = "/rest/v1/{collection}", tag = "rest", operation_id = "updateRows",
     security((), ("bearer" = ["user", "scoped"])),
     params(
         CollectionPath,
-        ("select" = Option<String>, Query, description = "The columns of the answer"),
+        ("select" = Option<String>, Query, description = "Columns to return"),
         ("Prefer" = Option<String>, Header, description = "`return=representation`; `handling=strict,max-affected=5`"),
     ),
     request_body = DocumentShape,
-    responses((status = 204, description = "Done"), (status = 200, body = Vec<DocumentShape>), ProblemResponses)
+    responses((status = 204, description = "Success; no rows are returned"), (status = 200, body = Vec<DocumentShape>), ProblemResponses)
 )]
 pub(super) async fn update(
     State(state): State<ApiState>,
@@ -115,16 +115,16 @@ pub(super) async fn update(
     changed.map_err(|failure| write.in_words(failure))
 }
 
-/// Deletes the rows that the filters select.
+/// Deletes the rows that match the filters.
 #[utoipa::path(
     delete, path = "/rest/v1/{collection}", tag = "rest", operation_id = "deleteRows",
     security((), ("bearer" = ["user", "scoped"])),
     params(
         CollectionPath,
-        ("select" = Option<String>, Query, description = "The columns of the answer"),
+        ("select" = Option<String>, Query, description = "Columns to return"),
         ("Prefer" = Option<String>, Header, description = "`return=representation`; `handling=strict,max-affected=5`"),
     ),
-    responses((status = 204, description = "Done"), (status = 200, body = Vec<DocumentShape>), ProblemResponses)
+    responses((status = 204, description = "Success; no rows are returned"), (status = 200, body = Vec<DocumentShape>), ProblemResponses)
 )]
 pub(super) async fn delete(
     State(state): State<ApiState>,
@@ -187,7 +187,7 @@ impl<'a> RowWrite<'a> {
             AccessOperation::Delete if body.bytes.is_empty() => &b"{}"[..],
             _ if body.bytes.is_empty() => {
                 return Err(RestError::new(400, "PGRST102", "Empty or invalid json")
-                    .hint("the body is a row")
+                    .hint("the body must be a JSON object")
                     .into());
             }
             _ => &body.bytes,
@@ -405,7 +405,7 @@ impl<'a> RowWrite<'a> {
                 }
             }
         }
-        Err(Problem::internal("a loop without an end has ended").into())
+        Err(Problem::internal("the retry loop always returns").into())
     }
 
     /// The deletions `deletes` of `rows`, with a read of each before them: the answer that is kept
@@ -485,7 +485,8 @@ impl<'a> RowWrite<'a> {
             let page = documents.page(&query, query_time(self.state)).await?;
             rows.extend(page.items.into_iter().map(DocumentRow::new));
             if rows.len() > max {
-                let detail = format!("more than {max} rows match: nothing was changed");
+                let detail =
+                    format!("the filter matches more than {max} rows: nothing was changed");
                 let filter = query.filter.unwrap_or_default();
                 return Err(self.too_large(&detail, &filter).into());
             }
@@ -511,12 +512,12 @@ impl<'a> RowWrite<'a> {
             }
             _ => format!("aerodb delete {name} --filter {filter}"),
         };
-        RestError::new(400, "54000", detail).hint(format!("this works in parts: {command}"))
+        RestError::new(400, "54000", detail).hint(format!("to run it in batches, use: {command}"))
     }
 
     fn check(&self, rows: usize) -> Result<(), RestFailure> {
         if let Some(max) = self.preferences.affected_max.filter(|max| rows as u64 > *max) {
-            let details = format!("The query affects {rows} rows, and {max} are allowed");
+            let details = format!("The query affects {rows} rows, but the limit is {max}");
             return Err(too_many_affected().details(details).into());
         }
         self.check_single(rows)
@@ -595,7 +596,7 @@ fn check_size(body: &[u8], action: AccessOperation, limits: &Limits) -> Result<(
     // Each value takes at least one byte of a document.
     let max = limits.document_bytes_max;
     if body.len() > max && count_values(body) > max {
-        let detail = format!("the row is larger than {max} bytes, the limit of a document");
+        let detail = format!("the row exceeds the document size limit of {max} bytes");
         return Err(Problem::new(Code::DocumentTooLarge, detail));
     }
     Ok(())
@@ -637,7 +638,7 @@ fn too_many_affected() -> RestError {
 fn read_only(query: &str, action: AccessOperation) -> RestFailure {
     RestError::new(405, "55000", format!("cannot {} rows of view \"{query}\"", action.name()))
         .details("Stored queries are not updatable.")
-        .hint("write to the collection that it reads")
+        .hint("write to the underlying collection")
         .into()
 }
 
@@ -649,14 +650,16 @@ fn check_groups(items: &[SelectItem]) -> Result<(), RestError> {
     }
     // PostgREST answers so, too, where it does not support a combination.
     Err(RestError::new(400, "PGRST127", "Feature not implemented")
-        .details("Aggregates of written rows have no embedded collections beside them")
-        .hint("write first, then select"))
+        .details("Aggregates of written rows cannot be combined with embedded collections")
+        .hint("run the write first, then a separate query"))
 }
 
 /// The update that replaces the columns of `row` whole, and stores null as such.
 fn set(row: &Value) -> Result<Value, RestFailure> {
     let Value::Object(members) = row else {
-        return Err(RestError::new(400, "PGRST102", "an update is a JSON object of columns").into());
+        return Err(
+            RestError::new(400, "PGRST102", "an update must be a JSON object of columns").into()
+        );
     };
     let members: Vec<_> = members
         .iter()

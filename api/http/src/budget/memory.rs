@@ -252,9 +252,11 @@ impl MemoryBudget {
         let detail = match shortage {
             Shortage::Cut => return cut_off(),
             Shortage::Share => format!(
-                "this caller's share of the node's memory for {content} is in use: finish other transfers, then retry"
+                "this caller's share of the memory budget for {content} is full: finish other transfers, then retry"
             ),
-            Shortage::Total => format!("the node's memory for {content} is in use: retry later"),
+            Shortage::Total => {
+                format!("the node's memory budget for {content} is full: retry later")
+            }
         };
         self.metrics.refused.inc();
         Problem::new(Code::Overloaded, detail)
@@ -310,7 +312,8 @@ fn begin_scan(scanned_at: &mut Option<Instant>) -> Option<Instant> {
 
 /// The error of a transfer that was cut off.
 pub(super) fn cut_off() -> Problem {
-    let detail = "the transfer was too slow while the node was short of memory: retry";
+    let detail =
+        "the transfer was aborted because it was too slow while the node was low on memory: retry";
     Problem::new(Code::RequestTimeout, detail)
 }
 

@@ -14,10 +14,10 @@ impl BudgetMetrics {
     pub(super) fn register(registry: &Registry) -> Result<[Self; 3], prometheus::Error> {
         let help = "Memory reserved for request bodies, unread responses or downloads, in bytes.";
         let reserved = IntGaugeVec::new(Opts::new("aerodb_http_budget_bytes", help), &["budget"])?;
-        let help = "Transfers refused because a memory budget or a caller's share was in use.";
+        let help = "Transfers rejected because a memory budget or a caller's share was full.";
         let refused =
             IntCounterVec::new(Opts::new("aerodb_http_budget_refusals_total", help), &["budget"])?;
-        let help = "Slow transfers that were cut off under memory pressure.";
+        let help = "Slow transfers aborted under memory pressure.";
         let cut =
             IntCounterVec::new(Opts::new("aerodb_http_budget_cutoffs_total", help), &["budget"])?;
         registry.register(Box::new(reserved.clone()))?;

@@ -142,8 +142,10 @@ impl MeteredBody {
             reservation.record_progress(bytes);
             let Some(part) = data else { return Poll::Ready(Ok(frame)) };
             if reservation.bytes() + bytes > self.bytes_max.saturating_add(1) {
-                let detail =
-                    format!("at most {} bytes of a body can be in memory at once", self.bytes_max);
+                let detail = format!(
+                    "the request body exceeds the in-memory limit of {} bytes",
+                    self.bytes_max
+                );
                 return Poll::Ready(Err(Problem::new(Code::BodyTooLarge, detail)));
             }
             if reservation.grow_now(bytes) {

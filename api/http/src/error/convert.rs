@@ -9,7 +9,7 @@ use crate::error::{Code, Problem};
 /// client's.
 fn published(name: &str, fallback: Code) -> Code {
     Code::from_name(name).unwrap_or_else(|| {
-        tracing::error!(code = name, "an error code is missing from the published list");
+        tracing::error!(code = name, "error code is missing from the published list");
         fallback
     })
 }
@@ -92,7 +92,7 @@ impl From<view::QueryError> for Problem {
                 Problem::new(Code::QueryTooExpensive, detail).with("page_items", page_items)
             }
             Storage(error) => {
-                Problem::new(Code::StorageError, "the node's storage failed: ask another node")
+                Problem::new(Code::StorageError, "storage error: retry on another node")
                     .with_cause(error)
             }
         }
@@ -107,10 +107,10 @@ impl From<aerodb_raft::Error> for Problem {
         let problem = match &error {
             // Its words are for the operator: they may name files.
             Error::Fenced(why) => {
-                Problem::new(code, "this node has stopped serving: ask another one").with_cause(why)
+                Problem::new(code, "this node is fenced: retry on another node").with_cause(why)
             }
             Error::TooStale { age } if *age == std::time::Duration::MAX => {
-                Problem::new(code, "this node cannot tell how old its data is")
+                Problem::new(code, "the staleness of this node's data is unknown")
             }
             Error::RevisionAhead { current } => {
                 Problem::new(code, error.to_string()).with("current", *current)
@@ -125,7 +125,7 @@ impl From<aerodb_raft::Error> for Problem {
 pub fn refusal_problem(refusal: proto::Refusal, revision: u64) -> Problem {
     let Some(code) = Code::from_name(&refusal.code) else {
         return Problem::internal(format!(
-            "refused with the unpublished code {}: {}",
+            "rejected with the unpublished error code {}: {}",
             refusal.code, refusal.detail
         ));
     };

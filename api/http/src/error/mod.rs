@@ -1,5 +1,4 @@
-//! The published list of error codes, and the one form in which every error leaves this API (RFC
-//! 9457).
+//! The published error codes, and the format of all API errors (RFC 9457).
 
 pub mod convert;
 
@@ -20,8 +19,7 @@ use crate::headers::ReadRevision;
 /// cannot be written.
 macro_rules! codes {
     ($($variant:ident $name:literal $status:literal $title:literal : $meaning:literal;)*) => {
-        /// A word for what went wrong. Words are never reused for another meaning; clients decide
-        /// by them.
+        /// A stable, machine-readable error code. A code is never reused with another meaning.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[allow(missing_docs, reason = "the list holds title and meaning of each, and publishes them")]
         pub enum Code { $($variant,)* }
@@ -55,132 +53,132 @@ macro_rules! codes {
 
 codes! {
     // The request cannot be read.
-    BadRequest "bad_request" 400 "Bad request": "The request is not well-formed HTTP for this route; `detail` says why.";
-    InvalidJson "invalid_json" 400 "Invalid JSON": "The body or a parameter is not JSON.";
-    InvalidRecord "invalid_record" 400 "Invalid record": "A record of a file, or the file itself, is not what it should be; `detail` says why.";
-    DuplicateKey "duplicate_key" 400 "Duplicate key": "A JSON object names a key twice.";
-    NestingTooDeep "nesting_too_deep" 400 "Nested too deeply": "Arrays and objects are nested more than 64 levels deep.";
-    NumberOutOfRange "number_out_of_range" 400 "Number out of range": "A number does not fit 64 bits. Numbers are never rounded silently.";
-    InvalidUtf8 "invalid_utf8" 400 "Not UTF-8": "Text is not UTF-8.";
+    BadRequest "bad_request" 400 "Bad request": "The request is malformed. See `detail` for the reason.";
+    InvalidJson "invalid_json" 400 "Invalid JSON": "The request body or a parameter is not valid JSON.";
+    InvalidRecord "invalid_record" 400 "Invalid record": "The imported file or one of its records is invalid. See `detail` for the reason.";
+    DuplicateKey "duplicate_key" 400 "Duplicate key": "A JSON object contains the same key twice.";
+    NestingTooDeep "nesting_too_deep" 400 "Nesting too deep": "Arrays and objects are nested more than 64 levels deep.";
+    NumberOutOfRange "number_out_of_range" 400 "Number out of range": "A number does not fit in 64 bits. Numbers are never rounded silently.";
+    InvalidUtf8 "invalid_utf8" 400 "Invalid UTF-8": "A string is not valid UTF-8.";
     NotAnObject "not_an_object" 400 "Not an object": "A document must be a JSON object.";
-    InvalidParameter "invalid_parameter" 400 "Invalid parameter": "A parameter has an invalid value; `errors` names it.";
-    UnknownParameter "unknown_parameter" 400 "Unknown parameter": "This route does not know a parameter; `errors` names it.";
-    InvalidHeader "invalid_header" 400 "Invalid header": "A header has an invalid value; `errors` names it.";
-    InvalidFilter "invalid_filter" 400 "Invalid filter": "The filter cannot be understood; `errors` says where.";
-    UnknownOperator "unknown_operator" 400 "Unknown operator": "A name in the filter begins with `$` and is no operator.";
-    InvalidPath "invalid_path" 400 "Invalid path": "A filter names a field that no document can have.";
+    InvalidParameter "invalid_parameter" 400 "Invalid parameter": "A parameter has an invalid value. `errors` identifies the parameter.";
+    UnknownParameter "unknown_parameter" 400 "Unknown parameter": "The route does not accept a parameter that was sent. `errors` identifies the parameter.";
+    InvalidHeader "invalid_header" 400 "Invalid header": "A header has an invalid value. `errors` identifies the header.";
+    InvalidFilter "invalid_filter" 400 "Invalid filter": "The filter is invalid. See `errors` for the location.";
+    UnknownOperator "unknown_operator" 400 "Unknown operator": "A key in the filter starts with `$` but is not a supported operator.";
+    InvalidPath "invalid_path" 400 "Invalid path": "A filter contains an invalid field path.";
     FilterTooDeep "filter_too_deep" 400 "Filter too deep": "The filter, or a value in it, is nested too deeply.";
-    FilterTooLarge "filter_too_large" 400 "Filter too large": "The filter has too many operators, or a list in it is too long.";
-    InvalidUpdate "invalid_update" 400 "Invalid update": "An update operator is unknown or has a wrong value, or two of them change the same place; `errors` says where.";
-    InvalidPatch "invalid_patch" 400 "Invalid JSON Patch": "The body is not a valid JSON Patch (RFC 6902); `errors` says where.";
-    InvalidIndex "invalid_index" 400 "Invalid index": "The definition of the index is invalid; `errors` says where.";
-    InvalidReference "invalid_reference" 400 "Invalid reference": "The definition of the reference is invalid; `errors` says where.";
-    InvalidPolicy "invalid_policy" 400 "Invalid policy": "The policy is invalid; `errors` says where.";
-    InvalidSchema "invalid_schema" 400 "Invalid schema": "The schema is not valid JSON Schema 2020-12, or cannot be used; `errors` says where.";
-    InvalidFunction "invalid_function" 400 "Invalid function": "The component or the source cannot be a function; `detail` says why, and what to do.";
-    InvalidSelect "invalid_select" 400 "Invalid select": "`select` is not a list of fields.";
+    FilterTooLarge "filter_too_large" 400 "Filter too large": "The filter has too many operators, or one of its lists is too long.";
+    InvalidUpdate "invalid_update" 400 "Invalid update": "An update operator is unknown or has an invalid value, or two operators change the same field. See `errors` for the location.";
+    InvalidPatch "invalid_patch" 400 "Invalid JSON Patch": "The body is not a valid JSON Patch (RFC 6902). See `errors` for the location.";
+    InvalidIndex "invalid_index" 400 "Invalid index": "The index definition is invalid. See `errors` for the location.";
+    InvalidReference "invalid_reference" 400 "Invalid reference": "The reference definition is invalid. See `errors` for the location.";
+    InvalidPolicy "invalid_policy" 400 "Invalid policy": "The policy is invalid. See `errors` for the location.";
+    InvalidSchema "invalid_schema" 400 "Invalid schema": "The schema is not valid JSON Schema 2020-12, or uses an unsupported feature. See `errors` for the location.";
+    InvalidFunction "invalid_function" 400 "Invalid function": "The component or source code cannot be deployed as a function. See `detail` for the reason and the fix.";
+    InvalidSelect "invalid_select" 400 "Invalid select": "`select` is not a valid list of fields.";
     InvalidOrder "invalid_order" 400 "Invalid order": "`order` is invalid, or cannot be applied to these documents.";
     InvalidGroup "invalid_group" 400 "Invalid group": "The groups or aggregates are invalid, or cannot be computed from these documents.";
-    InvalidCursor "invalid_cursor" 400 "Invalid cursor": "The cursor is damaged, or comes from another query or caller.";
-    InvalidId "invalid_id" 400 "Invalid id": "Ids are strings of 1 to 128 bytes without control characters, not `.` or `..`, not beginning with `_`.";
-    InvalidCollectionName "invalid_collection_name" 400 "Invalid collection name": "Names have 1 to 64 letters, digits, `_` and `-`, and begin with a letter.";
-    InvalidSnapshotName "invalid_snapshot_name" 400 "Invalid snapshot name": "Names of snapshots have 1 to 64 letters, digits, `_`, `-` and `.`, and begin with a letter.";
-    RevisionAhead "revision_ahead" 400 "Revision not reached": "The cluster has not reached that revision.";
-    QueryTooExpensive "query_too_expensive" 400 "Query too expensive": "The query or write needs more time, work or memory than allowed: narrow the filter, leave out the order, create an index, or write fewer documents at once. If a smaller page can succeed, `page_items` is a `limit` for it.";
-    FullScanForbidden "full_scan_forbidden" 400 "Full scan forbidden": "The query would read every document, which the collection forbids: create an index for it.";
-    TextIndexMissing "text_index_missing" 400 "No text index": "The filter searches the fields of a text index, and the collection has none: create one, or search in one field.";
+    InvalidCursor "invalid_cursor" 400 "Invalid cursor": "The cursor is malformed, or belongs to a different query or caller.";
+    InvalidId "invalid_id" 400 "Invalid ID": "An ID must be a string of 1 to 128 bytes without control characters. It cannot be `.` or `..`, or start with `_`.";
+    InvalidCollectionName "invalid_collection_name" 400 "Invalid collection name": "A collection name must have 1 to 64 letters, digits, `_` or `-`, and start with a letter.";
+    InvalidSnapshotName "invalid_snapshot_name" 400 "Invalid snapshot name": "A snapshot name must have 1 to 64 letters, digits, `_`, `-` or `.`, and start with a letter.";
+    RevisionAhead "revision_ahead" 400 "Revision not reached": "The cluster has not reached the requested revision yet.";
+    QueryTooExpensive "query_too_expensive" 400 "Query too expensive": "The query or write exceeds its time, work or memory limit. Narrow the filter, remove the sort order, create an index, or write fewer documents at once. If a smaller page would succeed, `page_items` suggests a `limit`.";
+    FullScanForbidden "full_scan_forbidden" 400 "Full scan forbidden": "The query requires a full scan, which the collection does not allow. Create an index for the query.";
+    TextIndexMissing "text_index_missing" 400 "Full-text index missing": "The filter requires a full-text index, but the collection has none. Create one, or search a single field.";
     // Authentication and access.
-    Unauthorized "unauthorized" 401 "Not authenticated": "Send a valid key: `Authorization: Bearer <key>`, or `apikey: <key>`.";
-    SessionNotFound "session_not_found" 401 "Session over": "The session of the access token has ended: sign in again.";
-    UserBanned "user_banned" 403 "User banned": "The user is banned: an admin can say until when, and why.";
-    SecondFactorRequired "second_factor_required" 403 "Second factor required": "The caller is an admin whose session has not shown a second factor: enter its code, or add one first.";
-    Forbidden "forbidden" 403 "Not allowed": "The caller is known, and may not do this.";
-    NotFound "not_found" 404 "Document not found": "There is no such document.";
-    CollectionNotFound "collection_not_found" 404 "Collection not found": "There is no such collection: create it first.";
-    IndexNotFound "index_not_found" 404 "Index not found": "The collection has no such index.";
-    SchemaNotFound "schema_not_found" 404 "No schema": "The collection has no schema: set one first.";
-    PolicyNotFound "policy_not_found" 404 "Policy not found": "The collection has no such policy.";
-    SnapshotNotFound "snapshot_not_found" 404 "Snapshot not found": "There is no such snapshot: `aerodb snapshot list` has them.";
-    CollectionNotInSnapshot "collection_not_in_snapshot" 404 "Not in the snapshot": "The snapshot does not have this collection; `detail` names those that it has.";
-    BackupNotFound "backup_not_found" 404 "Backup not found": "The node does not have that backup, or not any more: begin a new one.";
-    FunctionNotFound "function_not_found" 404 "Function not found": "There is no such function, or no such version of it: `GET /admin/functions` lists them.";
-    NodeNotFound "node_not_found" 404 "Node not found": "The cluster has no such node.";
-    KeyNotFound "key_not_found" 404 "API key not found": "There is no API key with this id.";
-    ConnectionNotFound "connection_not_found" 404 "Connection not found": "No client is connected under this id.";
-    RouteNotFound "route_not_found" 404 "No such route": "The path names nothing here; `/openapi.json` lists every route.";
-    MethodNotAllowed "method_not_allowed" 405 "Method not allowed": "The path takes other methods; `Allow` lists them.";
-    RequestTimeout "request_timeout" 408 "Body too slow": "The body did not arrive in time.";
+    Unauthorized "unauthorized" 401 "Not authenticated": "The API key or access token is missing or invalid. Send it as `Authorization: Bearer <key>` or `apikey: <key>`.";
+    SessionNotFound "session_not_found" 401 "Session not found": "The access token's session has expired or was revoked. Sign in again.";
+    UserBanned "user_banned" 403 "User banned": "The user is banned. An admin can look up the reason and duration.";
+    SecondFactorRequired "second_factor_required" 403 "MFA required": "This admin session requires multi-factor authentication (MFA). Verify a factor, or enroll one first.";
+    Forbidden "forbidden" 403 "Permission denied": "The caller does not have permission to perform this operation.";
+    NotFound "not_found" 404 "Document not found": "The document does not exist.";
+    CollectionNotFound "collection_not_found" 404 "Collection not found": "The collection does not exist. Create it first.";
+    IndexNotFound "index_not_found" 404 "Index not found": "The index does not exist in this collection.";
+    SchemaNotFound "schema_not_found" 404 "Schema not found": "The collection has no schema. Set one first.";
+    PolicyNotFound "policy_not_found" 404 "Policy not found": "The policy does not exist in this collection.";
+    SnapshotNotFound "snapshot_not_found" 404 "Snapshot not found": "The snapshot does not exist. List snapshots with `aerodb snapshot list`.";
+    CollectionNotInSnapshot "collection_not_in_snapshot" 404 "Collection not in snapshot": "The snapshot does not contain this collection. `detail` lists the collections that it contains.";
+    BackupNotFound "backup_not_found" 404 "Backup not found": "The backup does not exist on this node, or has expired. Start a new backup.";
+    FunctionNotFound "function_not_found" 404 "Function not found": "The function or version does not exist. List functions with `GET /admin/functions`.";
+    NodeNotFound "node_not_found" 404 "Node not found": "The node is not a member of the cluster.";
+    KeyNotFound "key_not_found" 404 "API key not found": "No API key has this ID.";
+    ConnectionNotFound "connection_not_found" 404 "Connection not found": "No open connection has this ID.";
+    RouteNotFound "route_not_found" 404 "Route not found": "No route matches the path. `/openapi.json` lists all routes.";
+    MethodNotAllowed "method_not_allowed" 405 "Method not allowed": "The route does not support this method. The `Allow` header lists the supported methods.";
+    RequestTimeout "request_timeout" 408 "Request timeout": "The request body was not received in time.";
     // The state stands against it.
-    AlreadyExists "already_exists" 409 "Document exists": "There is a document with this id already; `document_id` names it, `index` its place in the request.";
-    TestFailed "test_failed" 409 "Test failed": "A `test` of the JSON Patch does not hold; `index` names it. Nothing was written: read the document again, then retry.";
-    TooManyAffected "too_many_affected" 409 "Too many affected": "More documents match than `max_affected` allows: nothing was changed.";
-    UniqueViolation "unique_violation" 409 "Value taken": "Another document has the same values in a unique index; `document_id` names the one that was to be written.";
-    ReferenceViolation "reference_violation" 409 "Reference violated": "A document refers to one that does not exist, or others refer to one that was to be deleted. `detail` names both, `document_id` the one that was to be written or deleted, `errors` the field.";
-    ReferenceFailed "reference_failed" 409 "Reference failed": "Existing documents refer to missing ones; `detail` names one. The reference is not in force.";
-    TooManyReferences "too_many_references" 409 "Too many references": "A collection has at most 32 references, and at most 32 lead to one.";
-    CollectionReferenced "collection_referenced" 409 "Collection referred to": "Another collection refers to this one; `detail` says which. Change its `references` first.";
-    IndexOfReference "index_of_reference" 409 "Index of a reference": "The index belongs to a reference and is dropped with it: change `references` of the collection.";
-    IndexExists "index_exists" 409 "Index exists": "The collection has an index with this name already.";
-    IndexFailed "index_failed" 409 "Index failed": "Existing documents violate the index; `detail` names one. Drop the index, correct the document, and create it again.";
-    SchemaCheckFailed "schema_check_failed" 409 "Documents do not fit": "Existing documents do not fit the new schema; `errors` names some. The schema is not in force.";
-    SchemaUnusable "schema_unusable" 409 "Schema unusable": "This version cannot use the collection's schema: set another one, or none.";
-    TooManyIndexes "too_many_indexes" 409 "Too many indexes": "The collection has the most indexes that it can have.";
-    Conflict "conflict" 409 "Conflict": "A document has changed since the transaction read it, or does not meet its condition. `document_id` names it, `index` the operation. Nothing was written: read again, then retry.";
-    ClientDiverged "client_diverged" 409 "Client diverged": "Another copy has pushed changes under this client's name, as after a device was cloned: draw a new name, and push again. Nothing was written.";
-    PolicyExists "policy_exists" 409 "Policy exists": "The collection has a policy with this name already: replace it with `PUT`.";
-    TooManyPolicies "too_many_policies" 409 "Too many policies": "A collection has at most 64 policies.";
-    SnapshotExists "snapshot_exists" 409 "Snapshot exists": "There is a snapshot with this name already: delete it, or choose another name.";
-    TooManySnapshots "too_many_snapshots" 409 "Too many snapshots": "The cluster has the most snapshots that it can have: delete one first.";
-    CollectionExists "collection_exists" 409 "Collection exists": "There is a collection with this name already.";
-    TooManyCollections "too_many_collections" 409 "Too many collections": "The cluster has the most collections that it can have.";
-    LastServiceKey "last_service_key" 409 "Last service key": "A cluster keeps one service key at least: create another one first.";
-    NotRemovable "not_removable" 409 "Not removable": "The cluster cannot do without that node now; `detail` says what to do first. Nothing was changed.";
-    NotPausable "not_pausable" 409 "Not pausable": "The cluster needs that node now, or its version cannot be paused; `detail` says what to do first. Nothing was changed.";
-    NotEligible "not_eligible" 409 "Not eligible": "That replica cannot lead now; `checks` says why. Nothing was changed.";
-    Compacted "compacted" 410 "No longer kept": "The revision is older than the history that is kept; `oldest` is the first that can be read.";
-    PreconditionFailed "precondition_failed" 412 "Precondition failed": "The document is not at the revision that `If-Match` or `If-None-Match` asked for: read it again, then retry.";
-    BodyTooLarge "body_too_large" 413 "Body too large": "The body is larger than this route takes.";
-    DocumentTooLarge "document_too_large" 413 "Document too large": "The document is larger than allowed.";
-    SchemaTooLarge "schema_too_large" 413 "Schema too large": "A schema has at most 64 KiB.";
-    TooLarge "too_large" 413 "Request too large": "The request is larger than one write can be: split it.";
-    TooManyDocuments "too_many_documents" 413 "Too many documents": "The insert has too many documents: split it, or send NDJSON.";
-    QuotaExceeded "quota_exceeded" 413 "Quota exceeded": "The write would grow the collection beyond its `quota_bytes`: delete documents, or raise the quota. Nothing was written.";
-    UnsupportedMediaType "unsupported_media_type" 415 "Unsupported media type": "This route does not take this media type or encoding.";
+    AlreadyExists "already_exists" 409 "Document already exists": "A document with this ID already exists. `document_id` is the ID, and `index` is its position in the request.";
+    TestFailed "test_failed" 409 "Test failed": "The JSON Patch `test` operation at `index` failed, and nothing was written. Read the document again and retry.";
+    TooManyAffected "too_many_affected" 409 "Too many documents affected": "More documents match than `max_affected` allows. Nothing was changed.";
+    UniqueViolation "unique_violation" 409 "Unique index violation": "Another document has the same values in a unique index. `document_id` identifies the rejected document.";
+    ReferenceViolation "reference_violation" 409 "Reference violation": "The document references one that does not exist, or cannot be deleted because others reference it. `detail` identifies both documents, `document_id` the one being written or deleted, and `errors` the field.";
+    ReferenceFailed "reference_failed" 409 "Reference failed": "The reference is not enforced because existing documents violate it. `detail` identifies one of them.";
+    TooManyReferences "too_many_references" 409 "Too many references": "A collection can have at most 32 outgoing and 32 incoming references.";
+    CollectionReferenced "collection_referenced" 409 "Collection is referenced": "The collection named in `detail` references this one. Change its `references` first.";
+    IndexOfReference "index_of_reference" 409 "Index used by a reference": "The index belongs to a reference and cannot be dropped separately. Change the collection's `references` instead.";
+    IndexExists "index_exists" 409 "Index already exists": "The collection already has an index with this name.";
+    IndexFailed "index_failed" 409 "Index build failed": "Existing documents violate the index, and `detail` identifies one of them. Drop the index, fix the document, and create the index again.";
+    SchemaCheckFailed "schema_check_failed" 409 "Schema check failed": "The new schema is not enforced because existing documents violate it. `errors` lists some of them.";
+    SchemaUnusable "schema_unusable" 409 "Schema unusable": "This version cannot use the collection's schema. Replace or remove the schema.";
+    TooManyIndexes "too_many_indexes" 409 "Too many indexes": "The collection has reached the maximum number of indexes.";
+    Conflict "conflict" 409 "Conflict": "A document changed after the transaction read it, or does not meet its condition. `document_id` identifies the document and `index` the operation. Nothing was written; read the document again and retry.";
+    ClientDiverged "client_diverged" 409 "Client diverged": "Another device has pushed changes with the same client ID, for example after being cloned. Nothing was written. Generate a new client ID and push again.";
+    PolicyExists "policy_exists" 409 "Policy already exists": "The collection already has a policy with this name. Use `PUT` to replace it.";
+    TooManyPolicies "too_many_policies" 409 "Too many policies": "A collection can have at most 64 policies.";
+    SnapshotExists "snapshot_exists" 409 "Snapshot already exists": "A snapshot with this name already exists. Delete it or choose another name.";
+    TooManySnapshots "too_many_snapshots" 409 "Too many snapshots": "The cluster has reached the maximum number of snapshots. Delete one first.";
+    CollectionExists "collection_exists" 409 "Collection already exists": "A collection with this name already exists.";
+    TooManyCollections "too_many_collections" 409 "Too many collections": "The cluster has reached the maximum number of collections.";
+    LastServiceKey "last_service_key" 409 "Last service key": "The last service key cannot be removed. Create another one first.";
+    NotRemovable "not_removable" 409 "Node cannot be removed": "The node cannot be removed safely now, and nothing was changed. See `detail` for what to do first.";
+    NotPausable "not_pausable" 409 "Node cannot be paused": "The node cannot be paused safely now, or its version does not support pausing. Nothing was changed. See `detail` for what to do first.";
+    NotEligible "not_eligible" 409 "Node not eligible": "The node cannot become the leader now, and nothing was changed. See `checks` for the reason.";
+    Compacted "compacted" 410 "Revision compacted": "The revision is older than the retained history. `oldest` is the earliest revision that can be read.";
+    PreconditionFailed "precondition_failed" 412 "Precondition failed": "The document's revision does not satisfy `If-Match` or `If-None-Match`. Read the document again and retry.";
+    BodyTooLarge "body_too_large" 413 "Body too large": "The request body exceeds the size limit of this route.";
+    DocumentTooLarge "document_too_large" 413 "Document too large": "The document exceeds the size limit.";
+    SchemaTooLarge "schema_too_large" 413 "Schema too large": "The schema exceeds 64 KiB.";
+    TooLarge "too_large" 413 "Request too large": "The request exceeds the size limit of a single write. Split it into smaller requests.";
+    TooManyDocuments "too_many_documents" 413 "Too many documents": "The insert has too many documents. Split it into smaller requests, or send NDJSON.";
+    QuotaExceeded "quota_exceeded" 413 "Quota exceeded": "The write would exceed the collection's `quota_bytes`, and nothing was written. Delete documents or raise the quota.";
+    UnsupportedMediaType "unsupported_media_type" 415 "Unsupported media type": "The route does not support this media type or encoding.";
     // Well-formed, and not acceptable.
-    ReservedField "reserved_field" 422 "Reserved field": "Field names at the top of a document that begin with `_` belong to the system.";
-    InvalidFieldName "invalid_field_name" 422 "Invalid field name": "Field names hold no `.` and do not begin with `$`.";
-    SchemaViolation "schema_violation" 422 "Schema violated": "The document does not fit the collection's schema, or has no place or vector where an index wants one; `errors` says where, each with the keyword of the schema.";
-    IndexEntryTooLarge "index_entry_too_large" 422 "Not fit for an index": "The value of an indexed field is too large for the index, or cannot be compared; `detail` says why.";
-    UpdateNotApplicable "update_not_applicable" 422 "Update not applicable": "An update operator does not apply to the value that it found, or a JSON Patch names a missing place; `detail` says which. Nothing was written.";
-    IdMismatch "id_mismatch" 422 "Ids differ": "The body's `id` is not the one in the path.";
-    IdempotencyKeyReused "idempotency_key_reused" 422 "Idempotency key reused": "The key was used with another body: use a new one for a new request.";
-    RateLimited "rate_limited" 429 "Rate limit exceeded": "The request exceeds a rate limit: retry after `Retry-After` seconds. `rule` names the rule, unless the limit is built in.";
+    ReservedField "reserved_field" 422 "Reserved field": "Top-level field names that start with `_` are reserved for the system.";
+    InvalidFieldName "invalid_field_name" 422 "Invalid field name": "Field names cannot contain `.` or start with `$`.";
+    SchemaViolation "schema_violation" 422 "Schema violation": "The document violates the collection's schema, or an indexed field is not a valid geo point or vector. `errors` lists each location with its schema keyword.";
+    IndexEntryTooLarge "index_entry_too_large" 422 "Value cannot be indexed": "The value of an indexed field is too large or cannot be compared. See `detail` for the reason.";
+    UpdateNotApplicable "update_not_applicable" 422 "Update not applicable": "An update operator cannot be applied to the current value, or a JSON Patch path does not exist. Nothing was written. See `detail` for the reason.";
+    IdMismatch "id_mismatch" 422 "ID mismatch": "The `id` in the body differs from the ID in the path.";
+    IdempotencyKeyReused "idempotency_key_reused" 422 "Idempotency key reused": "The idempotency key was already used with a different request. Use a new key for each request.";
+    RateLimited "rate_limited" 429 "Rate limit exceeded": "The request exceeds a rate limit. Retry after `Retry-After` seconds. `rule` identifies the rule, unless the limit is built in.";
     // Not the request's fault.
-    Internal "internal" 500 "Internal error": "A bug. The request id finds the cause in the node's log.";
+    Internal "internal" 500 "Internal error": "An unexpected error occurred. Search the node's log for the request ID to find the cause.";
     ResponseDropped "response_dropped" 500 "Response dropped": "The request was executed, but unread responses left no memory for its response. Do not repeat it without an idempotency key.";
-    FunctionFailed "function_failed" 500 "Function failed": "The function crashed or gave no answer; what it printed is in its logs.";
-    FunctionLimit "function_limit" 500 "Limit of a function": "The call came to a limit of the function, which `detail` names: have it do less, or raise the limit.";
-    FunctionLoop "function_loop" 508 "Functions call each other": "Functions have called each other more than 8 deep.";
-    NoLeader "no_leader" 503 "No leader": "The node knows no leader: an election is under way, or the node is cut off. Try again, or another node.";
-    QuorumLost "quorum_lost" 503 "Quorum lost": "Too few nodes are up to decide anything.";
-    PreparedTooEarly "prepared_too_early" 503 "Too much changed meanwhile": "The documents or settings that the write depends on change too fast: try again; if it changes all that match a filter, narrow the filter or create an index.";
-    Restoring "restoring" 503 "Being restored": "The collection is being restored from a snapshot: it takes writes again once that is done. Reads go on.";
-    Overloaded "overloaded" 503 "Overloaded": "The node has too much to do: try again a little later.";
-    DeadlineExceeded "deadline_exceeded" 503 "Deadline exceeded": "The time for the request is over; nothing was written.";
-    TooStale "too_stale" 503 "Too stale": "The node's data is older than `max_staleness_ms`, or of unknown age.";
-    Fenced "fenced" 503 "Node fenced": "The node does not trust its own data or disk and serves nothing: ask another one.";
-    StorageError "storage_error" 503 "Storage error": "The node's storage failed: ask another one.";
-    Starting "starting" 503 "Starting": "The node does not take part in its cluster yet; `/health/startup` says why. Try again, or another node.";
-    NodePaused "node_paused" 503 "Node paused": "An admin has paused the node, so it serves no apps: ask another one.";
-    ShuttingDown "shutting_down" 503 "Shutting down": "The node is about to stop: ask another one.";
-    IdempotencyFull "idempotency_full" 503 "Too many idempotency keys": "No more keys can be remembered: try again later, or send none.";
-    NodeUnanswered "node_unanswered" 503 "Node does not answer": "The node that the request is for did not answer in time: `GET /cluster` says how it is.";
-    UnknownOperation "unknown_operation" 503 "Unknown operation": "The leader runs an older version that does not know this request.";
-    UpgradeUnfinished "upgrade_unfinished" 503 "Upgrade unfinished": "The request needs a feature that some node of the cluster does not know yet: upgrade that node; `GET /cluster` names it.";
-    ContentUnavailable "content_unavailable" 503 "Content not reachable": "No node that can be reached has a part of the file: try again when more nodes are up.";
-    StoreUnavailable "store_unavailable" 503 "Object store not reachable": "The object store of another service, where the bucket keeps its files, did not do its part: try again later. The node's log has the cause.";
-    StorageFull "storage_full" 507 "No room for files": "The disks have no room for more files; what is left is for documents. Delete files, or give the nodes more room.";
-    OutcomeUnknown "outcome_unknown" 504 "Outcome unknown": "The write may or may not have happened. Send it again with the same `Idempotency-Key`; it happens once.";
+    FunctionFailed "function_failed" 500 "Function failed": "The function crashed or returned no response. Check its logs.";
+    FunctionLimit "function_limit" 500 "Function limit exceeded": "The invocation exceeded the limit named in `detail`. Reduce the function's work or raise the limit.";
+    FunctionLoop "function_loop" 508 "Function call depth exceeded": "Function calls are nested more than 8 levels deep.";
+    NoLeader "no_leader" 503 "No leader": "The node has no leader, because an election is in progress or the node is partitioned from the cluster. Retry, or use another node.";
+    QuorumLost "quorum_lost" 503 "Quorum lost": "A majority of the voting nodes is unreachable.";
+    PreparedTooEarly "prepared_too_early" 503 "Too many concurrent changes": "The documents or settings that the write depends on keep changing. Retry. For a write by filter, narrow the filter or create an index.";
+    Restoring "restoring" 503 "Restore in progress": "The collection is being restored from a snapshot and is read-only until the restore finishes.";
+    Overloaded "overloaded" 503 "Overloaded": "The node is overloaded. Retry after `Retry-After` seconds.";
+    DeadlineExceeded "deadline_exceeded" 503 "Deadline exceeded": "The request timed out. Nothing was written.";
+    TooStale "too_stale" 503 "Data too stale": "The node's data is older than `max_staleness_ms`, or its age is unknown.";
+    Fenced "fenced" 503 "Node fenced": "The node stopped serving requests after detecting a data or disk fault. Use another node.";
+    StorageError "storage_error" 503 "Storage error": "A storage operation failed on the node. Use another node.";
+    Starting "starting" 503 "Node starting": "The node has not joined its cluster yet; `/health/startup` reports why. Retry, or use another node.";
+    NodePaused "node_paused" 503 "Node paused": "An admin has paused the node, so it does not serve application requests. Use another node.";
+    ShuttingDown "shutting_down" 503 "Shutting down": "The node is shutting down. Use another node.";
+    IdempotencyFull "idempotency_full" 503 "Too many idempotency keys": "The storage for idempotency keys is full. Retry later, or omit the key.";
+    NodeUnanswered "node_unanswered" 503 "Node not responding": "The target node did not respond in time. Check its status with `GET /cluster`.";
+    UnknownOperation "unknown_operation" 503 "Unknown operation": "The leader runs an older version that does not support this request.";
+    UpgradeUnfinished "upgrade_unfinished" 503 "Upgrade incomplete": "The request needs a feature that some nodes do not support yet. Find them with `GET /cluster` and upgrade them.";
+    ContentUnavailable "content_unavailable" 503 "File content unavailable": "Part of the file is not stored on any reachable node. Retry when more nodes are available.";
+    StoreUnavailable "store_unavailable" 503 "Object store unavailable": "A request to the bucket's external object store failed. Retry later. The node's log has the cause.";
+    StorageFull "storage_full" 507 "File storage full": "There is no disk space for more files; the remaining space is reserved for documents. Delete files or add disk space.";
+    OutcomeUnknown "outcome_unknown" 504 "Outcome unknown": "The write may or may not have been applied. Retry with the same `Idempotency-Key` to apply it exactly once.";
 }
 
 impl Code {
@@ -260,8 +258,7 @@ impl Problem {
 
     /// Our own mistake. `cause` goes to the log and never to the client.
     pub fn internal(cause: impl ToString) -> Self {
-        let detail =
-            "something went wrong inside the node; its log knows more under this request id";
+        let detail = "internal error: search the node's log for this request ID";
         Self::new(Code::Internal, detail).with_cause(cause)
     }
 
@@ -271,7 +268,7 @@ impl Problem {
         match error.is_cancelled() {
             true => Self::new(
                 Code::ShuttingDown,
-                "the node stopped before this request had begun to read; ask another",
+                "the node shut down before it processed the request: retry on another node",
             ),
             false => Self::internal(error),
         }
@@ -292,12 +289,12 @@ impl Problem {
     /// There is no collection of this name.
     pub fn collection_not_found(name: &str) -> Self {
         let name: String = name.chars().take(128).collect();
-        Self::new(Code::CollectionNotFound, format!("there is no collection called {name:?}"))
+        Self::new(Code::CollectionNotFound, format!("collection {name:?} does not exist"))
     }
 
     /// There is no document with this id.
     pub fn document_not_found(collection: &str, id: &str) -> Self {
-        Self::new(Code::NotFound, format!("there is no document {id:?} in {collection:?}"))
+        Self::new(Code::NotFound, format!("document {id:?} does not exist in {collection:?}"))
             .with("document_id", id)
     }
 

@@ -23,7 +23,7 @@ pub fn preview_bytes(headers: &HeaderMap) -> Result<Option<usize>, Problem> {
     let wrong = || {
         Problem::new(
             Code::InvalidParameter,
-            format!("{PREVIEW_BYTES}: a number from {BYTES_MIN} on"),
+            format!("{PREVIEW_BYTES}: expected an integer of at least {BYTES_MIN}"),
         )
     };
     bytes.ok_or_else(wrong).map(Some)

@@ -1,4 +1,4 @@
-//! Schemas of requests and answers in `/openapi.json`, which have no type of their own elsewhere.
+//! OpenAPI schemas for requests and responses that have no Rust type of their own.
 
 use std::collections::BTreeMap;
 
@@ -11,22 +11,22 @@ use utoipa::{IntoResponses, ToSchema};
 
 use crate::error::Code;
 
-/// Any JSON object with an `id`; `_revision`, `_created_at` and `_updated_at` are the system's and
-/// ignored in bodies.
+/// A JSON object with an `id`. The system sets `_revision`, `_created_at` and `_updated_at`, and
+/// ignores them in request bodies.
 #[derive(serde::Serialize, ToSchema)]
 #[schema(as = Document, value_type = Object, example = json!({"id": "a", "_revision": 7, "_created_at": "2026-01-02T03:04:05.678Z", "_updated_at": "2026-01-02T03:04:05.678Z", "text": "hello"}))]
 pub struct DocumentShape(serde_json::Value);
 
-/// Answer to an insert.
+/// The response to an insert.
 #[derive(serde::Serialize, ToSchema)]
 #[serde(untagged)]
 #[schema(as = Inserted)]
 pub enum InsertShape {
-    /// One document.
+    /// The inserted document.
     One(DocumentShape),
-    /// The documents of an array.
+    /// The inserted documents, if the request was an array.
     Many {
-        /// In the order of the request.
+        /// The documents, in request order.
         items: Vec<DocumentShape>,
     },
 }
@@ -39,9 +39,9 @@ pub struct PatchOperation {
     op: String,
     /// A JSON pointer, such as `/address/city`.
     path: String,
-    /// Of `move` and `copy`.
+    /// The source path, for `move` and `copy`.
     from: Option<String>,
-    /// Of `add`, `replace` and `test`: any JSON.
+    /// Any JSON value, for `add`, `replace` and `test`.
     value: Option<serde_json::Value>,
 }
 
@@ -50,11 +50,11 @@ pub struct PatchOperation {
 #[expect(dead_code, reason = "only its schema is used")]
 pub struct ListPage {
     items: Vec<DocumentShape>,
-    /// Set exactly if more documents match.
+    /// The cursor of the next page, if more documents match.
     next_cursor: Option<String>,
-    /// How many match, when it was asked.
+    /// The number of matching documents, if `count` was requested.
     count: Option<u64>,
-    /// The revision that the page was read at.
+    /// The revision at which the page was read.
     revision: u64,
 }
 
@@ -63,53 +63,52 @@ pub struct ListPage {
 #[expect(dead_code, reason = "only its schema is used")]
 #[schema(as = History)]
 pub struct HistoryPage {
-    /// Oldest first, unless `order` says otherwise.
+    /// The versions, oldest first unless `order` is set.
     items: Vec<HistoryItem>,
-    /// Set exactly if more versions are kept.
+    /// The cursor of the next page, if more versions are retained.
     next_cursor: Option<String>,
     revision: u64,
 }
 
-/// A version and the revisions in which it held.
+/// A document version and the range of revisions in which it was current.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub(crate) struct HistoryItem {
     from: u64,
-    /// Not included; null while it is the latest.
+    /// The exclusive end of the range, or null for the current version.
     to: Option<u64>,
     document: DocumentShape,
 }
 
-/// A query as a body.
+/// A query, sent as a request body.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub struct QueryBody {
-    /// Such as `{"age":{"$gte":21}}`.
+    /// The filter, such as `{"age":{"$gte":21}}`.
     #[schema(value_type = Option<Object>)]
     filter: Option<serde_json::Value>,
     select: Option<Vec<String>>,
-    /// Fields of which `_excerpts` shows what the filter's `$text` found.
+    /// Fields for which `_excerpts` returns the passages that match `$text`.
     excerpts: Option<Vec<String>>,
-    /// Such as `age.desc,name`.
+    /// The sort order, such as `age.desc,name`.
     order: Option<String>,
     limit: Option<u32>,
     offset: Option<u32>,
     cursor: Option<String>,
-    /// How many match: `exact`, which may look at each, or `estimated`, which does not; `none`
-    /// without. An estimate is exact without a filter and where the page has all that match; else
-    /// it is rather too high.
+    /// How to count matching documents: `exact` (may scan all of them), `estimated` or `none` (the
+    /// default). An estimate is exact if there is no filter or all matches fit on the page;
+    /// otherwise it tends to be too high.
     count: Option<String>,
     as_of: Option<u64>,
-    /// Give up after this time; without it, and at most, after what the node allows.
+    /// The query timeout in milliseconds. The node's `query_ms_max` is the default and the maximum.
     timeout_ms: Option<u64>,
-    /// Groups of documents that are equal in these fields; `order` is then over what the groups
-    /// show.
+    /// Fields to group by. `order` then applies to the fields of the groups.
     group_by: Option<Vec<String>>,
-    /// Figures of each group, such as `{"n":{"count":"*"},"total":{"sum":"amount"}}`: `count`,
-    /// `sum`, `avg`, `min`, `max`.
+    /// Aggregates for each group, such as `{"n":{"count":"*"},"total":{"sum":"amount"}}`. The
+    /// functions are `count`, `sum`, `avg`, `min` and `max`.
     #[schema(value_type = Option<Object>)]
     aggregates: Option<serde_json::Value>,
-    /// A field, or several: each combination of their values once.
+    /// Return each distinct combination of these fields' values once.
     distinct: Option<Vec<String>>,
 }
 
@@ -125,13 +124,13 @@ pub struct ProblemShape {
     code: ErrorCode,
     detail: String,
     request_id: String,
-    /// Faults and their places.
+    /// The individual errors and their locations.
     errors: Option<Vec<InputErrorShape>>,
-    /// When it makes sense to try again.
+    /// How long to wait before retrying, in milliseconds.
     retry_after_ms: Option<u64>,
 }
 
-/// One mistake within a request.
+/// An error at one location in a request.
 #[derive(ToSchema)]
 #[schema(as = Mistake)]
 #[expect(dead_code, reason = "only its schema is used")]
@@ -142,7 +141,7 @@ pub struct InputErrorShape {
     message: String,
 }
 
-/// A word of the published list.
+/// The schema of an error code.
 pub struct ErrorCode;
 
 impl utoipa::PartialSchema for ErrorCode {
@@ -159,7 +158,7 @@ impl utoipa::PartialSchema for ErrorCode {
 
 impl ToSchema for ErrorCode {}
 
-/// Every error of a route that needs a key.
+/// The error responses of an authenticated route.
 pub struct ProblemResponses;
 
 impl IntoResponses for ProblemResponses {
@@ -175,20 +174,19 @@ impl IntoResponses for ProblemResponses {
             )
         };
         BTreeMap::from([
-            ("401".to_owned(), problem("No valid key")),
-            (
-                "4XX".to_owned(),
-                problem("The request cannot be carried out as it is; `code` says why"),
-            ),
+            ("401".to_owned(), problem("The API key or access token is missing or invalid")),
+            ("4XX".to_owned(), problem("The request was rejected; see `code` for the reason")),
             (
                 "5XX".to_owned(),
-                problem("The node cannot answer now; `Retry-After` says when to try again"),
+                problem(
+                    "The node cannot serve the request; retry after `Retry-After` seconds, if present",
+                ),
             ),
         ])
     }
 }
 
-/// Answer to a list: a page, or all matches as a stream.
+/// The responses of a list route: a page, or a stream of all matching documents.
 pub struct ListResponses;
 
 impl IntoResponses for ListResponses {
@@ -198,12 +196,18 @@ impl IntoResponses for ListResponses {
         let content =
             |schema: &RefOr<Schema>| ContentBuilder::new().schema(Some(schema.clone())).build();
         let answer = ResponseBuilder::new()
-            .description("A page, or a stream of all that matches")
+            .description("A page of results, or a stream of all matching documents")
             .content("application/json", content(&page))
             .content("application/x-ndjson", content(&text))
             .content("text/csv", content(&text))
-            .header("Aerodb-Next-Cursor", header("Of a stream of one page: where it goes on"))
-            .header("Aerodb-Count", header("Of a stream that was asked to count: how many match"));
+            .header(
+                "Aerodb-Next-Cursor",
+                header("For a streamed page, the cursor of the next page"),
+            )
+            .header(
+                "Aerodb-Count",
+                header("For a stream requested with `count`, the number of matching documents"),
+            );
         BTreeMap::from([("200".to_owned(), RefOr::T(answer.build()))])
     }
 }

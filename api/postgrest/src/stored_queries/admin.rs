@@ -40,20 +40,21 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(list)).routes(routes!(put, delete))
 }
 
-/// A query to be stored.
+/// The definition of a stored query.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewStoredQuery {
-    /// What it reads, as a URL has it behind `/rest/v1/`: `orders?select=id,sum&city=eq.$city`. Its
-    /// parameters begin with `$`; `$auth.uid` is the user who calls, `$now` the time.
+    /// The query, written as the part of a URL after `/rest/v1/`, such as
+    /// `orders?select=id,sum&city=eq.$city`. Parameters start with `$`. `$auth.uid` is the calling
+    /// user's ID, and `$now` is the current time.
     pub(super) query: String,
-    /// Arguments that a call may leave out, such as `{"city":"Oslo"}`.
+    /// Default values for arguments that a call omits, such as `{"city":"Oslo"}`.
     #[serde(default)]
     #[schema(value_type = Object)]
     pub(super) defaults: Map<String, Value>,
 }
 
-/// Lists the stored queries by name, which is their `id`.
+/// Lists the stored queries, ordered by name. The `id` of each is its name.
 #[utoipa::path(
     get, path = "/admin/queries", tag = "admin", operation_id = "listQueries",
     responses((status = 200, body = ListPage), ProblemResponses)
@@ -67,12 +68,12 @@ async fn list(State(state): State<ApiState>, request: Request) -> Result<Respons
         .add_to(json(StatusCode::OK, page(&found, None, None, revision))))
 }
 
-/// Stores a query under a name, by which clients call it: `rpc(name, arguments)`. One that needs no
-/// arguments is also read like a collection.
+/// Creates or replaces a stored query, which clients call with `rpc(name, arguments)`. A query
+/// without required arguments can also be read like a collection.
 #[utoipa::path(
     put, path = "/admin/queries/{name}", tag = "admin", operation_id = "putQuery", request_body = NewStoredQuery,
-    params(("name" = String, Path, description = "As a collection's; none may have it")),
-    responses((status = 204, description = "It is stored"), ProblemResponses)
+    params(("name" = String, Path, description = "The query name. It follows the rules for collection names and must not be used by a collection.")),
+    responses((status = 204, description = "The query was stored"), ProblemResponses)
 )]
 async fn put(
     State(state): State<ApiState>,
@@ -93,8 +94,8 @@ async fn put(
 /// Deletes a stored query.
 #[utoipa::path(
     delete, path = "/admin/queries/{name}", tag = "admin", operation_id = "deleteQuery",
-    params(("name" = String, Path, description = "The query's name")),
-    responses((status = 204, description = "It is gone"), ProblemResponses)
+    params(("name" = String, Path, description = "The query name")),
+    responses((status = 204, description = "The query was deleted"), ProblemResponses)
 )]
 async fn delete(
     State(state): State<ApiState>,
@@ -130,7 +131,10 @@ async fn check(
     SystemDocuments::fresh(state, &QUERIES).await?;
     let catalog = state.catalog();
     if name == TRANSACTION || catalog.get(name).is_some() {
-        return Err(Problem::parameter("name", "a collection or another call has this name"));
+        return Err(Problem::parameter(
+            "name",
+            "the name is reserved or already used by a collection",
+        ));
     }
     let (collection, query) = check_parameters(stored, caller)?;
     let refused = |failure: RestFailure| failure.of_parameter("/query");
@@ -151,8 +155,7 @@ pub(super) fn check_parameters(
     let is_reserved = |name: &&String| name.contains('.') || OF_ROWS.contains(&name.as_str());
     if let Some(parameter) = parameters.iter().find(is_reserved) {
         let message = format!(
-            "`${parameter}` cannot be a parameter; `${USER_ID}` is the user who calls, `${NOW}` the \
-             time"
+            "invalid parameter name `${parameter}`; the built-in variables are `${USER_ID}` (the calling user) and `${NOW}` (the current time)"
         );
         return Err(Problem::parameter("/query", message));
     }

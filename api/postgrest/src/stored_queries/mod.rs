@@ -107,8 +107,9 @@ impl StoredQuery {
         }
         arguments.insert(USER_ID.to_owned(), caller.user_id().into());
         arguments.insert(NOW.to_owned(), rfc3339(caller.now_ms()).into());
-        let missing =
-            |MissingArgument(name)| RestError::new(400, "42P02", format!("there is no ${name}"));
+        let missing = |MissingArgument(name)| {
+            RestError::new(400, "42P02", format!("missing argument ${name}"))
+        };
         let (collection, pairs) = self.parts()?;
         let mut bound = Vec::with_capacity(pairs.len());
         for (name, value) in pairs {
@@ -185,7 +186,7 @@ async fn arguments_in(
     }
     serde_json::from_slice(&body.bytes).map_err(|_| {
         RestError::new(400, "PGRST102", "Empty or invalid json")
-            .hint("the body is an object of arguments")
+            .hint("the body must be a JSON object of arguments")
             .into()
     })
 }
@@ -227,7 +228,9 @@ impl RowReader<'_> {
                 "PGRST205",
                 format!("Could not find the table 'public.{name}' in the schema cache"),
             )
-            .hint(format!("it is a function: call `rpc('{name}', {{ {parameter}: .. }})`"))
+            .hint(format!(
+                "this stored query requires arguments: call `rpc('{name}', {{ {parameter}: .. }})`"
+            ))
             .into());
         }
         self.answer_stored(name, stored, QueryArguments::new(), asked).await
@@ -257,9 +260,9 @@ impl RowReader<'_> {
             return Err(RestError::new(
                 400,
                 "54000",
-                format!("the query {name} has more than {FOUND_ROWS_MAX} rows, or large ones"),
+                format!("the result of stored query {name} exceeds {FOUND_ROWS_MAX} rows or the size limit"),
             )
-            .hint("store it with a narrower filter, or with a limit")
+            .hint("add a narrower filter or a limit to the stored query")
             .into());
         }
         let (at, text, offset) = (found.at, Bytes::from(found.text), asked.rows.offset);
@@ -267,7 +270,8 @@ impl RowReader<'_> {
         let selection = FunctionRowQuery::of(asked, self.preferences)?;
         let _turn = turn(self.state, text.len()).await?;
         let selected = self.state.fetching(move || Ok(selection.select(&text))).await??;
-        let selected = selected.ok_or_else(|| Problem::internal("a list of rows is none"))?;
+        let selected =
+            selected.ok_or_else(|| Problem::internal("expected a JSON array of rows"))?;
         let is_counted = self.preferences.count != CountMode::None;
         let found = FoundRows {
             text: selected.text,

@@ -56,7 +56,10 @@ impl ProjectPart for QueriesProject {
         let NewStoredQuery { query, defaults } = read_file(wanted)?;
         let stored = StoredQuery { query, defaults: defaults.into_iter().collect() };
         if name == TRANSACTION || context.collections.contains_key(name) {
-            return Err(Problem::parameter("", "a collection or another call has this name"));
+            return Err(Problem::parameter(
+                "",
+                "the name is reserved or already used by a collection",
+            ));
         }
         let (collection, query) = check_parameters(&stored, &context.caller)?;
         context.check_collection(&collection)?;

@@ -83,7 +83,7 @@ impl RowWrite<'_> {
                 }
             }
         }
-        Err(Problem::internal("a loop without an end has ended").into())
+        Err(Problem::internal("the retry loop always returns").into())
     }
 
     /// `rows` with the defaults of `columns`, by which rows that are there are found. As in SQL, a
@@ -142,7 +142,7 @@ fn each_once(
                     "21000",
                     "ON CONFLICT DO UPDATE command cannot affect row a second time",
                 )
-                .hint("two rows of the request have the same key: send one of them")
+                .hint("two rows in the request have the same key: remove one of them")
                 .into());
             }
         }
@@ -161,7 +161,7 @@ fn is_race(problem: &Problem) -> bool {
 /// The row with its id as text: ids of documents are strings.
 fn with_text_id(row: Value) -> Result<Value, RestFailure> {
     let Value::Object(mut members) = row else {
-        return Err(RestError::new(400, "PGRST102", "a row is a JSON object").into());
+        return Err(RestError::new(400, "PGRST102", "each row must be a JSON object").into());
     };
     if let Some(at) = members.iter().position(|(name, _)| name == "id") {
         match &members[at].1 {

@@ -28,51 +28,51 @@ const DOCUMENTS_MAX: usize = 50_000;
 /// Bytes of the hash that a checksum shows, as hex digits.
 const CHECKSUM_BYTES: usize = 8;
 
-/// A part of a copy, as checksums.
+/// Checksums of part of a client's local copy.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub(crate) struct CompareRequest {
-    /// As in the copy's pulls.
+    /// The filter that the copy was pulled with.
     #[schema(value_type = Option<Object>)]
     filter: Option<()>,
-    /// The user whose copy it is, or null: the answer is 401 if the caller is another one.
+    /// The ID of the user who owns the local copy, or null. A different caller receives 401.
     user: Option<String>,
-    /// The first range begins behind this id.
+    /// The first range starts after this ID.
     after: Option<String>,
-    /// 1 to 4,096 ranges in the order of ids, which is that of their bytes.
+    /// 1 to 4,096 ranges, in byte order of their IDs.
     ranges: Vec<RangeChecksum>,
 }
 
-/// A range of ids: from behind the range before it.
+/// A range of IDs that starts after the previous range.
 #[derive(Debug, ToSchema)]
 pub(crate) struct RangeChecksum {
-    /// Up to this id; null: all that follow.
+    /// The last ID in the range, or null for no upper bound.
     to: Option<String>,
-    /// The first 16 hex digits of SHA-256 over a line `id revision` for each document.
+    /// The first 16 hex digits of the SHA-256 hash of one `id revision` line per document.
     checksum: String,
 }
 
-/// Where the copy differs.
+/// The differences between the copy and the collection.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct CompareAnswer {
     /// The ranges that differ.
     ranges: Vec<DifferingRange>,
-    /// Everything up to this id was compared: go on behind it. Null: everything.
+    /// The last ID that was compared; continue after it. Null if the comparison is complete.
     reached: Option<String>,
-    /// Pull the changes since this revision of the first answer when all is compared.
+    /// When the comparison is complete, pull the changes since the revision of its first response.
     revision: u64,
-    /// Digest of what the caller may see; it goes with `revision`.
+    /// A digest of the caller's read permissions. Send it together with `revision`.
     access: String,
 }
 
-/// What a range of ids has.
+/// The current contents of a range of IDs.
 #[derive(Debug, PartialEq, Serialize, ToSchema)]
 struct DifferingRange {
-    /// It begins behind this id; null: with the first.
+    /// The range starts after this ID. Null for no lower bound.
     after: Option<String>,
-    /// Its last id; null: all that follow.
+    /// The last ID in the range, or null for no upper bound.
     to: Option<String>,
-    /// Id and revision of each document. The client removes others that it has there.
+    /// The ID and revision of each document. The client deletes any other documents in the range.
     #[schema(value_type = Vec<Object>)]
     documents: Vec<(String, u64)>,
 }
@@ -85,7 +85,7 @@ struct DocumentVersion {
     revision: u64,
 }
 
-/// Compares ranges of a copy with what the caller may see.
+/// Compares ranges of a client's local copy with the documents that the caller can read.
 #[utoipa::path(
     post, path = "/offline/v1/{collection}/compare", tag = "offline", operation_id = "compareDocuments", security((), ("bearer" = ["user", "scoped"])),
     params(CollectionPath), request_body = CompareRequest,
@@ -108,7 +108,7 @@ pub(super) async fn compare(
     let ranges = ranges.into_iter().map(RangeChecksum::of).collect::<Result<Vec<_>, _>>()?;
     members.finish()?;
     if ranges.is_empty() {
-        return Err(invalid("ranges", "at least one range"));
+        return Err(invalid("ranges", "expected at least one range"));
     }
     state.in_background(compared(state.clone(), caller, name, filter, after, ranges)).await
 }
@@ -155,7 +155,8 @@ impl RangeChecksum {
         let to = members.take_text("to")?;
         let checksum = members.take_text("checksum")?;
         members.finish()?;
-        let checksum = checksum.ok_or_else(|| invalid("ranges", "each range has a `checksum`"))?;
+        let checksum =
+            checksum.ok_or_else(|| invalid("ranges", "each range requires a `checksum`"))?;
         Ok(Self { to, checksum })
     }
 }

@@ -102,7 +102,7 @@ impl DrawnIds {
             _ => None,
         };
         let Some(taken) = taken else {
-            return Err(Problem::new(Code::Overloaded, "no ids could be taken: push again"));
+            return Err(Problem::new(Code::Overloaded, "failed to allocate IDs: push again"));
         };
         self.taken = new.into_iter().zip(taken).collect();
         Ok(())

@@ -25,7 +25,10 @@ impl BodyMembers {
         (list, items_max): (&str, usize),
     ) -> Result<Self, Problem> {
         if body_form(headers)? != BodyFormat::Json {
-            return Err(Problem::new(Code::UnsupportedMediaType, "the body is application/json"));
+            return Err(Problem::new(
+                Code::UnsupportedMediaType,
+                "the content type must be application/json",
+            ));
         }
         let body = body::read_body(state, headers, body, state.limits().command_bytes_max).await?;
         if has_more_items(&body.bytes, Some(list), items_max) {
@@ -38,7 +41,7 @@ impl BodyMembers {
     pub(super) fn of(value: Value) -> Result<Self, Problem> {
         match value {
             Value::Object(members) => Ok(Self(members)),
-            _ => Err(Problem::new(Code::BadRequest, "this is a JSON object")),
+            _ => Err(Problem::new(Code::BadRequest, "expected a JSON object")),
         }
     }
 
@@ -56,7 +59,7 @@ impl BodyMembers {
         match self.take(name) {
             None => Ok(None),
             Some(Value::String(text)) => Ok(Some(text)),
-            Some(_) => Err(invalid(name, "a text")),
+            Some(_) => Err(invalid(name, "expected a string")),
         }
     }
 
@@ -69,7 +72,7 @@ impl BodyMembers {
         let Some(value) = self.take(name) else { return Ok(None) };
         match value.as_u64().filter(|number| (min..=max).contains(number)) {
             Some(number) => Ok(Some(number)),
-            None => Err(invalid(name, &format!("a whole number from {min} to {max}"))),
+            None => Err(invalid(name, &format!("expected an integer from {min} to {max}"))),
         }
     }
 
@@ -99,17 +102,15 @@ impl BodyMembers {
         let wanted = match &wanted {
             Value::Null => None,
             Value::String(id) => Some(id.as_str()),
-            _ => return Err(invalid("user", "the id of a user, or null")),
+            _ => return Err(invalid("user", "expected a user ID or null")),
         };
         if wanted == caller.user_id() {
             return Ok(());
         }
         let detail = match wanted {
-            Some(_) => {
-                "the copy belongs to a user who is not the caller: sign in again as that user"
-            }
+            Some(_) => "the local copy belongs to a different user: sign in again as that user",
             None => {
-                "the copy belongs to no user, and the caller is one: sign out, or make a new copy"
+                "the local copy is anonymous, but the caller is signed in: sign out, or create a new copy"
             }
         };
         Err(Problem::new(Code::Unauthorized, detail))
@@ -119,14 +120,14 @@ impl BodyMembers {
     pub(super) fn finish(self) -> Result<(), Problem> {
         let Some((name, _)) = self.0.first() else { return Ok(()) };
         let shown: String = name.chars().take(64).collect();
-        let detail = format!("the body has an unknown member {shown:?}");
+        let detail = format!("unknown field {shown:?} in the request body");
         Err(Problem::new(Code::UnknownParameter, detail)
-            .with_mistake(format!("/{shown}"), "unknown here"))
+            .with_mistake(format!("/{shown}"), "unknown field"))
     }
 }
 
 fn too_many_items(name: &str, max: usize) -> Problem {
-    invalid(name, &format!("an array of at most {max} items"))
+    invalid(name, &format!("expected an array of at most {max} items"))
 }
 
 pub(super) fn invalid(name: &str, wanted: &str) -> Problem {

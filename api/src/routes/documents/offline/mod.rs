@@ -1,8 +1,8 @@
-//! `/offline/v1`: apps that work without a network keep a copy of a collection. They pull what has
-//! changed, compare the copy by checksums, and push their own changes.
+//! `/offline/v1`: offline sync. A client keeps a local copy of a collection, pulls changes,
+//! verifies the copy with checksums, and pushes its own changes.
 //!
-//! No node remembers a client: where it stands is in its requests, and the key of its last
-//! accepted change is in a document ([`client_record`]).
+//! Nodes keep no client state in memory. Each request carries the client's position, and the key of
+//! its last accepted change is stored in a document ([`client_record`]).
 
 mod client_record;
 mod compare;

@@ -36,47 +36,49 @@ const REVISIONS_SOON: u64 = 200;
 /// Documents that are read by id at a time, before their bytes are counted.
 const IDS_AT_ONCE: usize = 16;
 
-/// What a client has, and what it wants. It names one of `since`, `ids` and `after`, or none for
-/// the first page of a new copy.
+/// A request for documents. Set one of `since`, `ids` and `after`, or none of them for the first
+/// page of an initial sync.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub(crate) struct PullRequest {
-    /// Only documents that match.
+    /// Return only documents that match this filter.
     #[schema(value_type = Option<Object>)]
     filter: Option<()>,
-    /// The user whose copy it is, or null: the answer is 401 if the caller is another one.
+    /// The ID of the user who owns the local copy, or null. A different caller receives 401.
     user: Option<String>,
-    /// The first copy goes on behind this id.
+    /// Continue the initial sync after this ID.
     after: Option<String>,
-    /// Changes after this revision; `access` comes with it.
+    /// Return the changes after this revision. Requires `access`.
     since: Option<u64>,
-    /// `access` of the answer that `since` is from.
+    /// The `access` value of the response that `since` came from.
     access: Option<String>,
-    /// These documents, as far as the caller may see them.
+    /// Return the documents with these IDs that the caller can read.
     ids: Option<Vec<String>>,
-    /// Documents or changes of the answer, about: 1 to 1,000.
+    /// The approximate number of documents or changes to return, from 1 to 1,000.
     limit: Option<u64>,
 }
 
-/// Documents for a copy.
+/// Documents to apply to a client's local copy.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct PullAnswer {
     /// New and changed documents.
     #[schema(value_type = Vec<DocumentShape>)]
     documents: Vec<Box<RawValue>>,
-    /// Ids of documents that are gone, have left the filter, or are hidden from the caller now.
+    /// IDs of documents that were deleted, no longer match the filter, or are no longer readable.
     removed: Vec<String>,
-    /// Of changes: the copy has everything up to here. Of a first copy: the revision of this page.
+    /// For changes, the revision up to which the copy is now complete. For an initial sync, the
+    /// revision at which this page was read.
     revision: u64,
-    /// Digest of what the caller may see.
+    /// A digest of the caller's read permissions.
     access: String,
-    /// There is more: ask again, behind the last id or since `revision`. Of documents by id: for
-    /// those behind the last one that came, in the order of `ids`.
+    /// Whether more results remain. Pull again with `after` set to the last ID, with `since` set to
+    /// `revision`, or with the `ids` that follow the last returned document.
     more: bool,
-    /// The changes cannot tell what differs, because the caller may see other documents now, or
-    /// they are no longer kept: compare the copy.
+    /// Whether the client must run a comparison, because its permissions have changed or the
+    /// changes are no longer retained.
     compare: bool,
-    /// The cluster's time, milliseconds since 1970: a device's own clock may be wrong.
+    /// The cluster's time in milliseconds since the Unix epoch, for devices with an inaccurate
+    /// clock.
     now_ms: u64,
 }
 
@@ -90,7 +92,8 @@ enum PullPosition {
     Documents(Vec<String>),
 }
 
-/// Documents for a copy of a collection: the first copy in pages, then changes by revision.
+/// Pulls documents for a client's local copy: first an initial sync in pages, then the changes
+/// since a revision.
 #[utoipa::path(
     post, path = "/offline/v1/{collection}/pull", tag = "offline", operation_id = "pullDocuments", security((), ("bearer" = ["user", "scoped"])),
     params(CollectionPath), request_body = PullRequest,
@@ -201,16 +204,16 @@ impl PullPosition {
             (None, None, None, Some(ids)) => {
                 let text = |id: Value| match id {
                     Value::String(id) => Ok(id),
-                    _ => Err(invalid("ids", "an array of ids")),
+                    _ => Err(invalid("ids", "expected an array of IDs")),
                 };
                 Ok(Self::Documents(ids.into_iter().map(text).collect::<Result<_, _>>()?))
             }
             (None, Some(_), None, None) => {
-                Err(invalid("access", "the `access` that came with the revision of `since`"))
+                Err(invalid("access", "`since` requires the `access` value from the same response"))
             }
             _ => Err(Problem::new(
                 Code::InvalidParameter,
-                "a pull names one of `after`, `ids`, and `since` with `access`",
+                "specify at most one of `after`, `ids`, or `since` together with `access`",
             )),
         }
     }

@@ -37,59 +37,58 @@ const CHANGES_MAX: usize = 100;
 /// Bytes of a client's name, and of a change's key.
 const NAME_BYTES_MAX: usize = 128;
 
-/// Changes of a client, in the order in which it made them.
+/// A client's local changes, in the order in which they were made.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub(crate) struct PushRequest {
-    /// A name that the client has drawn for this copy, such as a UUID.
+    /// A client-generated ID for this local copy, such as a UUID.
     client: String,
-    /// The user whose copy it is, or null: the answer is 401 if the caller is another one.
+    /// The ID of the user who owns the local copy, or null. A different caller receives 401.
     user: Option<String>,
-    /// `accepted` of the last answer; null before the first.
+    /// The `accepted` value of the previous response, or null for the first push.
     accepted: Option<String>,
     /// 1 to 100 changes.
     changes: Vec<PushedChange>,
 }
 
-/// Operations that all happen, or none.
+/// Operations that are applied atomically.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub(crate) struct PushedChange {
-    /// A text that the client has drawn for this change alone, such as a UUID.
+    /// A unique client-generated key for this change, such as a UUID.
     key: String,
-    /// As those of `POST /transactions`, without `collection`. An `if_revision` of 0 stands for the
-    /// document as an earlier change of this request left it.
+    /// Operations as in `POST /transactions`, without `collection`. An `if_revision` of 0 refers to
+    /// the version written by an earlier change in this request.
     operations: Vec<TransactionOperation>,
 }
 
-/// What became of the changes.
+/// The results of a push.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct PushAnswer {
-    /// In the order of the changes, up to the first that was refused. Those behind it were not
-    /// tried: some may rest on it.
+    /// One result per change, up to the first rejected one. Later changes are not attempted,
+    /// because they may depend on it.
     results: Vec<PushResult>,
-    /// The key of the client's last accepted change; null before the first.
+    /// The key of the client's last accepted change, or null if there is none.
     accepted: Option<String>,
 }
 
-/// What became of a change.
+/// The result of one change.
 #[derive(Serialize, ToSchema)]
 struct PushResult {
     key: String,
-    /// It is done: a pull up to this revision has it.
+    /// Set if the change was applied: a pull up to this revision includes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<u64>,
-    /// Where ids are integers: those that new documents have got, by those that the client has
-    /// drawn.
+    /// For collections with integer IDs, maps the client's temporary IDs to the assigned ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     ids: Option<BTreeMap<String, String>>,
-    /// Why nothing of it was done.
+    /// The error, if the change was rejected.
     #[schema(value_type = Option<Object>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     refused: Option<serde_json::Value>,
 }
 
-/// Does the changes that a client made to its copy, each of them once.
+/// Applies a client's local changes, each exactly once.
 #[utoipa::path(
     post, path = "/offline/v1/{collection}/push", tag = "offline", operation_id = "pushChanges", security((), ("bearer" = ["user", "scoped"])),
     params(CollectionPath), request_body = PushRequest,
@@ -112,7 +111,7 @@ pub(super) async fn push(
     let changes = members.take_items("changes", CHANGES_MAX)?.unwrap_or_default();
     members.finish()?;
     if client.is_empty() || client.len() > NAME_BYTES_MAX {
-        return Err(invalid("client", "a name of 1 to 128 bytes that the client has drawn"));
+        return Err(invalid("client", "expected a client-generated ID of 1 to 128 bytes"));
     }
     let (keys, changes) = keyed(changes)?;
 
@@ -124,7 +123,8 @@ pub(super) async fn push(
     let record_id = record_id(&caller, &name, &client);
     let record = ClientRecord::read(&view, &record_id)?;
     if !record.is_continued(accepted.as_deref(), &keys) {
-        let detail = "another copy has pushed under this name: draw a new one, and push again";
+        let detail =
+            "another device has pushed with this client ID: generate a new ID and push again";
         return Err(Problem::new(Code::ClientDiverged, detail));
     }
     let mut ids = match collection.integer_ids {
@@ -184,14 +184,17 @@ fn keyed(changes: Vec<Value>) -> Result<(Vec<String>, Vec<Value>), Problem> {
         let mut members = BodyMembers::of(change)?;
         let key = members.take_text("key")?.unwrap_or_default();
         if key.is_empty() || key.len() > NAME_BYTES_MAX || keys.contains(&key) {
-            return Err(invalid("changes", "each has a `key` of its own, of 1 to 128 bytes"));
+            return Err(invalid(
+                "changes",
+                "each change requires a unique `key` of 1 to 128 bytes",
+            ));
         }
         operations.push(members.take("operations").unwrap_or_else(|| Value::from(Vec::new())));
         members.finish()?;
         keys.push(key);
     }
     match keys.is_empty() {
-        true => Err(invalid("changes", "at least one change")),
+        true => Err(invalid("changes", "expected at least one change")),
         false => Ok((keys, operations)),
     }
 }
@@ -288,7 +291,7 @@ impl ChangeWriter<'_> {
             outcome => outcome?,
         };
         let Some(proto::outcome::Result::Transacted(done)) = outcome.result else {
-            return Err(Problem::internal("the cluster answered a change with something else"));
+            return Err(Problem::internal("unexpected outcome for a pushed change"));
         };
         for (id, operated) in ids.into_iter().zip(&done.operations) {
             let Some(document) = &operated.document else {
@@ -347,7 +350,7 @@ impl ChangeWriter<'_> {
 
 /// Another request under the client's name has written its record: the next one tells which.
 fn pushed_meanwhile() -> Problem {
-    Problem::new(Code::Overloaded, "the same client pushes at the same time: push again")
+    Problem::new(Code::Overloaded, "another push from this client is in progress: push again")
 }
 
 /// An operation that names its collection.

@@ -20,9 +20,9 @@ test('a failed request of an app is found from Home, with its reason', async ({
 
   await page.goto(pages());
   const errors = page.getByRole('region', { name: 'Recent errors' });
-  await errors.getByRole('link', { name: 'Schema violated' }).first().click();
+  await errors.getByRole('link', { name: 'Schema violation' }).first().click();
   const request = page.getByRole('dialog', { name: 'Request' });
-  await expect(request.getByRole('heading', { name: 'Schema violated' })).toBeVisible();
+  await expect(request.getByRole('heading', { name: 'Schema violation' })).toBeVisible();
   await expect(request.getByText('/price minimum')).toBeVisible();
   await expect(request.getByText(id)).toBeVisible();
   await ask('DELETE', '/admin/collections/orders');

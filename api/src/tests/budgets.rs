@@ -176,7 +176,7 @@ async fn every_documented_route_is_covered_by_both_budgets() {
         // An empty response needs no memory, and a stream that had begun is cut off.
         if let Some(Ok(part)) = timeout(PATIENCE, body.next()).await.expect(line) {
             let text = String::from_utf8_lossy(&part);
-            let is_refusal = text.contains("memory for unread responses")
+            let is_refusal = text.contains("memory budget for unread responses")
                 || text.contains("no memory for its response");
             assert!(is_refusal, "{line} responds outside of the budget: {} {text}", parts.status);
             replaced += 1;

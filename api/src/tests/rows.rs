@@ -626,7 +626,7 @@ async fn embedded_rows_are_bounded_by_their_bytes() {
     assert_eq!(many[0]["notes"].as_array().map(Vec::len), Some(21_000));
     // Each note would have a copy of the text.
     let refused = api.expect("GET notes?select=people(text)", &[], "400 54000").await.json();
-    assert_eq!(refused["message"], "more than 256 MiB are embedded");
+    assert_eq!(refused["message"], "the embedded resources exceed the limit of 256 MiB");
     assert_eq!(api.rest("GET notes?select=people(id)", &[]).await.status, 200);
     api.end().await;
 }

@@ -4,14 +4,20 @@
 //! its followers behind it. The age of the last quorum tells. A leader knows it from the answers to
 //! its heartbeats, the others from what leaders report.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::sleep;
+
+use crate::members::reports;
 use crate::node::{NodeUpkeep, RaftNode};
 
 /// After so much time without a quorum it counts as lost, at least: readiness follows within 3 s.
 const AGE_MAX: Duration = Duration::from_millis(2_000);
 /// The same as a multiple of `election_max`, where heartbeats are rarer than usual.
 const ELECTIONS_MAX: u32 = 3;
+/// How often a write that waits for a leader checks for quorum loss.
+const LOSS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl RaftNode {
     /// The age from which on a quorum counts as lost.
@@ -60,6 +66,55 @@ impl RaftNode {
         }
         let last = *self.upkeep.last_quorum.lock();
         last.is_some_and(|at| now.saturating_sub(at) <= self.quorum_age_max())
+    }
+
+    /// Whether quorum loss is established: no leader has had a quorum for `quorum_age_max`, and too
+    /// few voters are available to elect one. An election, however long, is not quorum loss.
+    pub(crate) async fn confirm_quorum_loss(self: &Arc<Self>) -> bool {
+        if !self.is_quorum_loss_suspected() {
+            return false;
+        }
+        // The reports may be outdated because this process was suspended or a partition has just
+        // healed, so the members are probed again. Concurrent writes share one probe.
+        let mut probed_at = self.consensus.submitter.quorum_probed_at().lock().await;
+        let age = |at| self.upkeep.clock.monotonic().saturating_sub(at);
+        if probed_at.is_none_or(|at| age(at) > reports::FRESH) {
+            // Boxed, so that the probe does not enlarge the future of every write.
+            Box::pin(reports::refresh_statuses(self)).await;
+            *probed_at = Some(self.upkeep.clock.monotonic());
+        }
+        drop(probed_at);
+        self.is_quorum_loss_suspected()
+    }
+
+    /// Completes when quorum loss is established.
+    pub(crate) async fn wait_for_quorum_loss(self: &Arc<Self>) {
+        while !self.confirm_quorum_loss().await {
+            sleep(LOSS_CHECK_INTERVAL).await;
+        }
+    }
+
+    fn is_quorum_loss_suspected(&self) -> bool {
+        // Every write passes here. In a healthy cluster the first comparison decides.
+        let last = self.upkeep.last_quorum.lock().unwrap_or(self.upkeep.started);
+        let age = self.upkeep.clock.monotonic().saturating_sub(last);
+        if age <= self.quorum_age_max() || self.has_quorum() {
+            return false;
+        }
+        let (voters, reached) = (self.network.peers.voters(), self.upkeep.reachable_members());
+        let can_vote = |id: &&u64| {
+            let is_reachable = **id == self.options.node_id || reached.contains(*id);
+            is_reachable && !self.is_recovering(**id)
+        };
+        !voters.is_empty() && voters.iter().filter(can_vote).count() <= voters.len() / 2
+    }
+
+    /// Whether a member is starting or rebuilding its data, and therefore does not vote.
+    fn is_recovering(&self, id: u64) -> bool {
+        if id == self.options.node_id {
+            return *self.consensus.relearning.borrow();
+        }
+        self.upkeep.member_reports.lock().get(&id).is_some_and(|report| report.status.recovering)
     }
 
     /// Why there is no quorum, for a person.

@@ -23,6 +23,7 @@ use crate::error::Error;
 use crate::leadership::Leadership;
 use crate::members::peers::Peers;
 use crate::metrics::Metrics;
+use crate::node::RaftNode;
 use crate::propose::{
     AttemptId, LeaderStages, PendingCommand, ProposeResult, Proposer, ReplySender,
 };
@@ -54,6 +55,8 @@ struct SubmitterState {
     window: SubmitWindow,
     /// Numbers commands that have no session.
     unnumbered: AtomicU64,
+    /// When the members were last probed to confirm quorum loss. Held during a probe.
+    quorum_probed_at: tokio::sync::Mutex<Option<Duration>>,
     metrics: Arc<Metrics>,
 }
 
@@ -62,6 +65,46 @@ enum SubmitAttempt {
     Answered(ProposeResult),
     /// It never left this node.
     NotSent,
+}
+
+impl RaftNode {
+    /// Submits a client's command and returns its outcome, with the leader's stage timings. The
+    /// command is decided at most once.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`] immediately if this node or the leader is at capacity.
+    /// [`Error::QuorumLost`] as soon as quorum loss is established, unless the command may have
+    /// reached the log: then it is retried until `deadline`, and fails with
+    /// [`Error::OutcomeUnknown`].
+    pub(crate) async fn submit_write(
+        self: &Arc<Self>,
+        command: Command,
+        deadline: Instant,
+    ) -> Result<(Outcome, Option<LeaderStages>), Error> {
+        // Before the command takes a slot: writes with an unknown outcome may hold all of them.
+        if self.confirm_quorum_loss().await {
+            return Err(Error::QuorumLost);
+        }
+        let submitter = &self.consensus.submitter.inner;
+        let bytes = command.encoded_len();
+        let _slot = submitter.window.enter(bytes).ok_or(Error::Overloaded)?;
+        submitter.metrics.session_open.inc();
+        let outcome = submitter.attempts(self, command, bytes, deadline).await;
+        submitter.metrics.session_open.dec();
+        outcome
+    }
+}
+
+/// Abandons a wait once quorum loss is established. Only for commands that cannot be in the log.
+async fn unless_quorum_lost<T>(
+    node: &Arc<RaftNode>,
+    wait: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    tokio::select! {
+        biased;
+        result = wait => result,
+        () = node.wait_for_quorum_loss() => Err(Error::QuorumLost),
+    }
 }
 
 impl Submitter {
@@ -83,29 +126,15 @@ impl Submitter {
             opening: tokio::sync::Mutex::default(),
             window,
             unnumbered: AtomicU64::new(0),
+            quorum_probed_at: tokio::sync::Mutex::default(),
             metrics,
         };
         Self { inner: Arc::new(inner) }
     }
 
-    /// Has `command` decided, once, and gives its outcome, done or refused, with how long the
-    /// leader took for it.
-    ///
-    /// # Errors
-    /// [`Error::Overloaded`] at once when this node or the leader has enough to do; others when
-    /// there is no answer before `deadline`. Each error says whether the command may have taken
-    /// effect.
-    pub(crate) async fn submit(
-        &self,
-        command: Command,
-        deadline: Instant,
-    ) -> Result<(Outcome, Option<LeaderStages>), Error> {
-        let bytes = command.encoded_len();
-        let _slot = self.inner.window.enter(bytes).ok_or(Error::Overloaded)?;
-        self.inner.metrics.session_open.inc();
-        let outcome = self.inner.attempts(command, bytes, deadline).await;
-        self.inner.metrics.session_open.dec();
-        outcome
+    /// When the members were last probed to confirm quorum loss, on the monotonic clock.
+    pub(crate) fn quorum_probed_at(&self) -> &tokio::sync::Mutex<Option<Duration>> {
+        &self.inner.quorum_probed_at
     }
 
     /// True while a command would be taken on now.
@@ -143,19 +172,21 @@ impl Drop for NumberGuard<'_> {
 impl SubmitterState {
     async fn attempts(
         &self,
+        node: &Arc<RaftNode>,
         command: Command,
         bytes: usize,
         deadline: Instant,
     ) -> Result<(Outcome, Option<LeaderStages>), Error> {
         let command = Arc::new(command);
-        let mut numbered = self.take_number(deadline).await?;
+        let mut numbered = unless_quorum_lost(node, self.take_number(deadline)).await?;
         let mut attempt = 0;
         // True once an attempt may have been handed to the log.
         let mut unknown = false;
         loop {
-            let leader = match self.leader(deadline).await {
-                Ok(leader) => leader,
-                Err(error) => return Err(if unknown { Error::OutcomeUnknown } else { error }),
+            let leader = if unknown {
+                self.leader(deadline).await.map_err(|_| Error::OutcomeUnknown)?
+            } else {
+                unless_quorum_lost(node, self.leader(deadline)).await?
             };
             attempt += 1;
             // The time without a leader is no sign of too much work.
@@ -176,7 +207,7 @@ impl SubmitterState {
                         return Err(Error::OutcomeUnknown);
                     }
                     self.forget_session(numbered.session);
-                    numbered = self.take_number(deadline).await?;
+                    numbered = unless_quorum_lost(node, self.take_number(deadline)).await?;
                     attempt = 0;
                 }
                 SubmitAttempt::Answered(ProposeResult::NotTaken { overloaded }) => {
@@ -199,6 +230,9 @@ impl SubmitterState {
                     // asked at once.
                     self.pause(leader, deadline).await;
                 }
+            }
+            if !unknown && node.confirm_quorum_loss().await {
+                return Err(Error::QuorumLost);
             }
             if Instant::now() >= deadline {
                 let never_taken = || {

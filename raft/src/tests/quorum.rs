@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::group::{RaftGroup, until};
 use super::{Outcome, PATIENCE, create, insert};
+use crate::Error;
 use crate::leadership::Leadership;
 
 /// The old leader reaches one of three nodes that reach each other, and the fifth is gone.
@@ -83,4 +86,68 @@ async fn nodes_without_a_majority_are_not_ready() {
     for id in 1..=5 {
         until("all to be ready again", || readiness(id).ready.then_some(())).await;
     }
+}
+
+/// Starts three nodes that each have a session, and returns them with the leader's id.
+async fn start_with_sessions() -> (RaftGroup, u64) {
+    let group = RaftGroup::start(3, |_| ()).await;
+    let leader = group.leader().await.leader.unwrap();
+    group.node(leader).write(create()).await;
+    for id in 1..=3 {
+        group.node(id).write(insert(&format!("before {id}"))).await;
+    }
+    (group, leader)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_writes_are_rejected_after_quorum_loss_and_pending_ones_are_unknown() {
+    let (group, leader) = start_with_sessions().await;
+    (1..=3).for_each(|id| group.isolate(id));
+
+    // The leader does not know yet, and appends this write to its log.
+    let timeout = group.node(leader).node.quorum_age_max() * 2;
+    let pending = group.node(leader).try_write(insert("pending"), timeout).await;
+    assert_eq!(pending, Err(Error::OutcomeUnknown));
+
+    for id in 1..=3 {
+        let node = group.node(id);
+        let (last_index, started) = (node.node.consensus.last_index(), Instant::now());
+        assert_eq!(node.try_write(insert("rejected"), PATIENCE).await, Err(Error::QuorumLost));
+        assert!(started.elapsed() < node.node.quorum_age_max(), "{:?}", started.elapsed());
+        assert_eq!(node.node.consensus.last_index(), last_index);
+    }
+
+    group.net.heal();
+    for id in 1..=3 {
+        until("all to be ready", || group.node(id).handle.readiness().ready.then_some(())).await;
+    }
+    // The insert would be refused if a rejected write had taken effect.
+    group.node(leader).write(insert("rejected")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_that_waits_for_a_leader_is_rejected_when_quorum_loss_is_established() {
+    let group = RaftGroup::start(3, |_| ()).await;
+    let follower = group.others(group.leader().await.leader.unwrap())[0];
+    group.isolate(follower);
+    let started = Instant::now();
+    assert_eq!(group.node(follower).try_write(create(), PATIENCE).await, Err(Error::QuorumLost));
+    assert!(started.elapsed() < PATIENCE / 2, "{:?}", started.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_wait_for_an_election_that_outlasts_the_quorum_timeout() {
+    let (group, leader) = start_with_sessions().await;
+    let followers = group.others(leader);
+    let allow_elections = |is_allowed: bool| {
+        for id in &followers {
+            group.node(*id).node.consensus.raft.runtime_config().elect(is_allowed);
+        }
+    };
+    allow_elections(false);
+    group.isolate(leader);
+    let follower = group.node(followers[0]);
+    until("the quorum to expire", || (!follower.node.has_quorum()).then_some(())).await;
+    // The write is polled first, so it starts while there is no leader.
+    tokio::join!(biased; follower.write(insert("during")), async { allow_elections(true) });
 }

@@ -4,6 +4,7 @@ mod new_cluster;
 mod state_pairs;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

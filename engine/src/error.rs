@@ -39,6 +39,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether stored data is damaged or missing, so that a copy from a replica would help.
+    pub fn is_corruption(&self) -> bool {
+        matches!(self, Self::Storage(error) if error.kind == kv::StoreErrorKind::Corruption)
+    }
+
     pub(crate) fn files(what: &'static str) -> impl FnOnce(std::io::Error) -> Self {
         move |error| Self::Files { what, detail: error.to_string() }
     }

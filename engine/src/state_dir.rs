@@ -66,7 +66,8 @@ impl StateDir {
 
     /// The number of the generation in force; `None` before the first one.
     fn pointer(&self) -> Result<Option<u64>, Error> {
-        match fs::read_to_string(self.dir.join(POINTER)) {
+        let bytes = fs::read(self.dir.join(POINTER));
+        match bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()) {
             Ok(name) => match number(name.trim()) {
                 Some(number) => Ok(Some(number)),
                 None => Err(unsure(format!(
@@ -170,7 +171,7 @@ fn number(name: &str) -> Option<u64> {
 }
 
 fn unsure(detail: String) -> Error {
-    Error::Files { what: "locating the current state", detail }
+    crate::kv::Error::corruption("locating the current state", detail).into()
 }
 
 fn sync_file(path: &Path) -> Result<(), Error> {

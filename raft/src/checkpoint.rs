@@ -70,7 +70,7 @@ impl Handle {
         self.read(consistency, timeout).await?;
         let node = self.node();
         let (engine, time_ms) = (node.storage.engine.clone(), node.upkeep.clock.now_ms());
-        let root = node.options.data_dir.join(FOLDER);
+        let root = root(&node.options.data_dir);
         let folder = Arc::new(SharedFolder::new(root.join(name)));
         // Deleted with its last owner, also if the copy fails.
         folder.retire();
@@ -87,9 +87,14 @@ impl Handle {
     }
 }
 
+/// The directory of temporary checkpoints, which every start empties.
+pub(crate) fn root(data_dir: &Path) -> PathBuf {
+    data_dir.join(FOLDER)
+}
+
 /// Removes what a former process left of its copies.
 pub(crate) fn clean(data_dir: &Path) -> io::Result<()> {
-    remove(&data_dir.join(FOLDER))
+    remove(&root(data_dir))
 }
 
 fn files(dir: &Path) -> io::Result<Vec<(String, u64)>> {

@@ -1,7 +1,7 @@
 //! The fence: a node that can no longer vouch for its data answers nothing more and ends (A7).
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::watch;
 
@@ -11,23 +11,36 @@ pub struct Fence {
     reason: Arc<watch::Sender<Option<Arc<str>>>>,
     /// Whether `reason` is set, as a flag that each request checks.
     fenced: Arc<AtomicBool>,
+    /// Runs before the process is told to exit.
+    before_exit: Arc<OnceLock<FenceHook>>,
 }
+
+type FenceHook = Box<dyn Fn() + Send + Sync>;
 
 impl Default for Fence {
     fn default() -> Self {
-        Self { reason: Arc::new(watch::Sender::new(None)), fenced: Arc::default() }
+        let reason = Arc::new(watch::Sender::new(None));
+        Self { reason, fenced: Arc::default(), before_exit: Arc::default() }
     }
 }
 
 impl Fence {
     /// Fences the node.
     pub fn fence(&self, reason: &str) {
+        if let Some(hook) = self.before_exit.get().filter(|_| self.reason().is_none()) {
+            hook();
+        }
         if self.set(reason) {
             tracing::error!(
                 reason,
                 "this node can no longer vouch for its data and ends; it is never retried in place"
             );
         }
+    }
+
+    /// Registers a function that runs when the node is fenced, before anything else learns of it.
+    pub(crate) fn before_exit(&self, hook: impl Fn() + Send + Sync + 'static) {
+        drop(self.before_exit.set(Box::new(hook)));
     }
 
     /// Ends a node that is no member of its cluster any more.

@@ -2,6 +2,7 @@
 
 mod applied_entries;
 mod maintenance;
+mod scrub;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -173,7 +174,7 @@ impl Handle {
             )));
         }
         let deadline = Instant::now() + timeout;
-        let (outcome, stages) = self.node.consensus.submitter.submit(command, deadline).await?;
+        let (outcome, stages) = self.node.submit_write(command, deadline).await?;
         Ok((self.fill_in(outcome, deadline).await?, stages))
     }
 
@@ -293,7 +294,7 @@ impl Handle {
         let starting = self.node.options.starting.text();
         let leader = self.node.consensus.leadership.borrow().leader.is_some();
         let quorum = self.node.has_quorum();
-        let named = !self.node.network.identity.cluster_id().is_empty();
+        let named = self.node.network.identity.is_founded();
         let reason = match (live, started, leader, named) {
             (false, ..) => "the node can no longer vouch for its data",
             (_, false, true, _) => &*starting,
@@ -322,7 +323,7 @@ impl Handle {
     /// it in a crash would follow another cluster. True when the cluster got it, and its service
     /// key, from this node.
     pub async fn wait_cluster_id(&self) -> bool {
-        while self.node.network.identity.cluster_id().is_empty() {
+        while !self.node.network.identity.is_founded() {
             sleep(PAUSE).await;
         }
         *self.node.upkeep.named_cluster.borrow()
@@ -339,6 +340,7 @@ impl Handle {
         let voters = node.network.peers.voters();
         let now = node.upkeep.clock.monotonic();
         let sending = node.network.transfers.running();
+        let diverged = crate::integrity::diverged_members(node);
         let mut nodes = Vec::new();
         for (id, peer) in node.network.peers.all() {
             let heard = node.upkeep.member_report(id);
@@ -407,6 +409,9 @@ impl Handle {
                     fetching: status.fetches_files,
                     missing: status.chunks_missing,
                 },
+                recovery: status.recovery,
+                is_diverged: diverged.contains(&id),
+                integrity: status.integrity.unwrap_or_default(),
                 snapshot_transfer: match me {
                     true => node.network.incoming.progress(),
                     false => {
@@ -415,8 +420,10 @@ impl Handle {
                 },
             });
         }
-        let healthy =
-            nodes.iter().filter(|n| voters.contains(&n.id) && n.state != "unreachable").count();
+        let healthy = nodes
+            .iter()
+            .filter(|n| voters.contains(&n.id) && !["unreachable", "recovering"].contains(&n.state))
+            .count();
         Topology {
             cluster_id: node.network.identity.cluster_id().to_string(),
             term: leadership.term,

@@ -16,6 +16,7 @@ mod fence;
 #[doc(hidden)]
 pub mod fuzzing;
 mod handle;
+mod integrity;
 mod leadership;
 mod log;
 mod maintenance;
@@ -44,6 +45,7 @@ pub use checkpoint::Checkpoint;
 pub use error::Error;
 pub use fence::Fence;
 pub use handle::{Handle, Readiness};
+pub use integrity::ScrubExtension;
 pub use log::LogOptions;
 pub use maintenance::MaintenanceKind;
 pub use members::promotion::{EligibilityCheck, LeaderPromotion, PromoteError, Promotion};

@@ -15,6 +15,7 @@ use crate::Raft;
 use crate::applied_position::AppliedPosition;
 use crate::convert;
 use crate::fence::Fence;
+use crate::integrity::Integrity;
 use crate::leadership::Leadership;
 use crate::log::LogStore;
 use crate::maintenance::MaintenancePlans;
@@ -78,6 +79,8 @@ pub(crate) struct NodeStorage {
     /// Runs work that waits for the disk, and consensus, on threads of their own. Handed in, so
     /// that a simulation needs no threads.
     pub(crate) spawner: Arc<dyn Spawner>,
+    /// Damage, repairs and scrubs. The start and the scrub write it; the status reports it.
+    pub(crate) integrity: Arc<Integrity>,
     /// Set by whatever finds that this node cannot vouch for its data (A7). Requests check it, and
     /// the process waits on it, to end.
     pub(crate) fence: Fence,
@@ -250,13 +253,14 @@ impl RaftNode {
             let files = self.storage.files.lock();
             (files.fetching, files.missing)
         };
+        let recovering = *self.consensus.relearning.borrow();
         aerodb_proto::StatusResponse {
             group: crate::network::GROUP,
             node_id: self.options.node_id,
             cluster_id: self.network.identity.cluster_id().to_string(),
             initialized: metrics.membership_config.nodes().next().is_some(),
             vote: Some(convert::vote_proto(&metrics.vote)),
-            last_log_id: metrics.last_log_index.map(|index| aerodb_proto::LogId { term: 0, index }),
+            last_log_id: self.storage.log.last_log_id().as_ref().map(convert::log_id_proto),
             // An applied entry may be acknowledged before Raft updates its own commit index.
             committed: [committed, meta.applied].into_iter().flatten().max_by_key(|id| id.index),
             applied: meta.applied,
@@ -275,7 +279,7 @@ impl RaftNode {
             disk_used_bytes: self.upkeep.process.disk_used_bytes(),
             revision: meta.revision,
             zone: self.options.zone.clone(),
-            recovering: *self.consensus.relearning.borrow(),
+            recovering,
             feature_level: self.options.feature_level,
             cluster_feature_level: meta.level_in_force(),
             clock_ms: self.upkeep.clock.now_ms(),
@@ -292,7 +296,20 @@ impl RaftNode {
             takes_requests: self.upkeep.plans.is_serving(),
             can_pause: true,
             paused: self.upkeep.plans.is_paused(),
+            log_loss: self.storage.integrity.log_loss().into(),
+            recovery: if recovering {
+                self.options.starting.text().to_string()
+            } else {
+                String::new()
+            },
+            integrity: Some(self.storage.integrity.status()),
         }
+    }
+
+    /// Waits until this node has caught up since its start and may vote.
+    pub(crate) async fn wait_until_caught_up(&self) {
+        drop(self.upkeep.recovered.subscribe().wait_for(|recovered| *recovered).await);
+        drop(self.consensus.relearning.subscribe().wait_for(|relearning| !relearning).await);
     }
 
     /// Bytes of an entry of the log, on the average.

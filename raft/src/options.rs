@@ -79,6 +79,12 @@ pub struct Options {
     pub promotion_catch_up: Duration,
     /// Documents of one step of an index's build, at most: decided one after the other.
     pub build_step_documents_max: usize,
+    /// How often all data is read and verified; zero disables scheduled scrubs.
+    pub scrub_interval: Duration,
+    /// The maximum rate at which a scrub reads.
+    pub scrub_bytes_per_second: u64,
+    /// The maximum number of repairs in an hour. A node that needs more waits.
+    pub repairs_per_hour_max: u32,
     /// The highest feature level that this node says it supports. Below the program's own, a
     /// cluster stays at the older level, and the older program can still be put back.
     pub feature_level: u32,
@@ -125,6 +131,9 @@ impl Options {
             promotion_lag_max: 100,
             promotion_catch_up: Duration::from_secs(5),
             build_step_documents_max: 1_000,
+            scrub_interval: Duration::from_secs(7 * 24 * 3_600),
+            scrub_bytes_per_second: 32 << 20,
+            repairs_per_hour_max: 3,
             feature_level: aerodb_proto::FEATURE_LEVEL,
             https_expires_ms: Arc::default(),
             starting: StartupStatus::default(),

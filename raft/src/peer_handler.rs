@@ -18,7 +18,8 @@ use crate::members::promotion::{EligibilityCheck, PromoteError};
 use crate::network::{GROUP, Lane, NodeIdentity, PeerHandler, RemotePeer};
 use crate::node::{NodeNetwork, RaftNode};
 use crate::propose::{AttemptId, PendingCommand, ProposeResult, ReplySender};
-use crate::start::bootstrap::LearnedMembership;
+use crate::start::startup_status::StartupStatus;
+use crate::start::survey::LearnedMembership;
 
 /// Bytes that one message of answers gathers; one answer may be bigger, and ends its message.
 const ANSWERS_BYTES: usize = 64 << 10;
@@ -30,14 +31,19 @@ pub(crate) struct Handler {
     /// Messages from members to a node without data.
     told: Arc<LearnedMembership>,
     identity: Arc<NodeIdentity>,
+    starting: StartupStatus,
     node: OnceLock<Arc<RaftNode>>,
 }
 
 impl Handler {
     /// `found`: what the data folder holds. A member that looks for new nodes must not take a node
     /// that is still starting for one.
-    pub(crate) fn new(found: proto::StatusResponse, identity: Arc<NodeIdentity>) -> Self {
-        Self { found, told: Arc::default(), identity, node: OnceLock::new() }
+    pub(crate) fn new(
+        found: proto::StatusResponse,
+        identity: Arc<NodeIdentity>,
+        starting: StartupStatus,
+    ) -> Self {
+        Self { found, told: Arc::default(), identity, starting, node: OnceLock::new() }
     }
 
     /// Messages received from members before the node runs.
@@ -154,7 +160,8 @@ impl PeerHandler for Handler {
                 self.told.note(request.membership.as_ref());
                 let (node_id, cluster_id) =
                     (self.identity.node_id(), self.identity.cluster_id().to_string());
-                return Ok(proto::StatusResponse { node_id, cluster_id, ..self.found.clone() });
+                let (recovery, found) = (self.starting.text().to_string(), self.found.clone());
+                return Ok(proto::StatusResponse { node_id, cluster_id, recovery, ..found });
             };
             let mut status = node.status();
             let membership = node.network.peers.membership();

@@ -29,6 +29,12 @@ pub(crate) type StoredMembership =
 pub(crate) type SnapshotMeta =
     openraft::storage::SnapshotMeta<CommittedLeaderId, u64, MemberAddresses>;
 
+/// The vote on a snapshot that a member asked for. It claims no leadership, so a node whose Raft is
+/// running never installs that snapshot.
+pub(crate) fn no_leader_vote() -> Vote {
+    Vote::new(0, 0)
+}
+
 /// Payload of a log entry: a serialized `proto::Batch`. Cloning shares the bytes.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Proposal(pub(crate) Bytes);

@@ -29,6 +29,7 @@ use crate::members::topology::{Lag, LagSample};
 use crate::metrics::Metrics;
 use crate::node::RaftNode;
 use crate::runtime::spawn::run_blocking;
+use crate::start::bootstrap::draw_cluster_id;
 use crate::time::clock::Clock;
 use crate::time::cluster_clock::VoterClock;
 use crate::time::lag;
@@ -73,7 +74,7 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     tokio::spawn(silence::yield_without_majority(node.clone()));
 }
 
-fn every<F>(
+pub(crate) fn every<F>(
     node: &Arc<RaftNode>,
     period: Duration,
     work: impl Fn(Arc<RaftNode>) -> F + Send + 'static,
@@ -419,16 +420,18 @@ async fn name_cluster(node: Arc<RaftNode>) {
     loop {
         match node.storage.engine.cluster_id() {
             Ok(id) if !id.is_empty() => {
-                // On disk first: a node that forgets its cluster in a crash would follow another
-                // one.
+                // The ID is new to this node only if it was restored, or if a founder ran a binary
+                // below feature level 8. It must be durable first: a node that forgets its cluster
+                // in a crash would follow another one.
                 let (store, noted) = (node.storage.log_db.clone(), id.clone());
                 let note = move || note_cluster(&*store, &noted);
-                if node.network.identity.cluster_id().is_empty()
+                if *node.network.identity.cluster_id() != id
                     && let Err(error) = run_blocking(node.storage.spawner.as_ref(), note).await
                 {
                     return node.storage.fence.fence(&error.to_string());
                 }
                 node.network.identity.set_cluster_id(&id);
+                node.network.identity.set_founded();
                 return;
             }
             Ok(_) if node.consensus.is_leader() => propose_name(&node).await,
@@ -443,12 +446,14 @@ async fn name_cluster(node: Arc<RaftNode>) {
 }
 
 async fn propose_name(node: &Arc<RaftNode>) {
-    let (mut id, mut secret) = ([0; 16], [0; 32]);
-    (node.upkeep.random)(&mut id);
+    let agreed = node.network.identity.cluster_id();
+    let cluster_id =
+        if agreed.is_empty() { draw_cluster_id(&node.upkeep.random) } else { agreed.to_string() };
+    let mut secret = [0; 32];
     (node.upkeep.random)(&mut secret);
     let key_id = aerodb_engine::view::api_key_id(&node.options.service_key);
     let bootstrap = proto::Bootstrap {
-        cluster_id: id.iter().map(|byte| format!("{byte:02x}")).collect(),
+        cluster_id,
         secret: secret.to_vec().into(),
         service_key: Some(proto::NewDocument {
             id: key_id,

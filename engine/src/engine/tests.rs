@@ -225,7 +225,7 @@ fn missing_state_is_an_error_and_not_empty() {
         }
         for _ in 0..2 {
             let opened = Engine::open(env(), home.path(), Limits::default()).map(|_| ());
-            assert!(matches!(opened, Err(Error::Files { .. })), "{name}: {opened:?}");
+            assert!(opened.as_ref().is_err_and(Error::is_corruption), "{name}: {opened:?}");
         }
         assert!(home.path().join("g-1/CURRENT").exists(), "{name}: nothing is removed");
     }

@@ -36,6 +36,18 @@ impl StoreEnv for ErrorReportingEnv {
     fn open_read_only(&self, dir: &Path, spec: &StoreOptions) -> Result<Arc<dyn KvStore>> {
         self.env.open_read_only(dir, spec)
     }
+
+    fn verify(&self, dir: &Path, spec: &StoreOptions, bytes_per_second: Option<u64>) -> Result<()> {
+        self.env.verify(dir, spec, bytes_per_second)
+    }
+
+    fn has_torn_tail(&self, dir: &Path, spec: &StoreOptions) -> Result<bool> {
+        self.env.has_torn_tail(dir, spec)
+    }
+
+    fn drop_torn_tail(&self, dir: &Path, copy_prefix: &Path) -> Result<()> {
+        self.env.drop_torn_tail(dir, copy_prefix)
+    }
 }
 
 /// Something whose errors are told.

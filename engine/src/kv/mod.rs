@@ -63,6 +63,51 @@ pub trait StoreEnv: Send + Sync + 'static {
     /// # Errors
     /// As [`StoreEnv::open`].
     fn open_read_only(&self, dir: &Path, spec: &StoreOptions) -> Result<Arc<dyn KvStore>>;
+
+    /// Verifies the checksums of all data in `dir`, which is a checkpoint or a store that is not
+    /// open. Reads at most `bytes_per_second`, if the store can limit its rate.
+    ///
+    /// # Errors
+    /// [`StoreErrorKind::Corruption`] if a file is damaged or missing.
+    fn verify(
+        &self,
+        dir: &Path,
+        spec: &StoreOptions,
+        _bytes_per_second: Option<u64>,
+    ) -> Result<()> {
+        let snapshot = self.open_read_only(dir, spec)?.snapshot();
+        for family in (0..).take(spec.families.len()) {
+            let mut scan = snapshot.scan(Cf(family), &[], &[u8::MAX; 32], false);
+            while scan.next()?.is_some() {}
+        }
+        Ok(())
+    }
+
+    /// Whether the write-ahead log of the store in `dir`, which is not open, ends with an
+    /// incomplete write. [`StoreEnv::open`] would drop that write silently. Changes nothing.
+    ///
+    /// # Errors
+    /// [`StoreErrorKind::Corruption`] if there is proof that a synced write is lost.
+    fn has_torn_tail(&self, _dir: &Path, _spec: &StoreOptions) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Removes the incomplete write that [`StoreEnv::has_torn_tail`] found. Its bytes are first
+    /// copied to a file whose path starts with `copy_prefix`.
+    ///
+    /// # Errors
+    /// If the files cannot be written.
+    fn drop_torn_tail(&self, _dir: &Path, _copy_prefix: &Path) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// [`StoreEnv::verify`] at full speed, unless no store has been created in `dir` yet.
+///
+/// # Errors
+/// As [`StoreEnv::verify`].
+pub fn verify_if_present(env: &dyn StoreEnv, dir: &Path, spec: &StoreOptions) -> Result<()> {
+    if dir.join("CURRENT").exists() { env.verify(dir, spec, None) } else { Ok(()) }
 }
 
 /// An open store.

@@ -1,8 +1,10 @@
 //! RocksDB behind the [`KvStore`] interface. The only module that names RocksDB (A10).
 
 mod framing;
+mod integrity;
 mod ranges;
 mod sizes;
+mod synced_marker;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +19,7 @@ use rocksdb::{
 };
 use self_cell::self_cell;
 
+use self::synced_marker::SyncedMarker;
 use super::{
     Cf, Error, KeyRange, KeyValue, KvScan, KvSnapshot, KvStore, Result, StoreEnv, StoreErrorKind,
     StoreOptions, StoreWrite, UnflushedData, WalMode, WriteBatch,
@@ -90,6 +93,9 @@ impl RocksEnv {
         options.set_max_open_files(512);
         options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::TolerateCorruptedTailRecords);
         options.set_max_total_wal_size(256 << 20);
+        // Detects an older write-ahead log that is missing or truncated. `SYNCED` covers the
+        // newest.
+        options.set_track_and_verify_wals_in_manifest(spec.logging == WalMode::WriteAhead);
         options
     }
 
@@ -141,8 +147,19 @@ impl RocksEnv {
         named.chain([ColumnFamilyDescriptor::new("default", empty)]).collect()
     }
 
-    fn wrap(db: DB, spec: &StoreOptions) -> Arc<dyn KvStore> {
-        Arc::new(RocksStore { db: Arc::new(db), families: spec.families, logging: spec.logging })
+    /// Opens a checkpoint, or a store that is not open, for reading.
+    fn open_copy(&self, dir: &Path, spec: &StoreOptions, mut options: Options) -> Result<DB> {
+        options.create_if_missing(false);
+        // Each further thread would get a heap of its own, which keeps what it has once held.
+        options.set_max_file_opening_threads(1);
+        let families = Self::descriptors(spec, &self.copies_cache);
+        DB::open_cf_descriptors_read_only(&options, dir, families, false)
+            .map_err(|e| open_error("opening the store for reading", &e))
+    }
+
+    fn wrap(db: DB, spec: &StoreOptions, synced: Option<SyncedMarker>) -> Arc<dyn KvStore> {
+        let StoreOptions { families, logging, .. } = *spec;
+        Arc::new(RocksStore { db: Arc::new(db), families, logging, synced })
     }
 }
 
@@ -151,24 +168,26 @@ impl StoreEnv for RocksEnv {
         framing::check(dir)?;
         let db =
             DB::open_cf_descriptors(&self.options(spec), dir, Self::descriptors(spec, &self.cache))
-                .map_err(|e| error("opening the store", &e))?;
-        Ok(Self::wrap(db, spec))
+                .map_err(|e| open_error("opening the store", &e))?;
+        let synced = (spec.logging == WalMode::WriteAhead).then(|| SyncedMarker::open(dir));
+        Ok(Self::wrap(db, spec, synced.transpose()?))
     }
 
     fn open_read_only(&self, dir: &Path, spec: &StoreOptions) -> Result<Arc<dyn KvStore>> {
         framing::check(dir)?;
-        let mut options = self.options(spec);
-        options.create_if_missing(false);
-        // Each further thread would get a heap of its own, which keeps what it has once held.
-        options.set_max_file_opening_threads(1);
-        let db = DB::open_cf_descriptors_read_only(
-            &options,
-            dir,
-            Self::descriptors(spec, &self.copies_cache),
-            false,
-        )
-        .map_err(|e| error("opening the store for reading", &e))?;
-        Ok(Self::wrap(db, spec))
+        Ok(Self::wrap(self.open_copy(dir, spec, self.options(spec))?, spec, None))
+    }
+
+    fn verify(&self, dir: &Path, spec: &StoreOptions, bytes_per_second: Option<u64>) -> Result<()> {
+        integrity::verify(self, dir, spec, bytes_per_second)
+    }
+
+    fn has_torn_tail(&self, dir: &Path, spec: &StoreOptions) -> Result<bool> {
+        integrity::has_torn_tail(self, dir, spec)
+    }
+
+    fn drop_torn_tail(&self, dir: &Path, copy_prefix: &Path) -> Result<()> {
+        integrity::drop_torn_tail(dir, copy_prefix)
     }
 }
 
@@ -176,6 +195,8 @@ struct RocksStore {
     db: Arc<DB>,
     families: &'static [&'static str],
     logging: WalMode,
+    /// Present if the store has a write-ahead log and is writable.
+    synced: Option<SyncedMarker>,
 }
 
 impl RocksStore {
@@ -246,7 +267,11 @@ impl KvStore for RocksStore {
             }
             WalMode::None => options.disable_wal(true),
         }
-        self.db.write_opt(native, &options).map_err(|e| error("writing", &e))
+        self.db.write_opt(native, &options).map_err(|e| error("writing", &e))?;
+        match self.synced.as_ref().filter(|_| sync) {
+            Some(synced) => synced.advance(self.db.latest_sequence_number()),
+            None => Ok(()),
+        }
     }
 
     /// As a table that is written beside the others and then taken over: nothing is sorted or
@@ -291,6 +316,13 @@ impl KvStore for RocksStore {
     }
 
     fn checkpoint(&self, dir: &Path) -> Result<()> {
+        // A checkpoint gets a `CURRENT` of its own, which would hide damage to the store's. The
+        // first attempt can race with a switch to a new MANIFEST.
+        let check_current = || {
+            let missing = || Error::corruption("beginning a checkpoint", "CURRENT is missing");
+            framing::current_manifest(self.db.path())?.ok_or_else(missing)
+        };
+        check_current().or_else(|_| check_current())?;
         let checkpoint =
             Checkpoint::new(&self.db).map_err(|e| error("beginning a checkpoint", &e))?;
         checkpoint.create_checkpoint(dir).map_err(|e| error("writing a checkpoint", &e))
@@ -504,6 +536,12 @@ fn read_error(reads_disk: bool, what: &'static str, native: &rocksdb::Error) -> 
         ),
         _ => error(what, native),
     }
+}
+
+/// An error while opening a store. A missing file counts as corruption.
+fn open_error(what: &'static str, native: &rocksdb::Error) -> Error {
+    let error = error(what, native);
+    if integrity::is_damage(&error.detail) { Error::corruption(what, error.detail) } else { error }
 }
 
 fn error(what: &'static str, error: &rocksdb::Error) -> Error {

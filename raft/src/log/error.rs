@@ -31,6 +31,16 @@ pub(crate) enum Error {
     WriterGone,
 }
 
+impl Error {
+    /// Whether stored data is damaged or missing.
+    pub(crate) fn is_corruption(&self) -> bool {
+        match self {
+            Self::Storage(error) => error.kind == kv::StoreErrorKind::Corruption,
+            other => matches!(other, Self::Damaged(_)),
+        }
+    }
+}
+
 impl From<MalformedMessage> for Error {
     fn from(error: MalformedMessage) -> Self {
         Self::Damaged(error.to_string())

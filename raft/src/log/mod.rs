@@ -33,7 +33,7 @@ use std::sync::Arc;
 use aerodb_engine::kv::{self, StoreOptions, WalMode};
 
 use crate::time::clock::Clock;
-use crate::types::ReplicatedEntry;
+use crate::types::{Payload, ReplicatedEntry, StoredMembership};
 
 pub(crate) use error::Error;
 pub(crate) use metrics::LogMetrics;
@@ -47,6 +47,9 @@ pub(crate) const LOG_SPEC: StoreOptions = StoreOptions {
     logging: WalMode::WriteAhead,
     write_buffer_bytes: 32 << 20,
 };
+
+/// The bytes of entries that a scan of the whole log holds in memory.
+const SCAN_BYTES: u64 = 4 << 20;
 
 /// Entries from `from` on of the log in `store`, which no `LogStore` has open. At least one, and no
 /// more than take `bytes_max`; none behind the last.
@@ -65,6 +68,53 @@ pub(crate) fn read_from(
         usize::MAX,
         Vec::new(),
     )
+}
+
+/// The extent of a log that no `LogStore` has open.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogExtent {
+    /// The index of the first entry, or of the next one if there is none.
+    pub(crate) first_index: u64,
+    /// No entry was ever appended.
+    pub(crate) is_blank: bool,
+}
+
+/// Checks that the records in `store` form a log. With `reads_all`, every entry is verified.
+pub(crate) fn check(store: &dyn kv::KvStore, reads_all: bool) -> Result<LogExtent, Error> {
+    let found = store::find(store)?;
+    // The vote is saved before any entry of its term.
+    let last_term =
+        found.ends.as_ref().map(|(_, last)| last.entry.log_id.committed_leader_id().term);
+    if last_term.unwrap_or(0) > found.vote.map_or(0, |vote| vote.leader_id.term) {
+        return Err(Error::Damaged("the vote is older than the last entry".to_owned()));
+    }
+    let log = state::MemoryLog::restore(found, 0)?;
+    let (view, mut next) = (store.snapshot(), log.first());
+    while reads_all && next < log.next_index() {
+        let (to, found) = (log.next_index(), Vec::new());
+        next += records::read_range(&*view, next, to, SCAN_BYTES, usize::MAX, found)?.len() as u64;
+    }
+    Ok(LogExtent { first_index: log.first(), is_blank: log.last().is_none() })
+}
+
+/// The last membership among the entries from `from` on.
+pub(crate) fn last_membership(
+    store: &dyn kv::KvStore,
+    mut from: u64,
+) -> Result<Option<StoredMembership>, Error> {
+    let mut last = None;
+    loop {
+        let entries = read_from(store, from, SCAN_BYTES)?;
+        if entries.is_empty() {
+            return Ok(last);
+        }
+        from += entries.len() as u64;
+        for entry in entries {
+            if let Payload::Membership(membership) = entry.payload {
+                last = Some(StoredMembership::new(Some(entry.log_id), membership));
+            }
+        }
+    }
 }
 
 /// The bounds of the log store (A6).

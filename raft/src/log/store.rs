@@ -57,6 +57,28 @@ impl LogStore {
         self.shared.state.lock().first()
     }
 
+    /// The ID of the last entry, or of the last purged one if the log is empty.
+    pub(crate) fn last_log_id(&self) -> Option<LogId> {
+        self.shared.state.lock().last()
+    }
+
+    /// Drops the uncommitted entries if they contradict a state that has applied `applied`. A state
+    /// that was copied from another node can be newer than the log.
+    ///
+    /// # Errors
+    /// When the log has failed.
+    pub(crate) async fn drop_conflicts_with(&mut self, applied: LogId) -> io::Result<()> {
+        let (last, committed) = {
+            let state = self.shared.state.lock();
+            (state.last(), state.purged().max(state.committed()))
+        };
+        let conflicts = match self.shared.locate_entry(applied.index()).await? {
+            Some(entry) => entry.log_id != applied,
+            None => last.is_some_and(|last| last.index() < applied.index() && last > applied),
+        };
+        if conflicts { self.truncate_after(committed).await } else { Ok(()) }
+    }
+
     /// The vote, as it is on disk.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.shared.standing.load().vote
@@ -171,7 +193,7 @@ impl LogStore {
 
 /// Reads the state of the log in `store`. The entries between the first and the last are checked
 /// when they are read.
-fn find(store: &dyn KvStore) -> Result<RecoveredLog, Error> {
+pub(super) fn find(store: &dyn KvStore) -> Result<RecoveredLog, Error> {
     let purged = records::read_log_id(store, PURGED)?;
     let from = purged.map_or(0, |id| id.index() + 1);
     let view = store.snapshot();

@@ -61,7 +61,10 @@ async fn ask_until_heard(node: Arc<RaftNode>, id: u64, begun: Duration) {
 pub(crate) async fn ask(node: Arc<RaftNode>, id: u64) {
     let Some(mut client) = node.network.peers.client(id, Lane::Control) else { return };
     // A node that has lost its data learns the members from this request.
-    let knows = node.upkeep.member_report(id).is_some_and(|heard| heard.status.initialized);
+    let knows = node
+        .upkeep
+        .member_report(id)
+        .is_some_and(|heard| heard.status.initialized && !heard.status.recovering);
     let membership = node.network.peers.membership().filter(|_| !knows);
     let request = proto::StatusRequest {
         target: Some(node.network.peers.target(id)),

@@ -30,9 +30,9 @@ pub struct Topology {
 pub struct Quorum {
     /// Voters.
     pub size: usize,
-    /// Voters that answer.
+    /// Voters that respond and are not recovering.
     pub healthy: usize,
-    /// True while a majority answers.
+    /// True while a majority of the voters is healthy.
     pub ok: bool,
 }
 
@@ -89,6 +89,12 @@ pub struct NodeStatus {
     pub files: FileStatus,
     /// A snapshot on its way to it: bytes sent and bytes in all; only on the leader.
     pub snapshot_transfer: Option<(u64, u64)>,
+    /// Why it is recovering and which nodes it waits for; empty otherwise.
+    pub recovery: String,
+    /// Its repairs and scrubs.
+    pub integrity: proto::IntegrityStatus,
+    /// Its state digest differs from another node's, and no majority confirms it.
+    pub is_diverged: bool,
 }
 
 /// Whether a node has all files that documents refer to. Files are kept by the user of this crate.

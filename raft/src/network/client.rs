@@ -18,8 +18,8 @@ use tonic::{Response, Status};
 
 use crate::runtime::spawn::Spawner;
 use crate::snapshot::transfer::OutgoingTransfers;
-use crate::snapshot::{Snapshot, SnapshotDir};
-use crate::types::{MemberAddresses, TypeConfig, Vote};
+use crate::snapshot::{Snapshot, SnapshotDir, SnapshotVerifier};
+use crate::types::{MemberAddresses, TypeConfig, Vote, no_leader_vote};
 
 use super::channels::{Lane, Lanes, PeerConnections, PeerRpcClient};
 use super::errors::{self, RpcError};
@@ -42,6 +42,7 @@ pub(crate) struct PeerClientFactory {
     transfers: Arc<OutgoingTransfers>,
     spawner: Arc<dyn Spawner>,
     log_begins: FirstLogIndex,
+    verifier: Option<SnapshotVerifier>,
 }
 
 /// Tells the index of the first entry that this node's log has.
@@ -54,7 +55,24 @@ impl PeerClientFactory {
         spawner: Arc<dyn Spawner>,
         log_begins: FirstLogIndex,
     ) -> Self {
-        Self { identity, channels, transfers: Arc::default(), spawner, log_begins }
+        Self { identity, channels, transfers: Arc::default(), spawner, log_begins, verifier: None }
+    }
+
+    /// Verifies each snapshot before it is sent, and reports damage instead of stopping Raft.
+    pub(crate) fn with_verifier(self, verifier: SnapshotVerifier) -> Self {
+        Self { verifier: Some(verifier), ..self }
+    }
+
+    /// Sends a snapshot to a member that asked for one to replace its damaged state.
+    pub(crate) async fn send_requested_snapshot(
+        &self,
+        target: u64,
+        peer: &MemberAddresses,
+        snapshot: &SnapshotDir,
+        install_timeout: Duration,
+    ) -> Result<(), StreamingError<TypeConfig>> {
+        let client = self.node(target, peer, false);
+        client.send_snapshot(no_leader_vote(), snapshot, install_timeout).await.map(drop)
     }
 
     /// How far the snapshots are that this node sends.
@@ -75,6 +93,7 @@ impl PeerClientFactory {
             heartbeats,
             transfers: self.transfers.clone(),
             spawner: self.spawner.clone(),
+            verifier: self.verifier.clone(),
         }
     }
 }
@@ -155,9 +174,30 @@ pub(crate) struct RaftPeerClient {
     heartbeats: bool,
     transfers: Arc<OutgoingTransfers>,
     spawner: Arc<dyn Spawner>,
+    verifier: Option<SnapshotVerifier>,
 }
 
 impl RaftPeerClient {
+    async fn send_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: &SnapshotDir,
+        install_timeout: Duration,
+    ) -> Result<Vote, StreamingError<TypeConfig>> {
+        let Self { link, transfers, spawner, verifier, .. } = self;
+        let verifier = verifier.as_ref();
+        let sending =
+            snapshot::send(link, transfers, spawner, verifier, vote, snapshot, install_timeout);
+        match (sending.await, verifier) {
+            // A storage error would stop Raft before this node can hand over its leadership.
+            (Err(StreamingError::StorageError(error)), Some(verifier)) => {
+                verifier.report_damage(&error.to_string());
+                Err(errors::from_status(&Status::unavailable(error.to_string())).into())
+            }
+            (sent, _) => sent,
+        }
+    }
+
     async fn append_once(
         link: &PeerLink,
         request: &Append,
@@ -256,15 +296,7 @@ impl NetSnapshot<TypeConfig> for RaftPeerClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let (transfers, spawner) = (&self.transfers, &self.spawner);
-        let sending = snapshot::send(
-            &self.link,
-            transfers,
-            spawner,
-            vote,
-            &snapshot.snapshot,
-            option.hard_ttl(),
-        );
+        let sending = self.send_snapshot(vote, &snapshot.snapshot, option.hard_ttl());
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),

@@ -20,6 +20,8 @@ pub(crate) struct NodeIdentity {
     peer_addr: String,
     /// Empty until it is known.
     cluster_id: RwLock<Arc<str>>,
+    /// The state contains the cluster's identity and first service key.
+    is_founded: AtomicBool,
     /// The highest feature level that this node supports.
     feature_level: u32,
     /// The cluster's feature level, as this node has applied it.
@@ -32,6 +34,7 @@ impl NodeIdentity {
             node_id: AtomicU64::new(node_id),
             peer_addr: peer_addr.into(),
             cluster_id: RwLock::new(cluster_id.into()),
+            is_founded: AtomicBool::new(false),
             feature_level: proto::FEATURE_LEVEL,
             cluster_level: AtomicU32::new(proto::FEATURE_LEVEL_FIRST),
         }
@@ -63,6 +66,16 @@ impl NodeIdentity {
 
     pub(crate) fn set_cluster_id(&self, id: &str) {
         *self.cluster_id.write() = id.into();
+    }
+
+    /// Whether this node has applied the entry that founds the cluster. It serves clients from then
+    /// on.
+    pub(crate) fn is_founded(&self) -> bool {
+        self.is_founded.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_founded(&self) {
+        self.is_founded.store(true, Ordering::Release);
     }
 
     /// The address on a message to node `to`.
@@ -162,12 +175,19 @@ impl NodeIdentity {
 pub(crate) struct VoteGate {
     accept_appends: AtomicBool,
     accept_votes: AtomicBool,
+    /// While votes are refused: the term and index that a candidate's log must reach to be voted
+    /// for anyway.
+    election_floor: RwLock<Option<(u64, u64)>>,
 }
 
 impl VoteGate {
     /// A gate that is open for both, or shut for both.
     pub(crate) fn new(open: bool) -> Self {
-        Self { accept_appends: AtomicBool::new(open), accept_votes: AtomicBool::new(open) }
+        Self {
+            accept_appends: AtomicBool::new(open),
+            accept_votes: AtomicBool::new(open),
+            election_floor: RwLock::new(None),
+        }
     }
 
     /// Whether entries and snapshots are taken.
@@ -178,6 +198,20 @@ impl VoteGate {
     /// Whether votes are given and leadership is taken over.
     pub(crate) fn set_accept_votes(&self, accept: bool) {
         self.accept_votes.store(accept, Ordering::Release);
+    }
+
+    /// Accepts vote requests from candidates whose log reaches this term and index.
+    pub(crate) fn set_election_floor(&self, floor: (u64, u64)) {
+        *self.election_floor.write() = Some(floor);
+    }
+
+    /// Checks a vote request from a candidate whose log ends at `last`.
+    pub(crate) fn check_candidate(&self, last: Option<proto::LogId>) -> Result<(), Status> {
+        let last = last.map(|id| (id.term, id.index));
+        if self.election_floor.read().is_some_and(|floor| last >= Some(floor)) {
+            return Ok(());
+        }
+        self.check_vote()
     }
 
     pub(crate) fn check_append(&self) -> Result<(), Status> {

@@ -257,7 +257,7 @@ impl PeerService {
 
     fn admit_ballot(&self, request: &Request<proto::VoteRequest>) -> Result<wire::Ballot, Status> {
         let message = request.get_ref();
-        self.gate.check_vote()?;
+        self.gate.check_candidate(message.last_log_id)?;
         self.check_raft(&sender(request), message.target.as_ref())?;
         wire::ballot_from_wire(message)
     }

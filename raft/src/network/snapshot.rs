@@ -13,10 +13,10 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::convert;
 use crate::runtime::spawn::{Spawner, run_blocking};
-use crate::snapshot::SnapshotDir;
 use crate::snapshot::transfer::{
     OutgoingTransfers, SnapshotPiece, SnapshotReadError, SnapshotReader, TransferProgress,
 };
+use crate::snapshot::{SnapshotDir, SnapshotVerifier};
 use crate::types::{TypeConfig, Vote};
 
 use super::channels::Lane;
@@ -36,6 +36,7 @@ pub(super) async fn send(
     link: &PeerLink,
     transfers: &OutgoingTransfers,
     spawner: &Arc<dyn Spawner>,
+    verifier: Option<&SnapshotVerifier>,
     vote: Vote,
     snapshot: &SnapshotDir,
     install_timeout: Duration,
@@ -46,6 +47,11 @@ pub(super) async fn send(
     };
     let total = snapshot.manifest.files.iter().map(|file| file.size_bytes).sum();
     let progress = transfers.begin(link.to(), total, offer.have_bytes.iter().sum());
+    if let Some(verifier) = verifier {
+        let (verifier, snapshot) = (verifier.clone(), snapshot.clone());
+        let verified = run_blocking(spawner.as_ref(), move || verifier.verify(&snapshot)).await;
+        verified.map_err(SnapshotReadError::Io)?;
+    }
     let reader = SnapshotReader::new(snapshot, offer.have_bytes)?;
 
     let (pieces, outgoing) = mpsc::channel(READ_AHEAD);

@@ -69,7 +69,9 @@ impl Spawner for ThreadSpawner {
             .name(name.to_owned())
             .spawn(body)
             .expect("a thread can be started");
-        self.dedicated.lock().push(thread);
+        let mut threads = self.dedicated.lock();
+        threads.retain(|thread| !thread.is_finished());
+        threads.push(thread);
     }
 
     /// # Panics

@@ -107,6 +107,19 @@ pub(crate) fn checksum(path: &Path) -> io::Result<(u64, u32)> {
     }
 }
 
+/// Checks that a file in `dir` has the size and checksum that the manifest lists for it.
+pub(crate) fn verify_file(dir: &Path, file: &proto::SnapshotFile) -> io::Result<()> {
+    let path = dir.join(&file.name);
+    match checksum(&path) {
+        Ok(found) if found == (file.size_bytes, file.crc32c) => Ok(()),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("{} is missing or does not match its checksum", path.display()),
+        )),
+    }
+}
+
 /// Writes the manifest into the snapshot's directory: whole or not at all, and durable when this
 /// returns.
 pub(crate) fn write(dir: &Path, manifest: &proto::SnapshotManifest) -> io::Result<()> {

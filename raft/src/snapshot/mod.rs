@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use aerodb_engine::SharedFolder;
 use aerodb_proto as proto;
@@ -11,8 +12,10 @@ use crate::types::TypeConfig;
 pub(crate) mod manifest;
 mod store;
 pub(crate) mod transfer;
+mod verifier;
 
 pub(crate) use store::{SnapshotStore, remove, remove_notes};
+pub(crate) use verifier::SnapshotVerifier;
 
 /// A snapshot as openraft knows it.
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotDir>;
@@ -25,15 +28,22 @@ pub(crate) struct SnapshotDir {
     folder: Arc<SharedFolder>,
     /// List of the files.
     pub(crate) manifest: proto::SnapshotManifest,
+    /// This process has verified its block checksums.
+    is_verified: Arc<AtomicBool>,
 }
 
 impl SnapshotDir {
     pub(crate) fn new(path: PathBuf, manifest: proto::SnapshotManifest) -> Self {
-        Self { folder: Arc::new(SharedFolder::new(path)), manifest }
+        Self { folder: Arc::new(SharedFolder::new(path)), manifest, is_verified: Arc::default() }
     }
 
     pub(crate) fn path(&self) -> &Path {
         self.folder.path()
+    }
+
+    /// The index of the first log entry that it does not contain.
+    pub(crate) fn next_index(&self) -> u64 {
+        self.manifest.last_log_id.map_or(0, |id| id.index + 1)
     }
 
     /// Marks the snapshot as replaced by a newer one. Its last reader removes it.

@@ -27,10 +27,16 @@ pub(crate) struct SnapshotStore {
 impl SnapshotStore {
     /// Opens the folder `root`; removes what is not a whole snapshot, and all but the newest.
     pub(crate) fn open(root: PathBuf, engine: Arc<Engine>) -> io::Result<Self> {
-        fs::create_dir_all(&root)?;
+        let current = Mutex::new(Self::find_current(&root)?);
+        Ok(Self { root, engine, current, changing: Mutex::new(()) })
+    }
+
+    /// The newest snapshot in `root`. Removes incomplete and older ones.
+    pub(crate) fn find_current(root: &Path) -> io::Result<Option<SnapshotDir>> {
+        fs::create_dir_all(root)?;
         remove(&root.join(BUILDING))?;
         let mut found = Vec::new();
-        for entry in fs::read_dir(&root)? {
+        for entry in fs::read_dir(root)? {
             let path = entry?.path();
             if path
                 .file_name()
@@ -48,7 +54,7 @@ impl SnapshotStore {
         for old in found {
             remove(old.path())?;
         }
-        Ok(Self { root, engine, current: Mutex::new(current), changing: Mutex::new(()) })
+        Ok(current)
     }
 
     /// The newest snapshot.

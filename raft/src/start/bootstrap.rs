@@ -1,42 +1,37 @@
-//! How a node begins: as part of a new cluster, as a new member, with the data that it has, or with
-//! its data lost.
+//! Decides how a node starts: as a founder of a new cluster, as a new member, with the data that it
+//! has, or after losing part of its log.
 //!
-//! A member whose folder is empty may have voted, and acknowledged entries, that it does not
-//! remember. If it simply joined in again, a majority could be made of nodes that never heard of an
-//! acknowledged write. So it first asks **all** the other voters what they know, takes over the
-//! highest vote among them, and neither votes nor stands until it has applied what a leader of at
-//! least that term had committed.
-//!
-//! The other voters are not those of its command line, which may have been replaced since. Each
-//! answer names the current members, and so does a member that dials the node
-//! ([`LearnedMembership`]); the newest membership counts. A voter of the newest membership that it
-//! can learn of knows of every later one that this node may have helped to commit.
+//! A member that lost part of its log may have cast votes and acknowledged entries that it does not
+//! remember. If it simply rejoined, nodes that never saw an acknowledged write could form a
+//! majority. It therefore first asks **all** other voters for their term ([`super::survey`]) and
+//! gives up its vote in the highest one. Only then does it accept entries, and it abstains from
+//! elections until that is safe ([`super::relearn`]).
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::kv::KvStore;
 use aerodb_engine::{Engine, planted};
-use aerodb_proto as proto;
-use futures::future::join_all;
+use aerodb_proto::{self as proto, LogLoss};
+use openraft::errors::{InitializeError, RaftError};
 use openraft::storage::RaftLogStorage;
-use openraft::{
-    RaftLogReader,
-    errors::{InitializeError, RaftError},
-};
-use parking_lot::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::error::StartError;
 use super::joining::OwnRecord;
-use super::startup_status::StartupStatus;
+use super::loss_marker::{self, LossMarker};
+use super::relearn::relearn;
+use super::survey::{LearnedMembership, MemberSurvey, name_nodes};
 use crate::convert;
-use crate::log::LogStore;
+use crate::integrity::Integrity;
+use crate::log::{LogStore, note_cluster};
 use crate::members::peers::Peers;
-use crate::network::Lane;
+use crate::network::NodeIdentity;
 use crate::node::RaftNode;
 use crate::options::Options;
+use crate::runtime::Random;
 use crate::types::Vote;
 
 /// How a node begins.
@@ -56,53 +51,29 @@ pub(crate) enum BootstrapMode {
 pub const REMOVED: &str = "this node was removed from the cluster; to let it join anew, move its data folder away and \
                                   start it with --join and the address of a member";
 
-const ASK_PATIENCE: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(100);
-/// How often a node that waits for the others says so.
-const SAY_EVERY: u32 = 50;
+/// The number of rounds after which a waiting node logs its reason again.
+const LOG_EVERY_ROUNDS: u32 = 50;
 
-/// The newest membership that a node without data has been told.
-#[derive(Debug, Default)]
-pub(crate) struct LearnedMembership(Mutex<Option<proto::StoredMembership>>);
-
-impl LearnedMembership {
-    /// The membership that a cluster begins with says nothing new, and is no sign that the cluster
-    /// has ever had a leader.
-    pub(crate) fn note(&self, told: Option<&proto::StoredMembership>) {
-        let told = told.filter(|told| told.log_id.is_some_and(|id| id.index > 0));
-        let place = |stored: &proto::StoredMembership| stored.log_id.map(|id| (id.term, id.index));
-        let mut newest = self.0.lock();
-        if let Some(told) =
-            told.filter(|told| newest.as_ref().is_none_or(|newest| place(newest) < place(told)))
-        {
-            *newest = Some(told.clone());
-        }
-    }
-
-    fn newest(&self) -> Option<proto::StoredMembership> {
-        self.0.lock().clone()
-    }
-}
-
-/// State of the data folder, which the node reports to other members until it runs.
-pub(crate) async fn data_status(
+/// The state of the data directory, which the node reports to other members until Raft runs.
+pub(crate) fn data_status(
     options: &Options,
     own: &OwnRecord,
-    log: &mut LogStore,
+    log: &LogStore,
     engine: &Engine,
-) -> std::io::Result<proto::StatusResponse> {
-    let state = log.get_log_state().await?;
-    let vote = log.get_log_reader().await.read_vote().await?;
-    let applied = engine.meta().applied;
-    Ok(proto::StatusResponse {
+    integrity: &Integrity,
+) -> proto::StatusResponse {
+    let (last, vote, applied) = (log.last_log_id(), log.vote(), engine.meta().applied);
+    let is_blank = last.is_none() && vote.is_none();
+    let marked = integrity.log_loss();
+    proto::StatusResponse {
         group: crate::network::GROUP,
         node_id: own.node_id(),
         incarnation: own.incarnation(),
-        // A vote without data is not enough: a member that began to relearn has one, and must not
-        // be taken for new.
-        initialized: state.last_log_id.is_some() || vote.is_some() || applied.is_some(),
+        // A member that has begun to relearn must not be taken for a new one.
+        initialized: !is_blank || applied.is_some() || marked == LogLoss::Entries,
         vote: vote.as_ref().map(convert::vote_proto),
-        last_log_id: state.last_log_id.as_ref().map(convert::log_id_proto).or(applied),
+        last_log_id: last.as_ref().map(convert::log_id_proto).or(applied),
         applied,
         version: options.version.clone(),
         http_addr: options.http_addr.clone(),
@@ -111,87 +82,165 @@ pub(crate) async fn data_status(
         recovering: true,
         feature_level: options.feature_level,
         cluster_feature_level: engine.meta().level_in_force(),
+        log_loss: if is_blank { LogLoss::Entries } else { marked }.into(),
+        integrity: Some(integrity.status()),
         ..proto::StatusResponse::default()
-    })
+    }
 }
 
-/// Finds out how this node begins. May wait for others, as long as it takes.
-pub(crate) async fn decide(
-    found: &proto::StatusResponse,
-    log: &mut LogStore,
-    store: &dyn KvStore,
-    peers: &Peers,
-    told: &LearnedMembership,
-    starting: &StartupStatus,
-) -> Result<BootstrapMode, StartError> {
-    let failed = |error: std::io::Error| StartError::Raft(error.to_string());
-    // It died while it learned: the vote that it took over then still stands, and what it had
-    // forgotten it still lacks.
-    if marker::is_set(store).map_err(failed)? {
-        return Ok(BootstrapMode::Relearn);
-    }
-    // A state without a log has forgotten votes and acknowledged entries just as an empty folder
-    // has.
-    let state = log.get_log_state().await.map_err(failed)?;
-    if state.last_log_id.is_some() || found.vote.is_some() {
-        return Ok(BootstrapMode::Resume);
-    }
-    let (mut rounds, mut known) = (0, None);
-    loop {
-        let heard = ask(peers).await;
-        if let Some(problem) = heard.values().find_map(too_new) {
-            return Err(StartError::OlderProgram(problem));
-        }
-        if heard.values().any(|status| status.removed) {
-            return Err(StartError::Refused(REMOVED.to_owned()));
-        }
-        heard.values().for_each(|status| told.note(status.membership.as_ref()));
-        let newest = told.newest();
-        if let Some(stored) = newest.as_ref().filter(|_| newest != known) {
-            let membership =
-                convert::stored_membership(stored).map_err(|e| StartError::Raft(e.to_string()))?;
-            peers.learn(membership.membership());
-            known = newest;
-            continue;
-        }
-        let others: Vec<u64> = peers.other_voters();
-        let heard: BTreeMap<_, _> =
-            heard.into_iter().filter(|(id, _)| others.contains(id)).collect();
-        let lives = |status: &proto::StatusResponse| {
-            status.initialized && status.last_log_id.is_some_and(|last| last.index > 0)
-        };
-        let silent = others.iter().filter(|id| !heard.contains_key(id));
-        let silent = silent.map(|id| format!("node {id}")).collect::<Vec<_>>().join(", ");
-        let what = if (known.is_some() || heard.values().any(lives))
-            && !planted!("wiped-node-votes")
-        {
-            if heard.len() == others.len() {
-                marker::set(store).map_err(failed)?;
-                if let Some(vote) = highest_vote(&heard) {
-                    log.save_vote(&vote).await.map_err(failed)?;
-                }
-                tracing::warn!(
-                    "the cluster goes on and this node's data is gone: it learns from the others first"
-                );
-                return Ok(BootstrapMode::Relearn);
+/// What a node needs to decide how it starts.
+pub(crate) struct BootstrapContext<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) log_db: &'a dyn KvStore,
+    pub(crate) peers: &'a Peers,
+    pub(crate) learned: &'a LearnedMembership,
+    pub(crate) identity: &'a NodeIdentity,
+    pub(crate) random: &'a Random,
+}
+
+impl BootstrapContext<'_> {
+    /// Decides how this node starts. Waits for other nodes for as long as it takes.
+    pub(crate) async fn decide(&self, log: &mut LogStore) -> Result<BootstrapMode, StartError> {
+        let is_blank = log.last_log_id().is_none() && log.vote().is_none();
+        let marked = match loss_marker::read(self.log_db).map_err(failed)? {
+            Some(LossMarker { has_vote: true, .. }) => return Ok(BootstrapMode::Relearn),
+            Some(_) if planted!("damaged-log-votes") => return Ok(BootstrapMode::Resume),
+            None if !is_blank => return Ok(BootstrapMode::Resume),
+            // The very first write was torn, so this is the same as an empty directory.
+            Some(LossMarker { loss: LogLoss::TornTail, .. }) if is_blank => {
+                loss_marker::clear(self.log_db).map_err(failed)?;
+                None
             }
-            format!(
-                "this node's data is gone; it waits until all other members can be asked what they know; not here: \
-                 {silent}"
-            )
-        } else if heard.len() == others.len() {
-            return Ok(BootstrapMode::New);
-        } else {
-            // Those that are silent may be the ones that have data.
-            format!(
-                "{} of {} members are here; a new cluster starts once all are; not here: {silent}",
-                heard.len() + 1,
-                others.len() + 1
-            )
+            marked => marked.map(|marked| marked.loss),
         };
-        say(starting, &mut rounds, &what);
-        sleep(PAUSE).await;
+        let mut round = 0_u32;
+        loop {
+            let survey = MemberSurvey::take(self.peers, self.learned, self.identity).await;
+            survey.check_admission()?;
+            let has_lived = self.learned.has_had_leader() || survey.shows_earlier_leader();
+            let waiting = if marked.is_some() || (has_lived && !planted!("wiped-node-votes")) {
+                self.try_relearn(&survey, marked.unwrap_or(LogLoss::Entries), log).await?
+            } else {
+                self.try_found(&survey)?
+            };
+            let reason = match waiting {
+                Ok(mode) => return Ok(mode),
+                Err(reason) => reason,
+            };
+            if self.options.starting.set_step(&reason) || round.is_multiple_of(LOG_EVERY_ROUNDS) {
+                tracing::info!("{reason}");
+            }
+            round = round.wrapping_add(1);
+            sleep(PAUSE).await;
+        }
     }
+
+    /// Restores the vote if all other voters have responded; otherwise returns why the node waits.
+    async fn try_relearn(
+        &self,
+        survey: &MemberSurvey,
+        loss: LogLoss,
+        log: &mut LogStore,
+    ) -> Result<Result<BootstrapMode, String>, StartError> {
+        let what = describe_loss(loss);
+        if survey.configs.is_empty() {
+            return Ok(Err(format!("{what}; waiting for a member to contact it")));
+        }
+        if let Some(silent) = survey.describe_silent_voters() {
+            return Ok(Err(format!(
+                "{what}, and it needs a response from all other voters; waiting for {silent}"
+            )));
+        }
+        if survey.voters.is_empty() && loss == LogLoss::TornTail {
+            // No other node can have the write.
+            loss_marker::clear(self.log_db).map_err(failed)?;
+            return Ok(Ok(BootstrapMode::Resume));
+        }
+        if let Err(conflict) = self.adopt_cluster_id(survey)? {
+            return Ok(Err(conflict));
+        }
+        loss_marker::write(self.log_db, LossMarker { loss, has_vote: false }).map_err(failed)?;
+        // A vote for no node: it may have voted in this term, so it grants no other candidate.
+        let terms = survey.voters.values().filter_map(|status| Some(status.vote?.term));
+        let term = terms.max().unwrap_or(0);
+        if log.vote().is_none_or(|held| held.leader_id.term < term) {
+            log.save_vote(&Vote::new(term, 0)).await.map_err(failed)?;
+        }
+        loss_marker::write(self.log_db, LossMarker { loss, has_vote: true }).map_err(failed)?;
+        tracing::warn!("{what}; it does not vote until it has caught up");
+        Ok(Ok(BootstrapMode::Relearn))
+    }
+
+    /// Founds a cluster if all founders have responded; otherwise returns why the node waits.
+    fn try_found(
+        &self,
+        survey: &MemberSurvey,
+    ) -> Result<Result<BootstrapMode, String>, StartError> {
+        // A silent node may be one that has data.
+        if let Some(silent) = survey.describe_silent_voters() {
+            let present = survey.voters.len() + 1;
+            return Ok(Err(format!(
+                "{present} of {} members are up; a new cluster starts when all are; waiting for {silent}",
+                present + survey.silent.len()
+            )));
+        }
+        if let Err(conflict) = self.adopt_cluster_id(survey)? {
+            return Ok(Err(conflict));
+        }
+        // An older binary would draw another ID when it becomes the first leader.
+        let levels = survey.voters.values().map(|status| status.feature_level);
+        let can_agree =
+            levels.chain([self.options.feature_level]).all(|level| level >= proto::FEATURE_LEVEL_8);
+        if can_agree && self.identity.cluster_id().is_empty() {
+            match survey.voters.keys().next().filter(|lowest| **lowest < self.options.node_id) {
+                Some(lowest) => {
+                    return Ok(Err(format!("waiting for node {lowest} to choose the cluster ID")));
+                }
+                None => self.store_cluster_id(&draw_cluster_id(self.random))?,
+            }
+        }
+        Ok(Ok(BootstrapMode::New))
+    }
+
+    /// Stores the other voters' cluster ID if this node has none. Returns why the node waits if
+    /// they disagree.
+    fn adopt_cluster_id(&self, survey: &MemberSurvey) -> Result<Result<(), String>, StartError> {
+        let ids = survey.voters.values().map(|status| status.cluster_id.as_str());
+        let ids: BTreeSet<&str> = ids.filter(|id| !id.is_empty()).collect();
+        if ids.len() > 1 {
+            let nodes = name_nodes(survey.voters.keys().copied());
+            return Ok(Err(format!("{nodes} belong to different clusters; check --peers")));
+        }
+        if let Some(id) = ids.first().filter(|_| self.identity.cluster_id().is_empty()) {
+            self.store_cluster_id(id)?;
+        }
+        Ok(Ok(()))
+    }
+
+    fn store_cluster_id(&self, id: &str) -> Result<(), StartError> {
+        note_cluster(self.log_db, id).map_err(|error| failed(error.into()))?;
+        self.identity.set_cluster_id(id);
+        Ok(())
+    }
+}
+
+fn failed(error: io::Error) -> StartError {
+    StartError::Raft(error.to_string())
+}
+
+/// What happened to this node, for an operator.
+pub(super) fn describe_loss(loss: LogLoss) -> &'static str {
+    match loss {
+        LogLoss::TornTail => "this node dropped an incomplete write from its log",
+        LogLoss::None | LogLoss::Entries => "this node has lost its log",
+    }
+}
+
+/// A random cluster ID.
+pub(crate) fn draw_cluster_id(random: &Random) -> String {
+    let mut id = [0; 16];
+    random(&mut id);
+    id.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Why this program cannot take part in the cluster of the member that answered, if it cannot.
@@ -205,38 +254,11 @@ pub(crate) fn too_new(member: &proto::StatusResponse) -> Option<String> {
     })
 }
 
-/// Says why the node waits: at once when it is something new, and now and then.
-fn say(starting: &StartupStatus, rounds: &mut u32, what: &str) {
-    if starting.set_step(what) || rounds.is_multiple_of(SAY_EVERY) {
-        tracing::info!("{what}");
-    }
-    *rounds += 1;
-}
-
-async fn ask(peers: &Peers) -> BTreeMap<u64, proto::StatusResponse> {
-    let asked = peers.others().into_keys().map(|id| async move {
-        let mut client = peers.client(id, Lane::Control)?;
-        let target = Some(peers.target(id));
-        let request = proto::StatusRequest { target, asks_membership: true, ..Default::default() };
-        let answer = timeout(ASK_PATIENCE, client.status(request)).await.ok()?.ok()?;
-        Some((id, answer.into_inner()))
-    });
-    join_all(asked).await.into_iter().flatten().collect()
-}
-
-/// The highest vote among the others, as one that is not confirmed: only their leader, or a later
-/// one, is followed.
-fn highest_vote(heard: &BTreeMap<u64, proto::StatusResponse>) -> Option<Vote> {
-    let votes = heard.values().filter_map(|status| status.vote);
-    let highest = votes.max_by_key(|vote| (vote.term, vote.committed))?;
-    Some(convert::vote(&proto::Vote { committed: false, ..highest }))
-}
-
 /// Lets the node take part.
 pub(crate) async fn start_participating(
     node: &Arc<RaftNode>,
     begin: BootstrapMode,
-    store: Arc<dyn KvStore>,
+    learned: Arc<LearnedMembership>,
 ) -> Result<(), StartError> {
     node.consensus.gate.set_accept_appends(true);
     match begin {
@@ -251,65 +273,8 @@ pub(crate) async fn start_participating(
             node.consensus.gate.set_accept_votes(true);
         }
         BootstrapMode::Relearn => {
-            tokio::spawn(relearn(node.clone(), store));
+            tokio::spawn(relearn(node.clone(), learned));
         }
     }
     Ok(())
-}
-
-/// Waits until this node has applied what a leader, confirmed from now on, had committed; then it
-/// votes again.
-async fn relearn(node: Arc<RaftNode>, store: Arc<dyn KvStore>) {
-    loop {
-        if let Ok(point) = node.consensus.reads.confirm().await {
-            let mut applied = node.storage.applied.clone();
-            let caught_up = applied.wait_for(|now| now.index >= point.index);
-            if timeout(Duration::from_secs(60), caught_up)
-                .await
-                .is_ok_and(|reached| reached.is_ok())
-            {
-                break;
-            }
-        }
-        if node.upkeep.stop.is_cancelled() {
-            return;
-        }
-        sleep(PAUSE).await;
-    }
-    if let Err(error) = marker::clear(&*store) {
-        return node.storage.fence.fence(&error.to_string());
-    }
-    node.consensus.gate.set_accept_votes(true);
-    node.consensus.raft.runtime_config().elect(true);
-    node.consensus.relearning.send_replace(false);
-    tracing::info!("this node has all that the cluster had committed: it votes again");
-}
-
-/// The note in the log's store that this member has not learned everything yet. It is durable
-/// before the vote that the member takes over, and goes once it may vote: a member that dies in
-/// between must not come back as one that knows.
-pub(crate) mod marker {
-    use std::io;
-
-    use aerodb_engine::kv::{Cf, KvStore, WriteBatch};
-
-    /// The `meta` family of the log's store.
-    const META: Cf = Cf(1);
-    const KEY: &[u8] = b"relearning";
-
-    pub(super) fn is_set(store: &dyn KvStore) -> io::Result<bool> {
-        Ok(store.get(META, KEY)?.is_some())
-    }
-
-    pub(super) fn set(store: &dyn KvStore) -> io::Result<()> {
-        let mut batch = WriteBatch::new();
-        batch.put(META, KEY, Vec::new());
-        Ok(store.write(batch, true)?)
-    }
-
-    pub(crate) fn clear(store: &dyn KvStore) -> io::Result<()> {
-        let mut batch = WriteBatch::new();
-        batch.delete(META, KEY);
-        Ok(store.write(batch, true)?)
-    }
 }

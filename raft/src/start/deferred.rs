@@ -1,6 +1,7 @@
-//! Consensus for the peer port, which opens before Raft runs. `VoteGate` is shut until then.
+//! Consensus for the peer port, which opens before Raft runs. Until then it accepts nothing, except
+//! a snapshot that replaces a damaged state.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -10,19 +11,33 @@ use crate::network::{
     Append, AppendResult, Ballot, Consensus, LeaderTransfer, LeaderTransferResult, RaftStopped,
     VoteResult,
 };
-use crate::snapshot::Snapshot;
-use crate::types::Vote;
+use crate::runtime::spawn::{Spawner, run_blocking};
+use crate::snapshot::{Snapshot, SnapshotStore};
+use crate::types::{Vote, no_leader_vote};
 
 /// Raft, once it runs.
 #[derive(Default)]
 pub(crate) struct DeferredConsensus {
     raft: OnceLock<Raft>,
+    /// Set while the node waits for a snapshot.
+    repair: tokio::sync::Mutex<Option<SnapshotSink>>,
+}
+
+/// Where a snapshot goes before Raft runs.
+pub(crate) struct SnapshotSink {
+    pub(crate) store: Arc<SnapshotStore>,
+    pub(crate) spawner: Arc<dyn Spawner>,
 }
 
 impl DeferredConsensus {
     /// Raft runs from now on.
     pub(crate) fn set(&self, raft: Raft) {
         drop(self.raft.set(raft));
+    }
+
+    /// Starts or stops accepting snapshots. Waits for a snapshot that is being stored.
+    pub(crate) async fn set_snapshot_sink(&self, sink: Option<SnapshotSink>) {
+        *self.repair.lock().await = sink;
     }
 
     fn get(&self) -> Result<&Raft, RaftStopped> {
@@ -65,6 +80,21 @@ impl Consensus for DeferredConsensus {
     }
 
     fn install(&self, vote: Vote, snapshot: Snapshot) -> BoxFuture<'_, Result<Vote, RaftStopped>> {
-        Box::pin(async move { Consensus::install(self.get()?, vote, snapshot).await })
+        Box::pin(async move {
+            if let Some(sink) = &*self.repair.lock().await {
+                let store = sink.store.clone();
+                let adopt = move || store.adopt(snapshot.snapshot);
+                return run_blocking(sink.spawner.as_ref(), adopt).await.map(|_| vote).map_err(
+                    |error| {
+                        tracing::error!(%error, "cannot store the received snapshot");
+                        RaftStopped::Stopped
+                    },
+                );
+            }
+            if vote == no_leader_vote() {
+                return Ok(self.known_vote());
+            }
+            Consensus::install(self.get()?, vote, snapshot).await
+        })
     }
 }

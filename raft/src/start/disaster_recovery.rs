@@ -14,7 +14,7 @@ use aerodb_proto as proto;
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 
-use super::bootstrap::marker;
+use super::loss_marker;
 use crate::convert;
 use crate::log::{self, LOG_SPEC, LogStore};
 use crate::options::Options;
@@ -153,7 +153,7 @@ pub(crate) async fn form_single_node_cluster(
         return Ok(());
     }
     // There are no others to learn from.
-    marker::clear(log_db)?;
+    loss_marker::clear(log_db)?;
     // The vote first: a log without a vote counts as lost data.
     let term = engine.meta().applied.map_or(0, |id| id.term);
     let vote = convert::vote(&proto::Vote { term, node_id: options.node_id, committed: false });

@@ -6,33 +6,38 @@ pub(crate) mod deferred;
 pub(crate) mod disaster_recovery;
 mod error;
 pub(crate) mod joining;
+pub(crate) mod loss_marker;
+mod relearn;
 pub(crate) mod startup_status;
+mod storage;
+pub(crate) mod survey;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use aerodb_engine::kv::{ErrorReportingEnv, StoreEnv};
-use aerodb_engine::{Engine, Limits};
+use aerodb_engine::Limits;
+use aerodb_engine::kv::StoreEnv;
+use aerodb_proto::LogLoss;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::storage::RaftLogStorage;
 use openraft::{Config, SnapshotPolicy};
 use parking_lot::Mutex;
 use prometheus::Registry;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use self::bootstrap::BootstrapMode;
+use self::bootstrap::{BootstrapContext, BootstrapMode};
 use self::deferred::DeferredConsensus;
 pub use self::error::StartError;
-use self::joining::{FolderContent, OwnRecord};
+use self::joining::OwnRecord;
+use self::storage::OpenStorage;
 use crate::Raft;
 use crate::applied_position::AppliedPosition;
-use crate::checkpoint;
+use crate::convert;
 use crate::fence::Fence;
 use crate::handle::Handle;
+use crate::integrity::{self, SnapshotRequest};
 use crate::leadership;
-use crate::log::{LOG_SPEC, LogHooks, LogMetrics, LogStore};
 use crate::maintenance::MaintenancePlans;
 use crate::members::CertificateNames;
 use crate::members::peers::Peers;
@@ -52,8 +57,6 @@ use crate::read::voter_check::{Voter, VoterCheck};
 use crate::runtime::Random;
 use crate::runtime::process_stats::{ProcessStats, ResourceMonitor};
 use crate::runtime::spawn::{Spawner, run_consensus};
-use crate::snapshot::SnapshotStore;
-use crate::snapshot::transfer::SnapshotReceiver;
 use crate::state_machine::StateMachine;
 use crate::submit::{SubmitWindow, Submitter};
 use crate::time::clock::Clock;
@@ -88,73 +91,23 @@ pub struct Services {
 /// # Errors
 /// When the data, the address or the options are not good.
 pub async fn start(mut options: Options, services: Services) -> Result<Handle, StartError> {
-    let Services { env, clock, random, connector, spawner, machine, registry, limits, fence } =
+    let storage = OpenStorage::open(&options, &services).await?;
+    let Services { env, clock, random, connector, spawner, machine, registry, fence, .. } =
         services;
-    // Any storage error ends this node (A7).
-    let env: Arc<dyn StoreEnv> = {
-        let fence = fence.clone();
-        Arc::new(ErrorReportingEnv::new(
-            env,
-            Arc::new(move |error| fence.fence(&error.to_string())),
-        ))
-    };
-    let data =
-        |reason: String| StartError::Data { dir: options.data_dir.display().to_string(), reason };
-    let wrong = |error: prometheus::Error| StartError::Options(error.to_string());
-
+    let data_dir = options.data_dir.display().to_string();
+    let data = |reason: String| StartError::Data { dir: data_dir.clone(), reason };
     let process = ProcessStats::new(machine);
-    let metrics = Arc::new(Metrics::new(&registry).map_err(wrong)?);
-    let log_metrics = LogMetrics::new(&registry).map_err(wrong)?;
-    let dir = &options.data_dir;
-    std::fs::create_dir_all(dir.join("log")).map_err(|e| data(e.to_string()))?;
-    checkpoint::clean(dir).map_err(|e| data(e.to_string()))?;
-    let engine =
-        Engine::open(env.clone(), &dir.join("state"), limits).map_err(|error| match error {
-            aerodb_engine::Error::NewerData { .. } => StartError::OlderProgram(error.to_string()),
-            other => data(other.to_string()),
-        })?;
-    let engine = Arc::new(engine);
-    let log_db = env.open(&dir.join("log"), &LOG_SPEC).map_err(|e| data(e.to_string()))?;
-    let hooks = LogHooks {
-        durable_applied: {
-            let engine = engine.clone();
-            Arc::new(move || match engine.durable_log_id() {
-                Ok(applied) => Ok(applied.map(|id| id.index)),
-                Err(error) => Err(aerodb_engine::kv::Error::corruption(
-                    "reading what is durable",
-                    error.to_string(),
-                )),
-            })
-        },
-        fatal: {
-            let fence = fence.clone();
-            Arc::new(move |reason| fence.fence(reason))
-        },
-        clock: clock.clone(),
-        metrics: log_metrics,
-    };
-    let log = LogStore::open(log_db.clone(), spawner.clone(), options.log.clone(), hooks)
-        .map_err(|e| data(e.to_string()))?;
-    let snapshots = SnapshotStore::open(dir.join("snapshots"), engine.clone())
-        .map_err(|e| data(e.to_string()))?;
-    let snapshots = Arc::new(snapshots);
-    let incoming = SnapshotReceiver::open(dir.join("snapshots").join("incoming"), spawner.clone());
-    let incoming = Arc::new(incoming.await.map_err(|e| data(e.to_string()))?);
+    let metrics = Metrics::new(&registry).map_err(|e| StartError::Options(e.to_string()))?;
+    let metrics = Arc::new(metrics);
 
-    let mut log_here = log.clone();
-    let last = log_here.get_log_state().await.map_err(|e| data(e.to_string()))?.last_log_id;
-    let is_new = last.is_none() && engine.meta().applied.is_none();
-    let content = match (is_new, engine.lacks_members().map_err(|e| data(e.to_string()))?) {
-        (true, _) => FolderContent::New,
-        (false, true) => FolderContent::Restored,
-        (false, false) => FolderContent::Data,
-    };
-    let own = OwnRecord::load(&*log_db, &options, &random, content)?;
+    let own = OwnRecord::load(&*storage.log_db, &options, &random, storage.content()?)?;
     options.node_id = own.node_id();
+    let cluster_id = storage.cluster_id(&own)?;
+    let needs_snapshot = storage.needs_snapshot();
+    let membership = storage.membership_for_recovery()?;
+    let OpenStorage { engine, log, log_db, snapshots, incoming, verifier, integrity, .. } = storage;
+    let mut log_here = log.clone();
 
-    let applied_id = engine.cluster_id().map_err(|e| data(e.to_string()))?;
-    // A node that ended before it had applied anything has only its own record.
-    let cluster_id = if applied_id.is_empty() { own.cluster_id().to_owned() } else { applied_id };
     let identity = NodeIdentity::new(options.node_id, &options.peer_addr, &cluster_id)
         .with_feature_level(options.feature_level);
     identity.set_cluster_level(engine.meta().level_in_force());
@@ -171,8 +124,10 @@ pub async fn start(mut options: Options, services: Services) -> Result<Handle, S
             spawner.clone(),
             Arc::new(move || log.first_index()),
         )
+        .with_verifier(verifier)
     };
-    let transfers = network.transfers().clone();
+    let (transfers, snapshot_sender) = (network.transfers().clone(), network.clone());
+    let messages = Messages::new(peers.clone(), metrics.messages_dropped.clone());
 
     joining::check_cluster(&options, &channels, &identity).await?;
 
@@ -182,10 +137,14 @@ pub async fn start(mut options: Options, services: Services) -> Result<Handle, S
     disaster_recovery::form_single_node_cluster(&options, &engine, &mut log_here, &*log_db)
         .await
         .map_err(|e| data(e.to_string()))?;
-    let found = bootstrap::data_status(&options, &own, &mut log_here, &engine)
-        .await
-        .map_err(|e| data(e.to_string()))?;
-    let handler = Arc::new(Handler::new(found.clone(), identity.clone()));
+    let found = aerodb_proto::StatusResponse {
+        membership: membership.clone(),
+        ..bootstrap::data_status(&options, &own, &log, &engine, &integrity)
+    };
+    let is_new = !found.initialized;
+    let handler = Arc::new(Handler::new(found, identity.clone(), options.starting.clone()));
+    let learned = handler.told();
+    learned.note_own(membership.as_ref());
     let stop = CancellationToken::new();
     let listen_failed = |e: std::io::Error| StartError::Listen {
         addr: options.peer_addr.clone(),
@@ -211,10 +170,36 @@ pub async fn start(mut options: Options, services: Services) -> Result<Handle, S
     tokio::spawn(serving(accepted_other, service.clone()));
     spawner.consensus(Box::pin(serving(accepted, service)));
 
+    if needs_snapshot {
+        let request = SnapshotRequest {
+            next_index_min: log.first_index(),
+            peers: &peers,
+            learned: &learned,
+            identity: &identity,
+            messages: &messages,
+            incoming: &incoming,
+            starting: &options.starting,
+        };
+        let sink = deferred::SnapshotSink { store: snapshots.clone(), spawner: spawner.clone() };
+        consensus.set_snapshot_sink(Some(sink)).await;
+        gate.set_accept_appends(true);
+        let received = request.wait_for(&snapshots).await;
+        gate.set_accept_appends(false);
+        consensus.set_snapshot_sink(None).await;
+        received?;
+    }
+    storage::install_newer_snapshot(&engine, &snapshots, &*spawner)
+        .await
+        .map_err(|e| data(e.to_string()))?;
+    identity.set_cluster_level(engine.meta().level_in_force());
+    let applied_id = engine.meta().applied;
+    if let Some(id) = &applied_id {
+        log_here.drop_conflicts_with(convert::log_id(id)).await.map_err(|e| data(e.to_string()))?;
+    }
     // A power cut may leave a snapshot that is older than the applied state. If the log ends before
     // the applied index, Raft starts it behind that index.
-    let first = match &found.applied {
-        Some(applied) if last.is_none_or(|last| last.index() < applied.index) => applied.index + 1,
+    let first = match applied_id {
+        Some(id) if log.last_log_id().is_none_or(|last| last.index() < id.index) => id.index + 1,
         _ => log.first_index(),
     };
     snapshots.forget_before(first).map_err(|e| data(e.to_string()))?;
@@ -222,16 +207,21 @@ pub async fn start(mut options: Options, services: Services) -> Result<Handle, S
         options.node_id = joining::join(&options, &own, &*log_db, &channels, &identity).await?;
         BootstrapMode::Join
     } else {
-        bootstrap::decide(
-            &found,
-            &mut log_here,
-            &*log_db,
-            &peers,
-            &handler.told(),
-            &options.starting,
-        )
-        .await?
+        let context = BootstrapContext {
+            options: &options,
+            log_db: &*log_db,
+            peers: &peers,
+            learned: &learned,
+            identity: &identity,
+            random: &random,
+        };
+        context.decide(&mut log_here).await?
     };
+    let marker = loss_marker::read(&*log_db).map_err(|e| data(e.to_string()))?;
+    integrity.set_log_loss(marker.map_or(LogLoss::None, |marker| marker.loss));
+    if !engine.cluster_id().map_err(|e| data(e.to_string()))?.is_empty() {
+        identity.set_founded();
+    }
 
     let (applied_tx, applied) = watch::channel(AppliedPosition::of(&engine.meta()));
     let (catalog_tx, catalog) = watch::channel(engine.meta().catalog_revision);
@@ -319,19 +309,19 @@ pub async fn start(mut options: Options, services: Services) -> Result<Handle, S
         metrics.clone(),
     );
 
-    let messages = Messages::new(peers.clone(), metrics.messages_dropped.clone());
     let names = CertificateNames::of(&options, connector.is_ca_shared());
     let node = Arc::new(RaftNode {
         options,
         storage: NodeStorage {
             engine,
             log,
-            log_db: log_db.clone(),
+            log_db,
             applied,
             catalog,
             files: Mutex::default(),
             incarnation: own.incarnation(),
             spawner,
+            integrity,
             fence,
         },
         network: NodeNetwork { connector, identity, names, peers, messages, transfers, incoming },
@@ -370,8 +360,9 @@ pub async fn start(mut options: Options, services: Services) -> Result<Handle, S
         },
     });
     handler.attach(node.clone());
-    bootstrap::start_participating(&node, begin, log_db).await?;
+    bootstrap::start_participating(&node, begin, learned).await?;
     upkeep::start(&node);
+    integrity::start(&node, env, snapshot_sender);
     Ok(Handle::new(node))
 }
 

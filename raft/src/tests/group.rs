@@ -378,6 +378,27 @@ impl StoreEnv for FaultyEnv {
     ) -> kv::Result<Arc<dyn KvStore>> {
         self.env.open_read_only(dir, spec)
     }
+
+    fn verify(
+        &self,
+        dir: &std::path::Path,
+        spec: &StoreOptions,
+        bytes_per_second: Option<u64>,
+    ) -> kv::Result<()> {
+        self.env.verify(dir, spec, bytes_per_second)
+    }
+
+    fn has_torn_tail(&self, dir: &std::path::Path, spec: &StoreOptions) -> kv::Result<bool> {
+        self.env.has_torn_tail(dir, spec)
+    }
+
+    fn drop_torn_tail(
+        &self,
+        dir: &std::path::Path,
+        copy_prefix: &std::path::Path,
+    ) -> kv::Result<()> {
+        self.env.drop_torn_tail(dir, copy_prefix)
+    }
 }
 
 struct SlowStore {

@@ -28,7 +28,7 @@ pub(super) async fn raise_feature_level(node: Arc<RaftNode>) {
         if in_force >= node.options.feature_level {
             return;
         }
-        if node.consensus.is_leader() && !node.network.identity.cluster_id().is_empty() {
+        if node.consensus.is_leader() && node.network.identity.is_founded() {
             match supported_by_all(&node).await {
                 Ok(level) if level > in_force => raise(&node, level).await,
                 Ok(_) => {}

@@ -66,9 +66,16 @@ impl StateView {
     /// # Errors
     /// When the storage fails.
     pub fn digest(&self) -> Result<EngineDigest, QueryError> {
-        let (mut pause, included) = (|| {}, |_: &Collection| true);
-        let mut digesting = DigestHasher::new(&mut pause);
-        self.digest_collections(&mut digesting, included)?;
+        Ok(self.digest_with_pauses(&mut || {})?)
+    }
+
+    /// [`StateView::digest`] for a background thread: `pause` is called after every MiB.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn digest_with_pauses(&self, pause: &mut dyn FnMut()) -> Result<EngineDigest, Error> {
+        let mut digesting = DigestHasher::new(pause);
+        self.digest_collections(&mut digesting, |_| true)?;
         self.digest_range(&mut digesting, META, &[], &[u8::MAX], |key, _| {
             Ok(!keys::is_local(key))
         })?;

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use tonic::Status;
 
 use crate::runtime::spawn::{Spawner, run_blocking};
-use crate::snapshot::{Snapshot, SnapshotDir, manifest};
-use crate::types::Vote;
+use crate::snapshot::{Snapshot, SnapshotDir, SnapshotVerifier, manifest};
+use crate::types::{Vote, no_leader_vote};
 
 use super::{CHUNK_BYTES_MAX, TransferProgress};
 
@@ -88,6 +88,7 @@ pub(crate) struct SnapshotReceiver {
     /// How far the current transfer is.
     progress: Arc<Mutex<Option<Arc<TransferProgress>>>>,
     spawner: Arc<dyn Spawner>,
+    verifier: Option<SnapshotVerifier>,
 }
 
 impl SnapshotReceiver {
@@ -95,7 +96,18 @@ impl SnapshotReceiver {
     /// transfer can be resumed.
     pub(crate) async fn open(root: PathBuf, spawner: Arc<dyn Spawner>) -> io::Result<Self> {
         let store = run_blocking(spawner.as_ref(), move || TransferFolder::open(root)).await?;
-        Ok(Self { store: Arc::new(Mutex::new(store)), progress: Arc::default(), spawner })
+        Ok(Self {
+            store: Arc::new(Mutex::new(store)),
+            progress: Arc::default(),
+            spawner,
+            verifier: None,
+        })
+    }
+
+    /// Verifies the block checksums of each snapshot before it is installed. The manifest's
+    /// checksums only prove that the files arrived as the sender had them.
+    pub(crate) fn with_verifier(self, verifier: SnapshotVerifier) -> Self {
+        Self { verifier: Some(verifier), ..self }
     }
 
     /// A leader offers a snapshot. A transfer of another snapshot ends with that.
@@ -134,8 +146,17 @@ impl SnapshotReceiver {
         &self,
         transfer: &str,
     ) -> Result<ReceivedSnapshot, SnapshotReceiveError> {
-        let transfer = transfer.to_owned();
-        self.with_store(move |store| store.finish(&transfer)).await
+        let (transfer, verifier) = (transfer.to_owned(), self.verifier.clone());
+        self.with_store(move |store| {
+            let received = store.finish(&transfer)?;
+            let snapshot = &received.snapshot.snapshot;
+            if let Some(Err(error)) = verifier.map(|verifier| verifier.verify(snapshot)) {
+                store.installed(&transfer, true)?;
+                return Err(error.into());
+            }
+            Ok(received)
+        })
+        .await
     }
 
     /// The snapshot was installed (or `done` is false). Remaining files of the transfer are
@@ -221,7 +242,7 @@ impl TransferFolder {
         manifest::check(offered)?;
         manifest::meta(offered)?;
         let last_term = offered.last_log_id.map_or(0, |id| id.term);
-        if !vote.committed || last_term > vote.leader_id.term {
+        if vote != no_leader_vote() && (!vote.committed || last_term > vote.leader_id.term) {
             return Err(SnapshotReceiveError::Invalid(
                 "the snapshot is not one that its sender could have as the leader".to_owned(),
             ));

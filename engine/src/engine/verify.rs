@@ -1,0 +1,47 @@
+//! Verification of the state's files.
+
+use std::path::Path;
+
+use super::Engine;
+use crate::error::Error;
+use crate::kv::{self, StoreEnv};
+use crate::state::SPEC;
+use crate::state_dir::StateDir;
+
+impl Engine {
+    /// Verifies every block of the state in `dir`, which must not be open.
+    ///
+    /// # Errors
+    /// If the state is damaged or cannot be read.
+    pub fn verify_closed(env: &dyn StoreEnv, dir: &Path) -> Result<(), Error> {
+        Ok(kv::verify_if_present(env, &StateDir::open(dir)?.current()?, &SPEC)?)
+    }
+
+    /// Verifies every block of the checkpoint in `dir`, reading at most `bytes_per_second`.
+    ///
+    /// # Errors
+    /// If the checkpoint is damaged or cannot be read.
+    pub fn verify_copy(&self, dir: &Path, bytes_per_second: Option<u64>) -> Result<(), Error> {
+        Ok(self.env.verify(dir, &SPEC, bytes_per_second)?)
+    }
+
+    /// [`Engine::verify_copy`] at full speed, before an engine is open.
+    ///
+    /// # Errors
+    /// If the checkpoint is damaged or cannot be read.
+    pub fn verify_copy_with(env: &dyn StoreEnv, dir: &Path) -> Result<(), Error> {
+        Ok(env.verify(dir, &SPEC, None)?)
+    }
+
+    /// Checks that a restart would open the generation that is open now.
+    ///
+    /// # Errors
+    /// If the pointer to the generation is damaged or cannot be read.
+    pub fn verify_pointer(&self) -> Result<(), Error> {
+        let _writing = self.writing.lock();
+        if self.home.current()? == self.current().generation.path() {
+            return Ok(());
+        }
+        Err(kv::Error::corruption("checking the state", "CURRENT names another generation").into())
+    }
+}

@@ -1,0 +1,190 @@
+//! A running node that may have lost log entries: when it may vote again.
+//!
+//! Normally it abstains until it has caught up from a leader that the other nodes elected. If too
+//! many nodes abstain for that, as after a power cut of all of them, it may vote for a candidate
+//! whose log reaches the *election floor*: the most up-to-date log among all voters. Such a log has
+//! every committed entry of which any voter has a copy. The floor exists only if all voters respond
+//! and fewer than a majority are known to have lost entries. Otherwise a committed entry could be
+//! missing from all logs, and the cluster waits.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aerodb_proto::{self as proto, LogLoss};
+use tokio::time::sleep;
+
+use super::bootstrap::describe_loss;
+use super::loss_marker;
+use super::survey::{LearnedMembership, MemberSurvey, name_nodes};
+use crate::convert;
+use crate::node::RaftNode;
+use crate::runtime::spawn::run_blocking;
+
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The term and index of the last entry of a log, which order logs as Raft does.
+type LogEnd = (u64, u64);
+
+/// Waits until this node has caught up, and then lets it vote without restriction.
+pub(super) async fn relearn(node: Arc<RaftNode>, learned: Arc<LearnedMembership>) {
+    tokio::select! {
+        biased;
+        () = node.upkeep.stop.cancelled() => return,
+        () = catch_up(&node, &learned) => {}
+    }
+    // Raft applies entries before they are synced locally.
+    let mut cleared = node.storage.log.sync().await;
+    if cleared.is_ok() {
+        let store = node.storage.log_db.clone();
+        let clear = move || loss_marker::clear(&*store);
+        cleared = run_blocking(node.storage.spawner.as_ref(), clear).await;
+    }
+    if let Err(error) = cleared {
+        return node.storage.fence.fence(&error.to_string());
+    }
+    node.storage.integrity.set_log_loss(LogLoss::None);
+    node.consensus.gate.set_accept_votes(true);
+    node.consensus.raft.runtime_config().elect(!node.upkeep.plans.is_leaving());
+    node.consensus.relearning.send_replace(false);
+    tracing::info!("this node has caught up with the leader and votes again");
+}
+
+async fn catch_up(node: &RaftNode, learned: &LearnedMembership) {
+    let what = describe_loss(node.storage.integrity.log_loss());
+    let set_step = |step: &str| {
+        if node.options.starting.set_step(&format!("{what}; {step}")) {
+            tracing::info!("{what}; {step}");
+        }
+    };
+    loop {
+        let leadership = *node.consensus.leadership.borrow();
+        let confirmed = node.consensus.reads.confirm().await;
+        let own = node.network.peers.membership();
+        learned.note_own(own.map(|own| convert::stored_membership_proto(&own)).as_ref());
+        let survey = MemberSurvey::take(&node.network.peers, learned, &node.network.identity).await;
+        let status = node.status();
+        let leader = leadership.leader.and_then(|leader| {
+            if leader == status.node_id { Some(&status) } else { survey.voters.get(&leader) }
+        });
+        if let (Ok(point), Some(leader)) = (confirmed, leader) {
+            set_step("it is catching up from the leader");
+            // The leader may still count acknowledgments of lost entries beyond its commit index.
+            let index = point.index.max(leader.last_log_id.map_or(0, |last| last.index));
+            let (mut applied, mut changes) =
+                (node.storage.applied.clone(), node.consensus.leadership.clone());
+            let has_caught_up = tokio::select! {
+                biased;
+                _ = changes.wait_for(|now| *now != leadership) => false,
+                reached = applied.wait_for(|now| now.index >= index) => reached.is_ok(),
+            };
+            if has_caught_up {
+                return;
+            }
+        } else {
+            match election_floor(&status, &survey) {
+                Ok(floor) => {
+                    set_step("waiting for the node with the most up-to-date log to be elected");
+                    node.consensus.gate.set_election_floor(floor);
+                    let is_eligible = log_end(&status) >= floor && !node.upkeep.plans.is_leaving();
+                    node.consensus.raft.runtime_config().elect(is_eligible);
+                }
+                Err(reason) => set_step(&reason),
+            }
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// The end of the most up-to-date log of all voters, or why it cannot be trusted.
+fn election_floor(own: &proto::StatusResponse, survey: &MemberSurvey) -> Result<LogEnd, String> {
+    if let Some(silent) = survey.describe_silent_voters() {
+        return Err(format!(
+            "it does not vote until it has caught up; waiting for a leader or for {silent}"
+        ));
+    }
+    let status_of = |id: &u64| survey.voters.get(id).unwrap_or(own);
+    for voters in &survey.configs {
+        let lost = || voters.iter().copied().filter(|id| has_lost_entries(status_of(id)));
+        if lost().count() > voters.len() / 2 {
+            return Err(format!(
+                "a majority of the voters lost their logs ({}), so committed writes may be missing; \
+                 restore a backup or run `aerodb cluster recover` on the best remaining node",
+                name_nodes(lost())
+            ));
+        }
+    }
+    // A node that is still opening its data has not said whether its log has a newer membership.
+    let is_starting =
+        |status: &proto::StatusResponse| status.membership.is_none() && !has_lost_entries(status);
+    if survey.configs.is_empty() || survey.voters.values().any(is_starting) {
+        return Err("waiting for the other voters to start".to_owned());
+    }
+    Ok(survey.voters.values().map(log_end).fold(log_end(own), LogEnd::max))
+}
+
+fn has_lost_entries(status: &proto::StatusResponse) -> bool {
+    // Older binaries do not say why they are recovering.
+    status.log_loss() == LogLoss::Entries || (status.recovering && status.integrity.is_none())
+}
+
+fn log_end(status: &proto::StatusResponse) -> LogEnd {
+    let last = status.last_log_id.unwrap_or_default();
+    // Older binaries report term 0. Their vote is an upper bound.
+    let is_term_unknown = last.term == 0 && last.index > 0;
+    let term = if is_term_unknown { status.vote.unwrap_or_default().term } else { last.term };
+    let applied = status.applied.unwrap_or_default();
+    (term, last.index).max((applied.term, applied.index))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn status(loss: LogLoss, (term, index): LogEnd) -> proto::StatusResponse {
+        proto::StatusResponse {
+            last_log_id: Some(proto::LogId { term, index }),
+            log_loss: loss.into(),
+            membership: Some(proto::StoredMembership::default()),
+            integrity: Some(proto::IntegrityStatus::default()),
+            ..Default::default()
+        }
+    }
+
+    /// The floor for node 1 of three. Node 3 is silent if its status is missing.
+    fn floor(nodes: &[proto::StatusResponse]) -> Result<LogEnd, String> {
+        let mut survey = MemberSurvey::default();
+        survey.configs.push(vec![1, 2, 3]);
+        survey.voters.extend((2..).zip(nodes[1..].iter().cloned()));
+        survey.silent.extend((nodes.len() < 3).then_some(3));
+        election_floor(&nodes[0], &survey)
+    }
+
+    #[test]
+    fn most_up_to_date_log_is_the_floor_when_all_tails_are_torn() {
+        let torn = |end| status(LogLoss::TornTail, end);
+        assert_eq!(floor(&[torn((2, 9)), torn((3, 7)), torn((3, 6))]), Ok((3, 7)));
+    }
+
+    #[test]
+    fn there_is_no_floor_while_a_voter_is_silent() {
+        let nodes = [status(LogLoss::TornTail, (1, 5)), status(LogLoss::None, (1, 4))];
+        assert!(floor(&nodes).unwrap_err().ends_with("node 3"));
+    }
+
+    #[test]
+    fn there_is_no_floor_when_a_majority_has_lost_entries() {
+        let (lost, intact) = (status(LogLoss::Entries, (0, 0)), status(LogLoss::None, (1, 4)));
+        let reason = floor(&[lost.clone(), intact.clone(), lost.clone()]).unwrap_err();
+        assert!(reason.contains("(node 1, node 3)"), "{reason}");
+        assert_eq!(floor(&[lost, intact, status(LogLoss::TornTail, (1, 3))]), Ok((1, 4)));
+    }
+
+    #[test]
+    fn log_of_an_older_binary_is_not_underrated() {
+        let vote = Some(proto::Vote { term: 4, node_id: 2, committed: true });
+        let older =
+            proto::StatusResponse { vote, integrity: None, ..status(LogLoss::None, (0, 8)) };
+        let torn = status(LogLoss::TornTail, (4, 7));
+        assert_eq!(floor(&[torn.clone(), older, torn]), Ok((4, 8)));
+    }
+}

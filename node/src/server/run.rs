@@ -364,10 +364,8 @@ fn not_started(error: StartError, mode: NodeMode) -> anyhow::Error {
     let advice = UserError::failed("the node did not start").why(error.to_string());
     match error {
         StartError::Data { .. } => advice.remedy(
-            "check whether another node is using this directory. If the data is corrupt and a \
-             majority of the other nodes is up, move the directory aside and the node will copy \
-             the data from them. Otherwise it may be the only copy: keep it and see \
-             docs/operations/disaster-recovery.md",
+            "check the disk, and whether another node is using this directory. It may have the \
+             only copy of the data: keep it and see docs/operations/disk-corruption.md",
         ),
         StartError::OtherNode { id, .. } => advice.remedy(match mode {
             NodeMode::Dev => {

@@ -143,6 +143,21 @@ where
     }
 }
 
+/// Like [`run_blocking`], for work that can take hours. Its thread does not delay the exit of the
+/// process.
+pub(crate) async fn run_in_background<T, F>(spawner: &dyn Spawner, name: &'static str, work: F) -> T
+where
+    T: Send + 'static,
+    F: FnOnce() -> T + Send + 'static,
+{
+    let (tx, rx) = oneshot::channel();
+    spawner.dedicated(name, Box::pin(async move { drop(tx.send(work())) }));
+    match rx.await {
+        Ok(result) => result,
+        Err(_) => std::future::pending().await,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Arc, Spawner, TaskSpawner, ThreadSpawner, run_blocking, run_consensus};

@@ -21,6 +21,7 @@ use proto::command::Op;
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -114,13 +115,37 @@ impl RaftGroup {
 
     /// Stops a node and starts it again on its data, with other options.
     pub(super) async fn restart(&mut self, id: u64, tweak: impl Fn(&mut Options)) {
-        let GroupMember { handle, node, threads, .. } =
-            self.nodes.remove(&id).expect("the node runs");
-        drop(node);
-        super::end(handle, threads).await;
-        let options = self.options.get_mut(&id).expect("the node has options");
-        tweak(options);
-        self.nodes.insert(id, GroupMember::start(options.clone(), self.net.clone()).await);
+        self.stop(id).await;
+        tweak(self.options_mut(id));
+        self.resume(&[id]).await;
+    }
+
+    /// Stops a node.
+    pub(super) async fn stop(&mut self, id: u64) {
+        self.nodes.remove(&id).expect("the node runs").end().await;
+    }
+
+    /// Starts stopped nodes at the same time.
+    pub(super) async fn resume(&mut self, ids: &[u64]) {
+        let starting: Vec<_> = ids.iter().map(|id| (*id, self.begin_start(*id))).collect();
+        for (id, start) in starting {
+            self.finish_start(id, start).await;
+        }
+    }
+
+    /// Starts a stopped node that may have to wait for others.
+    pub(super) fn begin_start(&self, id: u64) -> JoinHandle<GroupMember> {
+        tokio::spawn(GroupMember::start(self.options[&id].clone(), self.net.clone()))
+    }
+
+    pub(super) async fn finish_start(&mut self, id: u64, start: JoinHandle<GroupMember>) {
+        let member = tokio::time::timeout(PATIENCE, start).await.expect("the node starts");
+        self.nodes.insert(id, member.unwrap());
+    }
+
+    /// The options of a node's next start.
+    pub(super) fn options_mut(&mut self, id: u64) -> &mut Options {
+        self.options.get_mut(&id).expect("the node has options")
     }
 
     /// The others than `id`.
@@ -198,6 +223,13 @@ impl GroupMember {
         let handle = start(options, services).await.unwrap();
         let node = handle.node().clone();
         Self { handle, node, fence, disk, ahead_ms, threads }
+    }
+
+    /// Stops the node and waits until its files are closed.
+    pub(super) async fn end(self) {
+        let Self { handle, node, threads, .. } = self;
+        drop(node);
+        super::end(handle, threads).await;
     }
 
     /// Writes; a refusal is an outcome too.

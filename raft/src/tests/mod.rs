@@ -9,6 +9,7 @@ mod levels;
 mod messages;
 mod pause;
 mod quorum;
+mod repair;
 mod rules;
 mod sole_voter;
 mod voter_check;

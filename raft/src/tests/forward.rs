@@ -46,7 +46,11 @@ async fn forwarded_answers_have_repeated_documents_whole() {
 async fn forwarded_commands_end_with_the_answers() {
     let group = RaftGroup::start(1, |_| ()).await;
     let node = group.node(1).node.clone();
-    let handler = Handler::new(proto::StatusResponse::default(), node.network.identity.clone());
+    let handler = Handler::new(
+        proto::StatusResponse::default(),
+        node.network.identity.clone(),
+        Default::default(),
+    );
     handler.attach(node);
     let (commands, sent) = mpsc::unbounded_channel();
     let answers = handler.forward(UnboundedReceiverStream::new(sent).boxed());

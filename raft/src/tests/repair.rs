@@ -153,7 +153,7 @@ async fn damaged_snapshot_does_not_spread_to_its_receiver() {
     group.node(leader).node.storage.engine.flush().unwrap();
     let tables = files(&group.dir(leader).join("state"), "sst");
     let has_document =
-        |table: &&PathBuf| fs::read(table).unwrap().windows(5).any(|w| w == b"first");
+        |table: &&PathBuf| fs::read(table).unwrap().windows(5).any(|w| w == br#""n":1"#);
     change(tables.iter().find(has_document).unwrap(), |bytes| bytes[20] ^= 1);
     group.purge_log(leader).await;
 

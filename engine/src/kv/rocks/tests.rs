@@ -427,8 +427,12 @@ fn compaction_backlog_counts_flushed_tables_beyond_the_usual() {
     let (env, spec) = (RocksEnv::new(1 << 20), spec(WalMode::None));
     let families = RocksEnv::descriptors(&spec, &env.cache);
     let db = rocksdb::DB::open_cf_descriptors(&env.options(&spec), dir.path(), families).unwrap();
-    let store =
-        super::RocksStore { db: Arc::new(db), families: spec.families, logging: spec.logging };
+    let store = super::RocksStore {
+        db: Arc::new(db),
+        families: spec.families,
+        logging: spec.logging,
+        synced: None,
+    };
     let set_paused = |paused| {
         let option = [("disable_auto_compactions", paused)];
         store.db.set_options_cf(store.family(B).unwrap(), &option).unwrap();

@@ -46,6 +46,7 @@ mod receiver;
 mod record;
 mod redaction;
 mod run;
+mod trigger_filter;
 mod triggers;
 mod variables;
 mod watch;
@@ -81,7 +82,8 @@ pub fn admin_routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(webhooks::list))
         .routes(routes!(webhooks::put, webhooks::delete))
         .routes(routes!(webhook_deliveries::list))
-        .routes(routes!(webhook_deliveries::try_out))
+        .routes(routes!(webhook_deliveries::send_test))
+        .routes(routes!(webhook_deliveries::send_test_alias))
         .routes(routes!(webhook_deliveries::resend))
 }
 

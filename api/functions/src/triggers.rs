@@ -35,6 +35,7 @@ pub(crate) enum Trigger {
         events: Vec<ChangeEvent>,
         /// Only documents that match this filter before or after the change.
         #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(deserialize_with = "crate::trigger_filter::deserialize")]
         #[schema(value_type = Option<Object>)]
         filter: Option<Value>,
     },

@@ -1,4 +1,4 @@
-//! Deliveries of webhooks: the last ones with their answers, a trial, and what waits, sent again.
+//! Webhook deliveries: listing recent ones, sending a test event, and resending pending ones.
 
 use std::time::Instant;
 
@@ -85,11 +85,11 @@ pub(crate) async fn list(
 /// Sends a test event and returns the receiver's response. The event's `ce-type` is `aerodb.trial`,
 /// and its body has the format of the webhook's first trigger.
 #[utoipa::path(
-    post, path = "/admin/webhooks/{name}/trial", tag = "functions", operation_id = "tryWebhook",
+    post, path = "/admin/webhooks/{name}/test", tag = "functions", operation_id = "testWebhook",
     params(("name" = String, Path, description = "The webhook name")),
     responses((status = 200, description = "The result, even if the delivery failed", body = WebhookTrial), ProblemResponses)
 )]
-pub(crate) async fn try_out(
+pub(crate) async fn send_test(
     State(state): State<ApiState>,
     caller: Caller,
     Path(name): Path<String>,
@@ -125,6 +125,20 @@ pub(crate) async fn try_out(
     };
     let duration_ms = (began.elapsed().as_secs_f64() * 10_000.0).round() / 10.0;
     serialized(StatusCode::OK, &WebhookTrial { duration_ms, ..trial })
+}
+
+/// An alias of `POST /admin/webhooks/{name}/test`, kept for existing clients.
+#[utoipa::path(
+    post, path = "/admin/webhooks/{name}/trial", tag = "functions", operation_id = "tryWebhook",
+    params(("name" = String, Path, description = "The webhook name")),
+    responses((status = 200, description = "The result, even if the delivery failed", body = WebhookTrial), ProblemResponses)
+)]
+pub(crate) async fn send_test_alias(
+    State(state): State<ApiState>,
+    caller: Caller,
+    Path(name): Path<String>,
+) -> Result<Response, Problem> {
+    send_test(State(state), caller, Path(name)).await
 }
 
 /// The body of a trial: as the trigger's own, about a document or user that does not exist.

@@ -144,6 +144,7 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("PUT", "/admin/webhooks/{name}", [401, 403, 403, IN, IN]),
     ("DELETE", "/admin/webhooks/{name}", [401, 403, 403, IN, IN]),
     ("GET", "/admin/webhooks/{name}/deliveries", [401, 403, 403, IN, IN]),
+    ("POST", "/admin/webhooks/{name}/test", [401, 403, 403, IN, IN]),
     ("POST", "/admin/webhooks/{name}/trial", [401, 403, 403, IN, IN]),
     ("POST", "/admin/webhooks/{name}/resend", [401, 403, 403, IN, IN]),
     // A code is the credential.

@@ -300,6 +300,7 @@ async fn text_searches_select_rows_beside_other_filters() {
         ("GET c?body=not.plfts.raft", "200 c"),
         ("GET c?fts=not.plfts.raft", "200 c,d"),
         ("GET c?body=wfts.laeders", "200"),
+        ("GET c?body=wfts(fuzzy).laeders", "200 a"),
         ("GET c?body=wfts(forgiving).laeders", "200 a"),
         ("GET c?fts=wfts(forgiving).laeders&order=_relevance", "200 a"),
         ("GET c?body=wfts.raft&n=gt.1", "200 b"),

@@ -42,7 +42,7 @@ impl TextTest {
     /// Reads what stands behind `$text`: a search, or an object with it.
     pub(super) fn parse(value: &Value) -> Result<Self, String> {
         const SHAPE: &str = "$text expects a search query such as \"raft -paxos\", or \
-             {\"search\":\"raft\",\"syntax\":\"web\",\"language\":\"english\",\"forgiving\":true}; \
+             {\"search\":\"raft\",\"syntax\":\"web\",\"language\":\"english\",\"fuzzy\":true}; \
              the syntax must be web, plain, phrase or expression";
         let (mut text, mut syntax, mut language) = (None, SearchSyntax::Web, None);
         let mut is_forgiving = false;
@@ -58,7 +58,7 @@ impl TextTest {
                         ("language", Value::String(name)) => {
                             language = Some(read_language(name)?);
                         }
-                        ("forgiving", Value::Bool(forgiving)) => is_forgiving = *forgiving,
+                        ("fuzzy" | "forgiving", Value::Bool(fuzzy)) => is_forgiving = *fuzzy,
                         _ => return Err(SHAPE.to_owned()),
                     }
                 }
@@ -88,6 +88,7 @@ impl TextTest {
         let language = self.language.map(|language| Value::from(language.name()));
         members.extend(language.map(|language| ("language".to_owned(), language)));
         if self.is_forgiving {
+            // Older nodes do not know the name `fuzzy`.
             members.push(("forgiving".to_owned(), Value::Bool(true)));
         }
         Value::Object(members)
@@ -146,7 +147,7 @@ impl Filter {
 
     /// Whether it has a search, at any depth. What words and vectors mean depends on the indexes,
     /// and the last bits of a distance on earth depend on the machine.
-    pub(crate) fn has_search(&self) -> bool {
+    pub fn has_search(&self) -> bool {
         self.conditions.iter().any(|condition| match condition {
             FilterCondition::And(filters)
             | FilterCondition::Or(filters)

@@ -42,8 +42,11 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
             "fields" => index.fields = fields(&value)?,
             "text" if value.is_null() => {}
             "text" => index.text = Some(text::text_index(&value)?),
-            "place" if value.is_null() => {}
-            "place" => index.place = Some(search::place_index(&value)?),
+            "geo" | "place" if value.is_null() => {}
+            "geo" | "place" if index.place.is_some() => {
+                return Err(invalid(&path, "`place` is an alias of `geo`: specify only `geo`"));
+            }
+            "geo" | "place" => index.place = Some(search::place_index(&path, &value)?),
             "vector" if value.is_null() => {}
             "vector" => index.vector = Some(search::vector_index(&value)?),
             "unique" => {
@@ -81,7 +84,7 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
                 index.filter = value.to_bytes().into();
             }
             _ => {
-                let message = "unknown field: an index requires `name` and one of `fields`, `text`, `place` \
+                let message = "unknown field: an index requires `name` and one of `fields`, `text`, `geo` \
                      or `vector`, and accepts `unique`, `filter` and `ttl_seconds`";
                 return Err(Error::new(
                     InputErrorKind::Malformed,
@@ -215,6 +218,13 @@ mod tests {
     }
 
     #[test]
+    fn geo_and_place_define_the_same_index() {
+        let index = read(r#"{"name":"i","geo":"at"}"#).unwrap();
+        assert_eq!(index.place, Some(proto::PlaceIndex { path: "at".to_owned() }));
+        assert_eq!(index, read(r#"{"name":"i","place":"at"}"#).unwrap());
+    }
+
+    #[test]
     fn index_definition_errors_name_their_path() {
         for (body, code, path) in [
             ("[]", "invalid_index", ""),
@@ -225,6 +235,8 @@ mod tests {
             (r#"{"name":"i","fields":["a","a.desc"]}"#, "invalid_index", "/fields/1"),
             (r#"{"name":"i","fields":["a,b"]}"#, "invalid_index", "/fields/0"),
             (r#"{"name":"i","place":"lat,lon"}"#, "invalid_index", "/place"),
+            (r#"{"name":"i","geo":"lat,lon"}"#, "invalid_index", "/geo"),
+            (r#"{"name":"i","geo":"a","place":"b"}"#, "invalid_index", "/place"),
             (r#"{"name":"i","fields":["id"]}"#, "invalid_index", "/fields/0"),
             (r#"{"name":"i","fields":["id.desc","a"]}"#, "invalid_index", "/fields/0"),
             (r#"{"name":"i","fields":[{"path":"a..b"}]}"#, "invalid_path", "/fields/0/path"),

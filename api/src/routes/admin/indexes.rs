@@ -39,6 +39,8 @@ pub(crate) struct NewIndex {
     /// Creates a full-text index for `$text`. Use instead of `fields`.
     text: Option<TextIndexSpec>,
     /// Creates a geospatial index on this field for `$near` and `$within`. Use instead of `fields`.
+    geo: Option<String>,
+    /// An alias of `geo`. Responses use this name.
     place: Option<String>,
     /// Creates a vector index for `$near`. Use instead of `fields`.
     vector: Option<VectorIndexSpec>,

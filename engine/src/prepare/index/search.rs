@@ -1,4 +1,4 @@
-//! The members `place` and `vector` of an index, and what an index for searches cannot have.
+//! Parsing of geospatial and vector index definitions, and restrictions on search indexes.
 
 use aerodb_proto as proto;
 use aerodb_search::vectors::{DIMENSIONS_MAX, VectorDistance};
@@ -18,7 +18,7 @@ pub(super) fn check(index: &proto::Index) -> Result<(), Error> {
     if kinds.into_iter().filter(|is_there| *is_there).count() > 1 {
         return Err(invalid(
             "",
-            "an index can have only one of `text`, `place` and `vector`: create a separate index \
+            "an index can have only one of `text`, `geo` and `vector`: create a separate index \
              for each",
         ));
     }
@@ -34,14 +34,14 @@ pub(super) fn check(index: &proto::Index) -> Result<(), Error> {
     Ok(())
 }
 
-/// `"location"`
-pub(super) fn place_index(value: &Value) -> Result<proto::PlaceIndex, Error> {
-    let path = path("/place", value)?;
+/// Parses a field path such as `"location"`. `pointer` is its position in the request.
+pub(super) fn place_index(pointer: &str, value: &Value) -> Result<proto::PlaceIndex, Error> {
+    let path = path(pointer, value)?;
     if path.contains(',') {
         let problem = "a geospatial index covers one field, not separate latitude and longitude fields: \
              store both in one field, such as `\"location\":{\"lat\":59.91,\"lng\":10.75}`, and \
              index that field";
-        return Err(invalid("/place", problem));
+        return Err(invalid(pointer, problem));
     }
     Ok(proto::PlaceIndex { path })
 }

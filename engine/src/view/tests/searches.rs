@@ -209,6 +209,11 @@ fn a_wrong_letter_is_forgiven_where_asked() {
     assert_eq!(found(r#"{"search":"electoins","forgiving":true}"#), 2);
     assert_eq!(found(r#"{"search":"selection","forgiving":true}"#), 1);
     assert_eq!(found(r#"{"search":"nothing","forgiving":true}"#), 0);
+    assert_eq!(found(r#"{"search":"electoins","fuzzy":true}"#), 2);
+    assert_eq!(found(r#"{"search":"electoins","fuzzy":false}"#), 0);
+    // Filters are forwarded with the name that older nodes know.
+    let forwarded = filter(r#"{"$text":{"search":"a","fuzzy":true}}"#).unwrap().to_string();
+    assert!(forwarded.contains(r#""forgiving":true"#), "{forwarded}");
 }
 
 /// More candidates than a query has memory for are passed in steps.

@@ -105,7 +105,7 @@ fn definition(
             Some(_) => {
                 return Err((
                     "a geospatial index must have exactly one field",
-                    "create it with `aerodb index create COLLECTION --place FIELD`",
+                    "create it with `aerodb index create COLLECTION --geo FIELD`",
                 ));
             }
             None => number_of(order).unwrap_or(1.0),

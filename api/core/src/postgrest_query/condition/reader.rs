@@ -92,17 +92,17 @@ impl RowCondition {
 }
 
 /// Parses the option of a full-text operator: a language, as in `fts(english)`, or fuzzy matching,
-/// as in `wfts(forgiving)`.
+/// as in `wfts(fuzzy)`. `forgiving` is an alias of `fuzzy`.
 fn search_by(name: &str, rules: &str) -> Result<Option<ColumnOperator>, QuerySyntaxError> {
     let Some(ColumnOperator::Text { syntax, .. }) = ColumnOperator::from_name(name) else {
         return Ok(None);
     };
-    if rules == "forgiving" {
+    if matches!(rules, "fuzzy" | "forgiving") {
         return Ok(Some(ColumnOperator::Text { syntax, language: None, is_forgiving: true }));
     }
     let language = TextLanguage::from_name(rules).ok_or_else(|| {
         let known = TextLanguage::ALL.map(TextLanguage::name).join(" ");
-        QuerySyntaxError::new(rules, format!("`forgiving`, or one of the languages {known}"))
+        QuerySyntaxError::new(rules, format!("`fuzzy`, or one of the languages {known}"))
     })?;
     Ok(Some(ColumnOperator::Text { syntax, language: Some(language), is_forgiving: false }))
 }

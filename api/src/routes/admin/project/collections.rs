@@ -339,6 +339,18 @@ mod tests {
     }
 
     #[test]
+    fn geo_and_place_indexes_do_not_differ() {
+        let with_index = |body: &str| {
+            let limits = aerodb_engine::Limits::default();
+            definition(None, vec![prepare::index(body.as_bytes(), &limits).unwrap()])
+        };
+        let former = with_index(r#"{"name":"p","place":"at"}"#);
+        let wanted = with_index(r#"{"name":"p","geo":"at"}"#);
+        assert!(wanted.changes_from(&former).unwrap().is_empty());
+        assert_eq!(wanted.file().unwrap(), former.file().unwrap());
+    }
+
+    #[test]
     fn indexes_for_searches_keep_all_their_settings() {
         for body in [
             json!({

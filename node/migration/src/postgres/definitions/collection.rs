@@ -179,7 +179,7 @@ impl<'s> FieldDefinitions<'s> {
             ),
             "geometry" | "geography" => (
                 "it is stored as a string, which a geospatial index cannot read",
-                "store points as `[longitude, latitude]`, and create an index with `--place`",
+                "store points as `[longitude, latitude]`, and create an index with `--geo`",
             ),
             "numeric" if *kind == ColumnKind::Number => {
                 let digits = base

@@ -92,7 +92,7 @@ async fn addresses_of_users_become_ids() {
     let file = "id,owner\na,Ada@x.example\nb,nobody@x.example\n";
     let tried = api.send(Method::POST, "/api/chores?dry_run=true", &csv, file).await.json();
     assert_eq!((&tried["accepted"], &tried["documents"][0]["owner"]), (&1.into(), &id), "{tried}");
-    let fault = r#"/owner there is no document "nobody@x.example" in "_users""#;
+    let fault = r#"/owner document "nobody@x.example" does not exist in collection "_users""#;
     assert_eq!(tried["faults"][0]["detail"], fault, "{tried}");
     let line = r#"{"_id":"c","owner":"ada@x.example"}"#;
     for (path, headers, file, document) in [

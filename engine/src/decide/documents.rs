@@ -635,6 +635,6 @@ pub(super) fn no_collection(name: &str, so: &str) -> Refusal {
 }
 
 pub(super) fn no_document(collection: &str, id: &str) -> Refusal {
-    let detail = format!("there is no document {id:?} in {collection:?}");
+    let detail = format!("document {id:?} does not exist in collection {collection:?}");
     Refusal { document_id: id.to_owned(), ..refusal("not_found", detail) }
 }

@@ -227,7 +227,7 @@ fn exists(overlay: &Overlay, collection: u32, id: &str) -> Result<bool, Error> {
 fn no_target(id: &str, reference: &proto::Reference) -> String {
     let id: String = id.chars().take(ID_BYTES_MAX).collect();
     // The dashboard's import page matches this text.
-    format!("there is no document {id:?} in {:?}", reference.collection)
+    format!("document {id:?} does not exist in collection {:?}", reference.collection)
 }
 
 fn violation(

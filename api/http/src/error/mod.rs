@@ -294,8 +294,11 @@ impl Problem {
 
     /// There is no document with this id.
     pub fn document_not_found(collection: &str, id: &str) -> Self {
-        Self::new(Code::NotFound, format!("document {id:?} does not exist in {collection:?}"))
-            .with("document_id", id)
+        Self::new(
+            Code::NotFound,
+            format!("document {id:?} does not exist in collection {collection:?}"),
+        )
+        .with("document_id", id)
     }
 
     /// Adds a member of the body that is wrong, by its JSON pointer.

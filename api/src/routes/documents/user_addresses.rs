@@ -92,7 +92,9 @@ impl AddressSearch<'_> {
                     Some(id) => *text = id,
                     None => {
                         let (place, users) = (field.replace('.', "/"), USERS.name);
-                        let fault = format!("/{place} there is no document {text:?} in {users:?}");
+                        let fault = format!(
+                            "/{place} document {text:?} does not exist in collection {users:?}"
+                        );
                         self.unknown.push(fault);
                     }
                 }

@@ -338,7 +338,7 @@ fn reference_build_checks_existing_documents() {
         build 2                                 => changed 7 collection 3
         append                                  => seq 5
         apply                                   => [Effective]
-        indexes p                               => _ref_by failed 0: document "z" has "n" in field "by", but there is no document "n" in "c"
+        indexes p                               => _ref_by failed 0: document "z" has "n" in field "by", but document "n" does not exist in collection "c"
         delete c a                              => changed 8
         put p x {"by":"b"}                      => changed 9 x@9
         drop c                                  => changed 10

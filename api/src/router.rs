@@ -109,8 +109,11 @@ pub(crate) fn routes(state: &ApiState) -> Router<ApiState> {
     ))));
     let hub = ChannelHub::start(state.clone());
     let of_apps = of_apps
-        .merge(realtime::with_layers(guarded(realtime::shared(realtime::routes(), hub.clone()))))
-        .merge(named(realtime::sockets(state, hub.clone())));
+        .merge(realtime::with_layers(guarded(realtime::attach_hub(
+            realtime::routes(),
+            hub.clone(),
+        ))))
+        .merge(named(realtime::build_websocket_router(state, hub.clone())));
     let origins = AllowedOrigins::of(&state.options().cors_origins);
     let of_apps = match &origins {
         // The fallback for other methods is inside the layer, because browsers send `OPTIONS`.
@@ -124,7 +127,7 @@ pub(crate) fn routes(state: &ApiState) -> Router<ApiState> {
     let open = Router::from(open()).merge(dashboard::routes()).merge(sign_in::open());
     let all =
         guarded(Router::from(closed()).merge(Router::from(sign_in::closed()).layer(codes.clone())))
-            .merge(guarded(realtime::shared(realtime::admin_routes(), hub)))
+            .merge(guarded(realtime::attach_hub(realtime::admin_routes(), hub)))
             .merge(of_apps)
             .merge(named(open).layer(Extension(described)).layer(codes))
             .fallback(no_route)

@@ -195,7 +195,7 @@ pub fn with_layers(state: &ApiState, routes: Router<ApiState>) -> Router<ApiStat
 )]
 async fn rotate_keys(State(state): State<ApiState>, caller: Caller) -> Result<Response, Problem> {
     let (keys, is_new) = state.rotate_token_keys(&caller).await?;
-    serialized(if is_new { StatusCode::CREATED } else { StatusCode::OK }, &keys.published())
+    serialized(if is_new { StatusCode::CREATED } else { StatusCode::OK }, &keys.to_jwks())
 }
 
 /// Options for rotating the token secret.
@@ -269,7 +269,7 @@ async fn health(State(state): State<ApiState>) -> Result<Response, AuthFailure> 
 )]
 async fn published_keys(State(state): State<ApiState>) -> Result<Response, AuthFailure> {
     let keys = state.token_keys().await?;
-    let mut answer = serialized(StatusCode::OK, &keys.published())?;
+    let mut answer = serialized(StatusCode::OK, &keys.to_jwks())?;
     answer
         .headers_mut()
         .insert(header::CACHE_CONTROL, HeaderValue::from_static("public, max-age=600"));

@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     fn one_time_token_works_once_and_expires() {
-        let keys = KeySet::unstored().unwrap();
+        let keys = KeySet::generate_unstored().unwrap();
         let (one, issued) = OneTimeToken::issue(USER, TokenPurpose::Signup, None, &keys, 1_000);
         assert_eq!(user_of(&issued.token).as_deref(), Some(USER));
         let signup = TokenPurpose::named("signup");

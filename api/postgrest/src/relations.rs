@@ -9,7 +9,7 @@ use aerodb_proto::{self as proto, IndexState};
 use serde_json::{Value, json};
 
 use super::error::RestError;
-use aerodb_api_core::postgrest_query::{EmbeddedResource, nearest};
+use aerodb_api_core::postgrest_query::{EmbeddedResource, find_similar_name};
 
 /// How two collections are related.
 #[derive(Clone, Debug, PartialEq)]
@@ -198,7 +198,7 @@ pub(super) fn no_table(catalog: &Catalog, name: &str, may_suggest: bool) -> Rest
         format!("Could not find the table 'public.{name}' in the schema cache"),
     );
     let names = tables(catalog).map(|table| table.name.as_str()).filter(|_| may_suggest);
-    match nearest(name, names) {
+    match find_similar_name(name, names) {
         Some(near) => refused.hint(format!("Perhaps you meant the table 'public.{near}'")),
         None => refused,
     }
@@ -295,7 +295,7 @@ fn not_related(
         true => related(catalog, collection),
         false => Vec::new(),
     };
-    match nearest(target, related.iter().map(String::as_str)) {
+    match find_similar_name(target, related.iter().map(String::as_str)) {
         Some(near) if near != target => {
             refused.hint(format!("Perhaps you meant '{near}' instead of '{target}'."))
         }

@@ -71,11 +71,11 @@ pub fn with_layers(routes: Router<ApiState>) -> Router<ApiState> {
 }
 
 /// Adds the shared hub to `routes`.
-pub fn shared(routes: OpenApiRouter<ApiState>, hub: ChannelHub) -> Router<ApiState> {
+pub fn attach_hub(routes: OpenApiRouter<ApiState>, hub: ChannelHub) -> Router<ApiState> {
     Router::from(routes).layer(Extension(hub))
 }
 
 /// Builds the WebSocket router and starts its connection registry.
-pub fn sockets(state: &ApiState, hub: ChannelHub) -> Router<ApiState> {
+pub fn build_websocket_router(state: &ApiState, hub: ChannelHub) -> Router<ApiState> {
     Router::from(open_routes()).layer(Extension(ConnectionRegistry::start(state.clone(), hub)))
 }

@@ -529,12 +529,12 @@ pub(super) async fn provider() -> (String, Arc<aerodb_api_core::caller::KeySet>)
     use axum::routing::{get, post};
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let issuer = format!("http://{}", listener.local_addr().unwrap());
-    let keys = Arc::new(aerodb_api_core::caller::KeySet::unstored().unwrap());
+    let keys = Arc::new(aerodb_api_core::caller::KeySet::generate_unstored().unwrap());
     let discovery = json!({
         "issuer": issuer, "authorization_endpoint": format!("{issuer}/authorize"),
         "token_endpoint": format!("{issuer}/token"), "jwks_uri": format!("{issuer}/keys"),
     });
-    let published = keys.published();
+    let published = keys.to_jwks();
     let (named, signing) = (issuer.clone(), keys.clone());
     let token = move |Form(form): Form<std::collections::HashMap<String, String>>| async move {
         assert_eq!((&*form["client_id"], &*form["client_secret"]), ("app", "hush"));

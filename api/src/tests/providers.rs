@@ -25,7 +25,7 @@ impl TestProvider {
     async fn start(metadata: Value, claims: Value) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let issuer = format!("http://{}", listener.local_addr().unwrap());
-        let keys = Arc::new(Mutex::new(Arc::new(KeySet::unstored().unwrap())));
+        let keys = Arc::new(Mutex::new(Arc::new(KeySet::generate_unstored().unwrap())));
         let mut discovery = json!({
             "issuer": issuer, "authorization_endpoint": format!("{issuer}/authorize"),
             "token_endpoint": format!("{issuer}/token"), "jwks_uri": format!("{issuer}/keys"),
@@ -53,7 +53,7 @@ impl TestProvider {
                 "/.well-known/openid-configuration",
                 get(move || async move { axum::Json(discovery) }),
             )
-            .route("/keys", get(move || async move { axum::Json(published.lock().published()) }))
+            .route("/keys", get(move || async move { axum::Json(published.lock().to_jwks()) }))
             .route("/token", post(token));
         tokio::spawn(async move { axum::serve(listener, routes).await });
         Self { issuer, keys }
@@ -99,7 +99,7 @@ async fn provider_changes_its_keys() {
     let provider = TestProvider::start(json!({}), json!({})).await;
     let api = TestApi::with_provider(&provider).await;
     let user = api.user_of_provider().await;
-    *provider.keys.lock() = Arc::new(KeySet::unstored().unwrap());
+    *provider.keys.lock() = Arc::new(KeySet::generate_unstored().unwrap());
     // The former keys are kept for a moment, because forged tokens name unknown ones, too.
     let signed_in = async {
         loop {

@@ -244,7 +244,7 @@ pub async fn refresh_callers<T: Send + 'static>(
     let view = state.local()?;
     let look = move || {
         let renew =
-            |(whose, caller): (T, Caller)| Some((whose, caller.refreshed(&view).transpose()?));
+            |(whose, caller): (T, Caller)| Some((whose, caller.resolve_again(&view).transpose()?));
         Ok(callers.into_iter().filter_map(renew).collect())
     };
     state.fetching(look).await

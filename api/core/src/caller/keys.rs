@@ -161,7 +161,7 @@ impl SigningKey {
 
 impl KeySet {
     /// Generates keys without storing them, for tests.
-    pub fn unstored() -> Result<Self, Problem> {
+    pub fn generate_unstored() -> Result<Self, Problem> {
         let signing = vec![StoredKey::generate(0)?];
         Self::of(KeySetDocument { revision: 1, ..KeySetDocument::new(signing, [7; 32], 0) })
     }
@@ -260,14 +260,14 @@ impl KeySet {
     }
 
     /// The JWKS for `/.well-known/jwks.json`, including keys that do not sign yet.
-    pub fn published(&self) -> serde_json::Value {
+    pub fn to_jwks(&self) -> serde_json::Value {
         let keys: Vec<_> = self.signing.iter().map(|key| &key.published).collect();
         serde_json::json!({ "keys": keys })
     }
 
-    /// [`Self::published`] as a string, which is passed to every function invocation.
+    /// [`Self::to_jwks`] as a string, which is passed to every function invocation.
     pub fn published_text(&self) -> &str {
-        self.published_text.get_or_init(|| self.published().to_string())
+        self.published_text.get_or_init(|| self.to_jwks().to_string())
     }
 
     /// Encodes a refresh token. It is derived instead of stored, so it can be issued again if the
@@ -447,7 +447,7 @@ mod tests {
         };
         let kid = |at: usize| Some(keys.signing[at].kid.clone());
         assert_eq!((signed_by(4_999), signed_by(5_000)), (kid(0), kid(1)));
-        let published = keys.published();
+        let published = keys.to_jwks();
         assert_eq!(published["keys"].as_array().unwrap().len(), 2);
         let first = &published["keys"][0];
         assert_eq!(

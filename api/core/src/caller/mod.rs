@@ -420,7 +420,7 @@ impl Caller {
     }
 
     /// Resolves the caller again in `view`. Returns `None` if nothing has changed.
-    pub fn refreshed(&self, view: &StateView) -> Result<Option<Self>, Problem> {
+    pub fn resolve_again(&self, view: &StateView) -> Result<Option<Self>, Problem> {
         if state_position(view) == self.known.valid_at {
             return Ok(None);
         }

@@ -7,7 +7,7 @@ use aerodb_engine::json::{self, Value};
 use aerodb_proto as proto;
 
 use super::parsed_schema::parsed;
-use super::{QuerySyntaxError, nearest};
+use super::{QuerySyntaxError, find_similar_name};
 
 /// A column type declared in the schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -251,7 +251,7 @@ impl TableSchema {
 
     fn no_column(&self, name: &str) -> QuerySyntaxError {
         let columns = [self.id_name()].into_iter().chain(self.columns());
-        let near = nearest(name, columns);
+        let near = find_similar_name(name, columns);
         let within = if self.table.is_empty() { String::new() } else { format!("{}.", self.table) };
         QuerySyntaxError {
             code: "42703",

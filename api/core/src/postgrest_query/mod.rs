@@ -22,7 +22,7 @@ pub use select::{
     AggregateCast, AggregateFunction, EmbeddedResource, SelectItem, SelectedAggregate,
     SelectedColumn, has_aggregates, items, with_own_count,
 };
-pub use similar::nearest;
+pub use similar::find_similar_name;
 
 /// An error in PostgREST query syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 const NAME_CHARS_MAX: usize = 64;
 
 /// Returns the name closest to `given`, if it is close enough to be a typo.
-pub fn nearest<'n>(given: &str, names: impl Iterator<Item = &'n str>) -> Option<&'n str> {
+pub fn find_similar_name<'n>(given: &str, names: impl Iterator<Item = &'n str>) -> Option<&'n str> {
     let given: Vec<char> = given.chars().take(NAME_CHARS_MAX).collect();
     let changes_max = 1 + given.len() / 4;
     let measured = names.map(|name| (distance(&given, name), name));
@@ -32,7 +32,7 @@ mod tests {
     #[test]
     fn nearest_name_is_suggested_only_if_it_is_near() {
         let names = ["directors", "roles", "actors", "a"];
-        let nearest = |given| nearest(given, names.into_iter());
+        let nearest = |given| find_similar_name(given, names.into_iter());
         for (given, expected) in [
             ("director", Some("directors")),
             ("role", Some("roles")),

@@ -30,7 +30,7 @@ pub fn key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
 }
 
 /// Builds the stored form of the key, scoped to the method, path and caller, and bound to the body.
-pub fn scoped(
+pub fn build_scoped_key(
     headers: &HeaderMap,
     method: &Method,
     path: &str,
@@ -39,7 +39,7 @@ pub fn scoped(
     build_key(headers, method, path, &[body])
 }
 
-/// Like [`scoped`], but also binds the key to the query string.
+/// Like [`build_scoped_key`], but also binds the key to the query string.
 pub fn with_query(parts: &Parts, body: &[u8]) -> Result<Option<proto::IdempotencyKey>, Problem> {
     let (headers, method, path) = (&parts.headers, &parts.method, parts.uri.path());
     match parts.uri.query() {
@@ -59,7 +59,7 @@ fn build_key(
         key,
         scope: format!("{method} {path}"),
         body_digest: digest(asked),
-        minimal: prefer::minimal(headers),
+        minimal: prefer::wants_minimal_response(headers),
     }))
 }
 
@@ -99,8 +99,9 @@ mod tests {
 
     #[test]
     fn idempotency_keys_are_scoped_to_route_and_bound_to_body() {
-        let scoped =
-            |body: &[u8]| scoped(&with(b"k"), &Method::PUT, "/api/a/b", body).unwrap().unwrap();
+        let scoped = |body: &[u8]| {
+            build_scoped_key(&with(b"k"), &Method::PUT, "/api/a/b", body).unwrap().unwrap()
+        };
         assert_eq!(scoped(b"{}").scope, "PUT /api/a/b");
         assert_eq!(scoped(b"{}"), scoped(b"{}"));
         assert_ne!(scoped(b"{}").body_digest, scoped(b"{ }").body_digest);

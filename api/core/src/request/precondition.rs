@@ -81,7 +81,7 @@ impl ReadConditions {
     }
 
     /// Evaluates the conditions for an existing document at `revision`.
-    pub fn judge(&self, revision: u64) -> PreconditionResult {
+    pub fn evaluate(&self, revision: u64) -> PreconditionResult {
         let lists = |tags: &EntityTags, weak_counts: bool| match tags {
             EntityTags::Any => true,
             EntityTags::List(tags) => {
@@ -230,7 +230,7 @@ mod tests {
     #[test]
     fn read_preconditions_follow_if_match_and_if_none_match() {
         let judge = |lines: &[(&'static str, &str)]| {
-            ReadConditions::parse(&headers(lines)).unwrap().judge(7)
+            ReadConditions::parse(&headers(lines)).unwrap().evaluate(7)
         };
         assert_eq!(judge(&[]), PreconditionResult::Send);
         assert_eq!(judge(&[("if-none-match", "\"7\"")]), PreconditionResult::NotModified);

@@ -11,7 +11,7 @@ const MINIMAL: &str = "return=minimal";
 
 /// Whether the client prefers a minimal response. As the RFC requires, the first of conflicting
 /// preferences wins and unknown ones are ignored.
-pub fn minimal(headers: &HeaderMap) -> bool {
+pub fn wants_minimal_response(headers: &HeaderMap) -> bool {
     let values = headers.get_all(HEADER).into_iter().filter_map(|value| value.to_str().ok());
     // Parameters follow a semicolon, and `return` has none. Quoted commas are treated as
     // separators, which is safe because no supported preference contains one.
@@ -43,7 +43,7 @@ mod tests {
             let line = |text: &&str| {
                 (HeaderName::from_static(HEADER), HeaderValue::from_str(text).unwrap())
             };
-            minimal(&HeaderMap::from_iter(lines.iter().map(line)))
+            wants_minimal_response(&HeaderMap::from_iter(lines.iter().map(line)))
         };
         for yes in [
             "return=minimal",

@@ -292,7 +292,12 @@ pub(super) async fn create(
         super::check_known(&state, proto::FEATURE_LEVEL_7, "A search index").await?;
     }
     let name = index.name.clone();
-    let key = idempotency::scoped(&parts.headers, &parts.method, parts.uri.path(), &body.bytes)?;
+    let key = idempotency::build_scoped_key(
+        &parts.headers,
+        &parts.method,
+        parts.uri.path(),
+        &body.bytes,
+    )?;
     let op =
         Op::CreateIndex(proto::CreateIndex { collection: collection.clone(), index: Some(index) });
     let entry = ("index_created", &*collection, json!({ "index": name }));
@@ -410,7 +415,12 @@ pub(super) async fn drop_index(
     let body =
         body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
             .await?;
-    let key = idempotency::scoped(&parts.headers, &parts.method, parts.uri.path(), &body.bytes)?;
+    let key = idempotency::build_scoped_key(
+        &parts.headers,
+        &parts.method,
+        parts.uri.path(),
+        &body.bytes,
+    )?;
     let IndexPath { collection, index } = path;
     let op =
         Op::DropIndex(proto::DropIndex { collection: collection.clone(), name: index.clone() });

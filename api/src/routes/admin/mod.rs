@@ -137,7 +137,12 @@ async fn create(
     references::create_users(&definition.references, &state, &caller).await?;
     let name = definition.name.clone();
     let op = Op::CreateCollection(definition);
-    let key = idempotency::scoped(&parts.headers, &parts.method, parts.uri.path(), &body.bytes)?;
+    let key = idempotency::build_scoped_key(
+        &parts.headers,
+        &parts.method,
+        parts.uri.path(),
+        &body.bytes,
+    )?;
     let entry = ("collection_created", &*name, serde_json::Value::Null);
     let outcome = write_with_audit_entry(&state, &caller, (key, op), entry).await?;
     let Some(outcome::Result::Collection(proto::CollectionInfo { collection: Some(collection) })) =
@@ -279,7 +284,12 @@ async fn drop_collection(
     let body =
         body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
             .await?;
-    let key = idempotency::scoped(&parts.headers, &parts.method, parts.uri.path(), &body.bytes)?;
+    let key = idempotency::build_scoped_key(
+        &parts.headers,
+        &parts.method,
+        parts.uri.path(),
+        &body.bytes,
+    )?;
     let op = Op::DropCollection(proto::DropCollection { name: name.clone() });
     let entry = ("collection_dropped", &*name, serde_json::Value::Null);
     let outcome = write_with_audit_entry(&state, &caller, (key, op), entry).await?;

@@ -384,7 +384,12 @@ async fn change(
         expected,
         system,
     };
-    let key = idempotency::scoped(&parts.headers, &parts.method, parts.uri.path(), &body.bytes)?;
+    let key = idempotency::build_scoped_key(
+        &parts.headers,
+        &parts.method,
+        parts.uri.path(),
+        &body.bytes,
+    )?;
     let command = proto::Command {
         idempotency: key,
         op: Some(Op::ChangePolicies(change)),

@@ -277,7 +277,12 @@ pub(super) async fn change(
         references::create_users(&new.references, &state, &caller).await?;
     }
     let op = Op::ChangeSettings(settings);
-    let key = idempotency::scoped(&parts.headers, &parts.method, parts.uri.path(), &body.bytes)?;
+    let key = idempotency::build_scoped_key(
+        &parts.headers,
+        &parts.method,
+        parts.uri.path(),
+        &body.bytes,
+    )?;
     let entry = ("collection_changed", &*name, changed_settings(&body.bytes));
     let outcome = write_with_audit_entry(&state, &caller, (key, op), entry).await?;
     // Behind the change, which is refused to callers that may not change settings.

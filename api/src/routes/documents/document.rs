@@ -68,7 +68,7 @@ pub(crate) async fn answer(
     let Some(stored) = documents.get(&path.id).await? else {
         return Err(Problem::document_not_found(&path.collection, &path.id).at(documents.at()));
     };
-    let answer = match conditions.judge(stored.revision) {
+    let answer = match conditions.evaluate(stored.revision) {
         PreconditionResult::Send => {
             let body = selected(&stored, select.as_ref())?;
             response::document(StatusCode::OK, stored.revision, body)

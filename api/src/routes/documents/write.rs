@@ -292,7 +292,7 @@ pub(super) fn writer<'a>(
     body: &BufferedBody,
 ) -> Result<CallerWriter<'a>, Problem> {
     let key = idempotency::with_query(parts, &body.bytes)?;
-    Ok(CallerWriter { state, caller, key, minimal: prefer::minimal(&parts.headers) })
+    Ok(CallerWriter { state, caller, key, minimal: prefer::wants_minimal_response(&parts.headers) })
 }
 
 /// Documents as they were written, if the client wants them: one with its entity tag, or an array.
@@ -316,7 +316,7 @@ fn documents_answer(
     let bodies = bodies(&documents);
     // Of a repeated request whose first answer was to name none, none is known.
     let unnamed = documents.many && documents.documents.is_empty() && changed;
-    let mut answer = if unnamed || prefer::minimal(&parts.headers) {
+    let mut answer = if unnamed || prefer::wants_minimal_response(&parts.headers) {
         prefer::no_content(status)
     } else {
         let body = match &bodies[..] {

@@ -160,7 +160,12 @@ pub(super) async fn push(
     if is_trial || plan.changes.is_empty() {
         return answer(plan.changes, plan.missing_secrets, warnings, revision);
     }
-    let key = idempotency::scoped(&parts.headers, &parts.method, parts.uri.path(), &body.bytes)?;
+    let key = idempotency::build_scoped_key(
+        &parts.headers,
+        &parts.method,
+        parts.uri.path(),
+        &body.bytes,
+    )?;
     let (changes, revision) = make(&state, &caller, key, plan).await?;
     answer(changes, BTreeSet::new(), warnings, revision)
 }

@@ -1,4 +1,4 @@
-# What quickstart and test share: talking, the machine's set-up, building, small tools. Sourced, never run.
+# Shared helpers for output, dependency installation and builds. Source this file; do not run it.
 # shellcheck shell=bash
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -15,7 +15,7 @@ readonly RUST_MIN=1.95
 say() { printf '\n==> %s\n' "$*"; }
 note() { printf '    %s\n' "$*"; }
 
-# die CODE MESSAGE..: 1 it failed, 2 something is missing that only the user can bring
+# die CODE MESSAGE..: exits with 1 for a failure, or 2 for a missing prerequisite
 die() {
     local code=$1
     shift
@@ -69,22 +69,22 @@ missing_packages() {
 install_packages() {
     local packages=("$@") as_root=()
     command -v apt-get >/dev/null ||
-        die 2 "this machine lacks what the Debian packages ${packages[*]} hold" \
-            "install a C++20 compiler, libclang with its headers, and curl in your system's way, then run this again"
+        die 2 "missing build dependencies (Debian packages: ${packages[*]})" \
+            "install a C++20 compiler, libclang with its headers, and curl with your package manager, then retry"
     if ((EUID != 0)); then
         # Without a terminal nobody can type a password.
         if command -v sudo >/dev/null && { sudo -n true 2>/dev/null || [[ -t 0 ]]; }; then
             as_root=(sudo)
         else
-            die 2 "this machine lacks packages, and neither root nor sudo is here to install them" \
-                "run as root, then run this again:" "  apt-get update && apt-get install -y ${packages[*]}"
+            die 2 "installing the missing packages requires root or sudo" \
+                "run this as root, then retry:" "  apt-get update && apt-get install -y ${packages[*]}"
         fi
     fi
     say "Installing ${packages[*]} (a minute or two)"
-    "${as_root[@]}" apt-get update -qq </dev/null || note "apt-get update failed; going on with the lists that are here"
+    "${as_root[@]}" apt-get update -qq </dev/null || note "apt-get update failed; continuing with the existing package lists"
     "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
         apt-get install -y -qq --no-install-recommends "${packages[@]}" </dev/null ||
-        die 2 "could not install ${packages[*]}" "install them by hand, then run this again"
+        die 2 "could not install ${packages[*]}" "install them manually, then retry"
 }
 
 # at_least WANTED VERSION
@@ -92,33 +92,33 @@ at_least() { [[ $(printf '%s\n' "$1" "$2" | sort -V | head -n 1) == "$1" ]]; }
 
 # Everything that a build needs, installed where it can be.
 prepare_machine() {
-    say "Checking this machine"
+    say "Checking prerequisites"
     # A fresh install of Rust is there before the shell knows.
     command -v cargo >/dev/null || PATH=$PATH:${CARGO_HOME:-$HOME/.cargo}/bin
     command -v cargo >/dev/null ||
-        die 2 "cargo is not here" "install Rust $RUST_MIN or newer (rustup is the usual way), then run this again"
+        die 2 "cargo is not installed" "install Rust $RUST_MIN or newer (for example with rustup), then retry"
     local version packages
     version=$(cd "$ROOT" && rustc --version | cut -d ' ' -f 2)
-    at_least "$RUST_MIN" "$version" || die 2 "Rust $version is too old: $RUST_MIN or newer is needed (rustup update)"
+    at_least "$RUST_MIN" "$version" || die 2 "Rust $version is too old: $RUST_MIN or newer is required (rustup update)"
     mapfile -t packages < <(missing_packages)
     if ((${#packages[@]} > 0)); then
         install_packages "${packages[@]}"
         mapfile -t packages < <(missing_packages)
         ((${#packages[@]} == 0)) ||
             die 2 "still missing after the installation: ${packages[*]}" \
-                "the compiler must know C++20 (g++ 11 or newer), and libclang must be where its package puts it"
+                "the compiler must support C++20 (g++ 11 or newer), and libclang must be in its default location"
     fi
     mkdir -p "$TARGET"
     local free_mb
     free_mb=$(df -Pm "$TARGET" | awk 'NR == 2 { print $4 }')
-    ((free_mb >= 6000)) || note "only $free_mb MB are free in $TARGET: a build takes about 5,000"
-    note "Rust $version, a C++20 compiler, libclang and curl are here"
+    ((free_mb >= 6000)) || note "only $free_mb MB are free in $TARGET: a build needs about 5,000 MB"
+    note "Rust $version, a C++20 compiler, libclang and curl are installed"
 }
 
 # What the fault harness breaks machines with: namespaces, packet filters, disks that lose power, turned clocks. It can only
 # be used as root. Fails, and says why, where it cannot be had: then what needs it is left out.
 prepare_harness() {
-    ((EUID == 0)) || { note "not root: no network namespaces, no disks of our own"; return 1; }
+    ((EUID == 0)) || { note "network namespaces and simulated disks require root"; return 1; }
     local packages=()
     command -v ip >/dev/null && command -v tc >/dev/null || packages+=(iproute2)
     command -v nft >/dev/null || packages+=(nftables)
@@ -128,7 +128,7 @@ prepare_harness() {
     command -v fusermount3 >/dev/null || packages+=(fuse3)
     compgen -G "/usr/lib/*/faketime/libfaketimeMT.so.1" >/dev/null || packages+=(libfaketime)
     ((${#packages[@]} > 0)) || return 0
-    command -v apt-get >/dev/null || { note "not here: ${packages[*]}"; return 1; }
+    command -v apt-get >/dev/null || { note "not installed: ${packages[*]}"; return 1; }
     # In a shell of its own: an installation that fails ends that, and not the caller.
     (install_packages "${packages[@]}") || { note "could not install ${packages[*]}"; return 1; }
 }
@@ -146,7 +146,7 @@ take_program() {
         mkdir -p "$tools"
         cp "$unpacked/usr/bin/$program" "$tools/$program"
     else
-        note "could not be had; what needs it is left out"
+        note "download failed; skipping the tests that need it"
     fi
     rm -rf -- "$unpacked"
 }
@@ -165,9 +165,9 @@ prepare_pebble() {
 # Says how long a build will take, as far as it can be known.
 say_build_time() {
     if compgen -G "$TARGET/release/build/librocksdb-sys-*/out/librocksdb.a" >/dev/null; then
-        note "RocksDB is built already: this takes from seconds to a few minutes"
+        note "RocksDB is already built, so this takes a few minutes at most"
     else
-        note "the first time dependencies are compiled too: about 25 minutes on 2 cores, less on more"
+        note "the first build also compiles dependencies, which takes about 25 minutes on 2 cores"
     fi
 }
 

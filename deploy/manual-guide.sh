@@ -1,5 +1,5 @@
-# The guide to three machines, as a new user follows it: its commands in their order, as they stand, on the operator's machine.
-# Part of deploy/manual.
+# Runs the commands of the three-machine guide in order and unchanged, on the operator's machine.
+# Sourced by deploy/manual.
 # shellcheck shell=bash disable=SC2154
 
 GUIDE=$ROOT/docs/operations/three-machines.md
@@ -22,7 +22,7 @@ guide_blocks() {
 mapfile -d '' -t commands < <(guide_blocks '')
 mapfile -d '' -t files < <(guide_blocks js)
 ((${#commands[@]} > 3 && ${#commands[@]} <= COMMANDS_MAX && ${#files[@]} == 1)) ||
-    die 1 "the guide has ${#commands[@]} commands and ${#files[@]} files" "$COMMANDS_MAX commands and one app are the most"
+    die 1 "the guide has ${#commands[@]} commands and ${#files[@]} files" "expected 4 to $COMMANDS_MAX commands and one app"
 
 work=$FOLDER/desk/root/root/work
 cp "$FOLDER"/packages/aerodb_*.deb "$work/"
@@ -53,9 +53,9 @@ END
     PEBBLE_VA_NOSLEEP=1 pebble -config "$FOLDER/pebble.json" -dnsserver "$CA:53" >"$FOLDER/pebble.log" 2>&1 &
     trusted=$FOLDER/root.crt
     wait_for 30 curl -sf --noproxy '*' --cacert "$FOLDER/ca/ca.crt" -o "$trusted" "https://$CA:15000/roots/0" ||
-        die 1 "pebble does not start" "$(cat "$FOLDER/pebble.log")"
+        die 1 "pebble failed to start" "$(cat "$FOLDER/pebble.log")"
 else
-    note "no certificate is ordered (pebble is not here): it comes from files"
+    note "pebble is not installed: using certificate files instead of ACME"
 fi
 cat "$trusted" >>"$FOLDER/desk/root/etc/ssl/certs/ca-certificates.crt"
 cp "$trusted" "$FOLDER/desk/root/srv/ca.crt"
@@ -69,7 +69,7 @@ say "From three fresh machines to an app: ${#commands[@]} commands"
 last=$((${#commands[@]} - 1))
 for ((k = 1; k < last; k += 1)); do
     note "desk# ${commands[k]//$'\n'/$'\n'           }"
-    said=$(follow "${commands[k]}" 2>&1 </dev/null) || give_up "it failed: ${commands[k]}" "$said"
+    said=$(follow "${commands[k]}" 2>&1 </dev/null) || give_up "command failed: ${commands[k]}" "$said"
     [[ ${commands[k]} != *'>aerodb.toml'* ]] || sed -i "$from_ca" "$work/aerodb.toml"
 done
 
@@ -79,21 +79,21 @@ visits() { grep -c '"n":' "$work/app.log"; }
 has_visits() { (($(visits) >= $1)); }
 wait_for 30 has_visits 50 || give_up "the app does not write" "$(tail -n 20 "$work/app.log")"
 
-say "A machine dies"
+say "A machine fails"
 # The worst one: it leads, and the app is connected to it.
 used=$(ip netns exec desk ss -Htn state established dport = :443 | grep -oE '10\.0\.0\.[1-3]:443' | head -n 1)
 used=${used%:443} used=${used##*.}
 leads() { [[ $(on "db$used" 'aerodb cluster status --output json') == *"\"leader\":$used,"* ]]; }
 leads || try "db$used" "aerodb cluster promote $used"
-wait_for 30 leads || give_up "node $used does not lead"
-note "db$used, which leads and has the app's connection"
+wait_for 30 leads || give_up "node $used is not the leader"
+note "stopping db$used, which is the leader and serves the app's connection"
 # As when it loses its power: no connection is closed.
 ip link set "to-db$used" down
 kill -9 "$(cat "$FOLDER/db$used/root/run/aerodb.pid")"
 before=$(visits)
-wait_for 30 has_visits $((before + 100)) || give_up "the app does not go on" "$(tail -n 20 "$work/app.log")"
+wait_for 30 has_visits $((before + 100)) || give_up "the app did not resume" "$(tail -n 20 "$work/app.log")"
 
-say "It comes back"
+say "The machine recovers"
 ip link set "to-db$used" up
 on "db$used" 'systemctl start aerodb'
 three_vote
@@ -106,10 +106,10 @@ lines = open(sys.argv[1]).read().splitlines()
 times, pause = [], 0
 for number, line in enumerate(lines, 1):
     time, _, found = line.partition(" ")
-    assert json.loads(found)[0]["n"] == number, f"answer {number} of the app is: {line}"
+    assert json.loads(found)[0]["n"] == number, f"unexpected response {number}: {line}"
     times.append(datetime.datetime.fromisoformat(time.replace("Z", "+00:00")).timestamp())
 pause = max(after - before for before, after in zip(times, times[1:]))
-print(f"    {len(lines)} writes, each found again; the longest pause was {pause:.1f} s")
-assert pause < float(sys.argv[2]), "the app's user has to wait too long"
+print(f"    {len(lines)} writes, all read back; the longest pause was {pause:.1f} s")
+assert pause < float(sys.argv[2]), "the app was unavailable for too long"
 END
-say "The guide works as it is written"
+say "The guide works as written"

@@ -1,9 +1,8 @@
-# A quick build of RocksDB, for who compiles AeroDB for the first time. Sourced by lib.sh.
+# Speeds up the first build of RocksDB. Sourced by lib.sh.
 #
-# Most of the time that RocksDB's 342 files take to compile goes into the headers that they share.
-# RocksDB supports a unity build: here a few large files include all others, which takes a fraction
-# of the time. Cargo links the result (ROCKSDB_LIB_DIR). Where this does not work, cargo compiles
-# RocksDB itself.
+# Most of the compile time of RocksDB's 342 files goes into their shared headers. A unity build, in
+# which a few large files include all others, takes a fraction of the time. Cargo links the result
+# (ROCKSDB_LIB_DIR). If the unity build fails, Cargo compiles RocksDB itself.
 # shellcheck shell=bash
 
 # A compiler takes up to 2 GB for such a file.
@@ -66,8 +65,8 @@ use_rocksdb() {
     [[ -n $crate && -r $crate/rocksdb_lib_sources.txt ]] || return 0
     to=$TARGET/${crate##*/}
     if [[ ! -s $to/librocksdb.a ]]; then
-        say "Compiling RocksDB (about 7 minutes on 2 cores, less on more)"
-        compile_rocksdb "$crate" "$to" || { note "that failed; cargo compiles it instead"; return 0; }
+        say "Compiling RocksDB (about 7 minutes on 2 cores)"
+        compile_rocksdb "$crate" "$to" || { note "the unity build failed; Cargo will compile RocksDB instead"; return 0; }
     fi
     export ROCKSDB_LIB_DIR=$to ROCKSDB_STATIC=1
 }

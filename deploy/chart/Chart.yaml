@@ -3,7 +3,7 @@ name: aerodb
 description: AeroDB, a replicated document database, on three nodes with HTTPS
 type: application
 version: 0.1.0
-# The tag of the image, unless values name another.
+# The default image tag.
 appVersion: "0.1.0"
 kubeVersion: ">=1.25.0-0"
 keywords: [database, documents, raft]

@@ -1,30 +1,30 @@
-# Three things to fill in.
+# Set these three values.
 
-# The Kubernetes nodes that run it: three names as in `kubectl get nodes`. Empty: any three.
+# Three Kubernetes node names from `kubectl get nodes`. If empty, any three nodes are used.
 machines: []
-# The domain that leads to the service, such as db.example.com. The cluster gets its certificate from
+# The domain that resolves to the service, such as db.example.com. The cluster gets its certificate from
 # Let's Encrypt and renews it.
 domain: ""
-# Where Let's Encrypt writes to when something is wrong with the certificate.
+# The contact email address for Let's Encrypt.
 email: ""
 
-# What follows can stay as it is.
+# The remaining values are optional.
 
-# deploy/containers/Dockerfile makes the image; push it where the Kubernetes nodes find it.
+# Build the image with deploy/containers/Dockerfile and push it to your registry.
 image:
   repository: aerodb
-  # The chart's appVersion without one.
+  # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The volume of each node. It stays when the release is removed.
+# Each node's persistent volume. It is kept when the release is uninstalled.
 storage:
   size: 20Gi
-  # The cluster's default without one.
+  # Defaults to the cluster's default storage class.
   className: ""
 
-# Without a limit of memory, a node plans with that of its whole machine.
+# Without a memory limit, a node sizes its budgets for the whole machine.
 resources:
   requests:
     cpu: 500m
@@ -32,25 +32,25 @@ resources:
   limits:
     memory: 2Gi
 
-# Where clients connect: ports 80 and 443.
+# The client-facing service, on ports 80 and 443.
 service:
   type: LoadBalancer
   annotations: {}
 
-# A secret with tls.crt and tls.key, such as cert-manager makes. The cluster orders no certificate
-# then, and needs no email.
+# An existing secret with tls.crt and tls.key, for example from cert-manager. If set, the cluster
+# does not request a certificate, and `email` is not required.
 httpsSecret: ""
-# A secret with the key `service-key`. Without one the chart makes it, once.
+# An existing secret with the key `service-key`. By default, one is generated on installation.
 serviceKeySecret: ""
-# A secret with the certificates between nodes: ca.crt, and node-0.crt and node-0.key up to node-2, as
-# `aerodb cert node` makes them for RELEASE-0.RELEASE-nodes and so on. Without one the chart makes it,
-# once, for ten years.
+# An existing secret with the node certificates: ca.crt, and node-N.crt and node-N.key for N = 0 to
+# 2, as created by `aerodb cert node` for RELEASE-N.RELEASE-nodes. By default, certificates that are
+# valid for ten years are generated on installation.
 certificatesSecret: ""
 
-# Further settings of `aerodb server`, as environment variables: {AERODB_ZONE: a}
+# Additional `aerodb server` settings as environment variables, such as {AERODB_ZONE: a}
 env: {}
 
-# Three nodes on three machines survive the loss of one. false: on fewer machines, to try it out.
+# Run each node on a different machine, to survive the loss of one. Set to false only for testing.
 spread: true
 nodeSelector: {}
 tolerations: []

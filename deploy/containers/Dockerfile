@@ -1,10 +1,10 @@
-# An image with one program: a node, or the command line.
+# An image with the aerodb binary, which is both the server and the CLI.
 #
 #   deploy/build && deploy/package
 #   docker build -f deploy/containers/Dockerfile -t aerodb target/packages
 #
-# The context is the folder with the .deb that deploy/package made. The base image needs apt and a
-# libstdc++ as new as that of the machine that built the program.
+# The build context is the directory with the .deb from deploy/package. The base image needs apt and
+# a libstdc++ at least as new as the one on the build machine.
 ARG BASE=debian:bookworm-slim
 FROM ${BASE}
 

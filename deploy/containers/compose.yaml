@@ -1,9 +1,9 @@
-# Three nodes on one machine, for trying out:
+# A three-node cluster on one machine, for evaluation:
 #
 #   export AERODB_SERVICE_KEY=$(openssl rand -hex 32)
 #   docker compose -f deploy/containers/compose.yaml up
 #
-# Nodes talk over loopback addresses only while there is no TLS between them, so all three share the
+# Without TLS, nodes can communicate only over loopback addresses, so all three share the
 # network of the first. Clients use ports 7401 to 7403 of this machine.
 name: aerodb
 
@@ -16,7 +16,7 @@ x-node: &node
     nofile: 1048576
 
 x-environment: &environment
-  AERODB_SERVICE_KEY: ${AERODB_SERVICE_KEY:?set it to the key for everything}
+  AERODB_SERVICE_KEY: ${AERODB_SERVICE_KEY:?set it to the service key}
   AERODB_PEERS: 1=127.0.0.1:7501,2=127.0.0.1:7502,3=127.0.0.1:7503
 
 services:

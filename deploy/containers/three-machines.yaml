@@ -1,11 +1,11 @@
-# One node of a cluster on three machines. The same file runs on each, beside the same .env:
+# One node of a three-machine cluster. Use the same file and the same .env on each machine:
 #
 #   AERODB_PEERS=db1,db2,db3
 #   AERODB_HTTPS_DOMAIN=db.example.com
 #   AERODB_HTTPS_EMAIL=you@example.com
 #
-# The folder /etc/aerodb of the machine has its certificate for the other nodes (certs) and the
-# cluster's service key (service-key). docs/operations/three-machines.md leads through it.
+# /etc/aerodb on the host must contain the node's certificate (certs) and the cluster's service key
+# (service-key). See docs/operations/three-machines.md.
 name: aerodb
 
 services:
@@ -14,12 +14,12 @@ services:
     network_mode: host
     # After a restart of the machine, too.
     restart: unless-stopped
-    # Requests under way are finished first.
+    # Allow time to drain in-flight requests.
     stop_grace_period: 60s
     environment:
-      AERODB_PEERS: ${AERODB_PEERS:?name the machines in .env, such as AERODB_PEERS=db1,db2,db3}
-      AERODB_HTTPS_DOMAIN: ${AERODB_HTTPS_DOMAIN:?name in .env the domain that leads to the machines, such as AERODB_HTTPS_DOMAIN=db.example.com}
-      AERODB_HTTPS_EMAIL: ${AERODB_HTTPS_EMAIL:?name in .env your mail address, such as AERODB_HTTPS_EMAIL=you@example.com}
+      AERODB_PEERS: ${AERODB_PEERS:?set the host names in .env, such as AERODB_PEERS=db1,db2,db3}
+      AERODB_HTTPS_DOMAIN: ${AERODB_HTTPS_DOMAIN:?set the domain of the cluster in .env, such as AERODB_HTTPS_DOMAIN=db.example.com}
+      AERODB_HTTPS_EMAIL: ${AERODB_HTTPS_EMAIL:?set your email address in .env, such as AERODB_HTTPS_EMAIL=you@example.com}
       AERODB_HTTP_ADDR: 0.0.0.0:443
       AERODB_PEER_ADDR: 0.0.0.0:7500
       AERODB_CERT_DIR: /etc/aerodb/certs

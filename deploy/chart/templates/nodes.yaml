@@ -6,12 +6,12 @@ metadata:
   name: {{ $name }}
   labels: {{- include "aerodb.labels" . | nindent 4 }}
 spec:
-  # The founding members. docs/operations/nodes.md says how further ones join.
+  # The initial members. See docs/operations/nodes.md to add more.
   replicas: 3
   serviceName: {{ $name }}-nodes
-  # A cluster begins once all nodes are there, so none waits for another to be ready.
+  # Bootstrapping needs all nodes, so pods must not wait for each other to be ready.
   podManagementPolicy: Parallel
-  # Time for a new leader and for the next node to catch up, between two nodes of an upgrade.
+  # Allows for a leader election and catch-up between restarts in a rolling upgrade.
   minReadySeconds: 10
   selector:
     matchLabels: {{- include "aerodb.selector" . | nindent 6 }}
@@ -70,7 +70,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
-        # Ports 80 and 443 without any right of root.
+        # Bind to ports 80 and 443 without root privileges.
         sysctls:
           - name: net.ipv4.ip_unprivileged_port_start
             value: "0"
@@ -84,7 +84,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            # Each node finds its number here by its certificate.
+            # Each node finds its ID in this list by its certificate.
             - name: AERODB_PEERS
               value: {{ range $i := until 3 }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}.{{ $name }}-nodes{{ end }}
             - name: AERODB_CERT_DIR
@@ -97,7 +97,7 @@ spec:
               value: 0.0.0.0:443
             - name: AERODB_PEER_ADDR
               value: 0.0.0.0:7500
-            # So long the service may still send requests to a node that is to stop.
+            # How long the service may keep routing requests to a terminating node.
             - name: AERODB_DRAIN_WAIT_MS
               value: "5000"
             {{- if .Values.httpsSecret }}
@@ -133,7 +133,7 @@ spec:
               containerPort: 80
             - name: peers
               containerPort: 7500
-          # Both answer from the first moment; a node that receives its data is live and not ready.
+          # Both respond from startup. A node that is catching up is live but not ready.
           livenessProbe:
             httpGet: { path: /health/live, port: https, scheme: HTTPS }
             periodSeconds: 10
@@ -163,7 +163,7 @@ spec:
           secret:
             secretName: {{ include "aerodb.certificatesSecret" . }}
             defaultMode: 0440
-            # A folder for each node, as the program expects it.
+            # The binary expects one directory per node.
             items:
               {{- range $i := until 3 }}
               - { key: ca.crt, path: {{ $name }}-{{ $i }}/ca.crt }

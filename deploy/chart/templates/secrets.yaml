@@ -1,9 +1,9 @@
 {{- /*
-Made once. A later `helm upgrade` takes what is there, and an uninstallation leaves it, like the volumes
-that belong to it.
+Generated on installation. `helm upgrade` reuses these secrets, and `helm uninstall` keeps them, as it
+does the volumes.
 */ -}}
 {{- $name := include "aerodb.name" . }}
-{{- $again := "the secret %s is not there: restore it, or name another with %s (`--dry-run=server` lets Helm look)" }}
+{{- $again := "secret %s not found: restore it, or specify another with %s (for a dry run, use `--dry-run=server`)" }}
 {{- if not .Values.serviceKeySecret }}
 {{- $secret := include "aerodb.serviceKeySecret" . }}
 {{- $found := lookup "v1" "Secret" .Release.Namespace $secret }}
@@ -44,7 +44,7 @@ data:
   {{- if $found }}
   {{- $found.data | toYaml | nindent 2 }}
   {{- else }}
-  {{- /* A CA of this cluster alone: nodes know it by its name. Nobody keeps its key. */}}
+  {{- /* A dedicated CA, which nodes recognize by its name. Its private key is discarded. */}}
   {{- $ca := genCA (printf "AeroDB CA %s" (randAlphaNum 8 | lower)) 3650 }}
   ca.crt: {{ $ca.Cert | b64enc }}
   {{- range $i := until 3 }}

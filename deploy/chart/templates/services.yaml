@@ -16,13 +16,13 @@ spec:
       port: 443
       targetPort: https
     {{- if not .Values.httpsSecret }}
-    # The CA asks here for the proof that the domain is yours.
+    # For ACME HTTP-01 challenges.
     - name: http
       port: 80
       targetPort: http
     {{- end }}
 ---
-# For the nodes, which have to find each other before they are ready.
+# For peer discovery, which must work before the nodes are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -37,7 +37,7 @@ spec:
       port: 7500
       targetPort: peers
 ---
-# Planned work on machines takes one node at a time.
+# Voluntary disruptions evict one node at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

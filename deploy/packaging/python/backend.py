@@ -1,7 +1,7 @@
 """The build backend (PEP 517) behind `pip install` of this repository.
 
-    pip install git+URL                    builds the program with all its parts
-    pip install . -C program=PATH          takes one that is built already
+    pip install git+URL                    compiles the binary
+    pip install . -C program=PATH          uses an existing binary
 """
 
 import os
@@ -13,8 +13,8 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 NOTICE = """
-AeroDB is being compiled, which pip shows with -v only. The first time takes 15 to 40 minutes on two cores, less on more,
-and 5 GB of disk. CARGO_TARGET_DIR names a folder that keeps the work for the next time.
+Compiling AeroDB; run pip with -v to see the progress. The first build takes 15 to 40 minutes on two cores
+and needs 5 GB of disk space. Set CARGO_TARGET_DIR to a directory to reuse build artifacts next time.
 """
 
 
@@ -23,7 +23,7 @@ class UnsupportedOperation(Exception):
 
 
 def build_sdist(sdist_directory, config_settings=None):
-    raise UnsupportedOperation("there is no archive of the sources for pip: install from a clone, or make a wheel")
+    raise UnsupportedOperation("source distributions are not supported: install from a clone, or build a wheel")
 
 
 def build_wheel(wheel_directory, config_settings=None, metadata_directory=None):

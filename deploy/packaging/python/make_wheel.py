@@ -1,8 +1,8 @@
-"""Makes a Python wheel whose only content is the program, as a script on the PATH; prints its name.
+"""Builds a wheel that installs only the binary, on the PATH, and prints the wheel's name.
 
-    make_wheel.py PROGRAM VERSION PLATFORM FOLDER
+    make_wheel.py BINARY VERSION PLATFORM DIR
 
-It has no module: `import aerodb` is free for a client.
+The wheel contains no module, which leaves `import aerodb` available for a client library.
 """
 
 import base64
@@ -18,7 +18,7 @@ METADATA = """\
 Metadata-Version: 2.1
 Name: aerodb
 Version: {version}
-Summary: AeroDB, a replicated document database, as a program
+Summary: Server and CLI of AeroDB, a replicated document database
 License: Apache-2.0
 License-File: LICENSE
 Requires-Python: >=3.7

@@ -8,4 +8,5 @@ mod deployment;
 mod quickstart;
 mod starting;
 mod terminal;
+mod terminology;
 mod texts;

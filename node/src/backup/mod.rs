@@ -43,7 +43,7 @@ pub(crate) enum BackupCommand {
     /// List the backups in a directory or backup destination, newest first
     List {
         /// Directory that contains files written by `aerodb backup create`
-        #[arg(required_unless_present = "from", conflicts_with = "from")]
+        #[arg(value_name = "DIR", required_unless_present = "from", conflicts_with = "from")]
         folder: Option<PathBuf>,
         #[command(flatten)]
         target: TargetArgs,
@@ -175,7 +175,7 @@ impl BackupCommand {
         Err(UserError::usage(format!("{option} cannot be used with {}", path.display()))
             .why("this option applies only to scheduled backups (`aerodb backup schedule`)")
             .remedy(format!(
-                "omit it, or specify the backup destination: aerodb backup {verb} --from TARGET \
+                "omit it, or specify the backup destination: aerodb backup {verb} --from DESTINATION \
                  {option} …"
             )))
     }
@@ -231,7 +231,7 @@ mod tests {
             ("list folder --cluster c", "--cluster"),
         ] {
             let error = check(line).unwrap_err().to_string();
-            assert!(error.contains(&format!("--from TARGET {option}")), "{line}: {error}");
+            assert!(error.contains(&format!("--from DESTINATION {option}")), "{line}: {error}");
         }
         for line in [
             "restore a.aero --data-dir d",

@@ -13,7 +13,7 @@ use crate::client::ApiRequest;
 use crate::exit::UserError;
 use crate::units;
 
-/// How fresh an answer must be.
+/// Read consistency options.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum ConsistencyArg {
     /// Reflects every previously acknowledged write.

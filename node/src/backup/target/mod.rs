@@ -36,7 +36,7 @@ pub(super) use state::restore;
 pub(crate) struct TargetArgs {
     /// Backup destination: a directory, or an s3://, gs:// or az:// bucket URL. Credentials are
     /// read from the provider's standard environment variables
-    #[arg(long, value_name = "TARGET")]
+    #[arg(long, value_name = "DESTINATION")]
     pub(super) from: Option<String>,
     /// Cluster ID, if the destination contains backups of several clusters
     #[arg(long, value_name = "ID")]

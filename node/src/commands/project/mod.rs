@@ -48,11 +48,11 @@ pub(crate) enum ProjectCommand {
     },
 }
 
-/// The folder, and the cluster.
+/// The project directory and the cluster connection.
 #[derive(Debug, Args)]
 pub(crate) struct ProjectArgs {
     /// Project directory
-    #[arg(default_value = "aerodb")]
+    #[arg(value_name = "DIR", default_value = "aerodb")]
     folder: PathBuf,
     #[command(flatten)]
     connect: ConnectArgs,

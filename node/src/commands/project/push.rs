@@ -17,7 +17,7 @@ use crate::output::CommandOutput;
 /// How the names of variables with secrets begin.
 const SECRET: &str = "AERODB_SECRET_";
 
-/// What of the folder counts.
+/// Selects the parts of the project directory to use.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Secrets are read from the environment variables named in the files, such as \

@@ -29,6 +29,7 @@ use tokio::sync::Notify;
 pub(crate) use self::digests::diverged_members;
 use self::metrics::IntegrityMetrics;
 pub(crate) use self::opener::StoreOpener;
+pub(crate) use self::quarantine::preserve_quarantine;
 use self::record::IntegrityFile;
 pub(crate) use self::scrub::SCRUB_TOPIC;
 pub(crate) use self::state_transfer::SnapshotRequest;

@@ -35,6 +35,14 @@ pub(super) fn move_in(data_dir: &Path, name: &str) -> io::Result<()> {
     sync_dir(data_dir)
 }
 
+/// Renames the quarantine directory, so that it is never deleted automatically.
+pub(crate) fn preserve_quarantine(data_dir: &Path, suffix: &str) -> io::Result<()> {
+    match fs::rename(data_dir.join(DIRECTORY), data_dir.join(format!("{DIRECTORY}-{suffix}"))) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        renamed => renamed.and_then(|()| sync_dir(data_dir)),
+    }
+}
+
 /// Deletes the quarantined data once this node has caught up with the cluster.
 pub(super) async fn clear_after_recovery(node: Arc<RaftNode>) {
     let root = node.options.data_dir.join(DIRECTORY);

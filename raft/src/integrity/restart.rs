@@ -24,6 +24,8 @@ pub(super) async fn restart_when_damaged(node: Arc<RaftNode>) {
     let damage = loop {
         let reported = integrity.live.lock().damage.clone();
         match reported {
+            // A sole voter has the only copy, and stays up to serve what is intact.
+            _ if node.network.peers.other_voters().is_empty() => sleep(CHECK_INTERVAL).await,
             Some((RepairUrgency::Immediate, damage)) => break damage,
             Some((RepairUrgency::WhenSafe, damage)) if can_be_spared(&node).await => break damage,
             _ => sleep(CHECK_INTERVAL).await,
@@ -35,7 +37,7 @@ pub(super) async fn restart_when_damaged(node: Arc<RaftNode>) {
     node.storage.fence.fence(&format!("{damage}; the next start repairs it"));
 }
 
-/// Whether there are other voters and all of them are healthy. Damage that no request has hit is
+/// Whether all other voters are healthy. Damage that no request has hit is
 /// less harmful than losing the quorum. Of several damaged nodes, the lowest ID goes first.
 async fn can_be_spared(node: &Arc<RaftNode>) -> bool {
     let asked = node.upkeep.clock.monotonic();
@@ -48,5 +50,5 @@ async fn can_be_spared(node: &Arc<RaftNode>) -> bool {
             report.at >= asked && !report.status.recovering && !goes_first
         })
     };
-    !others.is_empty() && others.iter().all(is_healthy)
+    others.iter().all(is_healthy)
 }

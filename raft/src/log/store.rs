@@ -62,12 +62,18 @@ impl LogStore {
         self.shared.state.lock().last()
     }
 
-    /// Drops the uncommitted entries if they contradict a state that has applied `applied`. A state
-    /// that was copied from another node can be newer than the log.
+    /// Makes the log consistent with a state that has applied `applied`, which is newer than the log
+    /// if it was copied from another node: raises the vote to its term, and drops the uncommitted
+    /// entries if they contradict it.
     ///
     /// # Errors
     /// When the log has failed.
-    pub(crate) async fn drop_conflicts_with(&mut self, applied: LogId) -> io::Result<()> {
+    pub(crate) async fn align_with_state(&mut self, applied: LogId) -> io::Result<()> {
+        // A log without a vote must stay without one, because that marks it as lost.
+        let term = applied.committed_leader_id().term;
+        if self.vote().is_some_and(|held| held.leader_id.term < term) {
+            self.save_vote(&Vote::new(term, 0)).await?;
+        }
         let (last, committed) = {
             let state = self.shared.state.lock();
             (state.last(), state.purged().max(state.committed()))

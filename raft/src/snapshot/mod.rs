@@ -1,8 +1,7 @@
 //! Snapshots: a checkpoint directory, described by a manifest, sent file by file.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 use aerodb_engine::SharedFolder;
 use aerodb_proto as proto;
@@ -28,13 +27,13 @@ pub(crate) struct SnapshotDir {
     folder: Arc<SharedFolder>,
     /// List of the files.
     pub(crate) manifest: proto::SnapshotManifest,
-    /// This process has verified its block checksums.
-    is_verified: Arc<AtomicBool>,
+    /// The result of verifying its block checksums: a description of the damage, if there is any.
+    verdict: Arc<OnceLock<Result<(), String>>>,
 }
 
 impl SnapshotDir {
     pub(crate) fn new(path: PathBuf, manifest: proto::SnapshotManifest) -> Self {
-        Self { folder: Arc::new(SharedFolder::new(path)), manifest, is_verified: Arc::default() }
+        Self { folder: Arc::new(SharedFolder::new(path)), manifest, verdict: Arc::default() }
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -27,34 +27,29 @@ pub(crate) struct SnapshotStore {
 impl SnapshotStore {
     /// Opens the folder `root`; removes what is not a whole snapshot, and all but the newest.
     pub(crate) fn open(root: PathBuf, engine: Arc<Engine>) -> io::Result<Self> {
-        let current = Mutex::new(Self::find_current(&root)?);
-        Ok(Self { root, engine, current, changing: Mutex::new(()) })
-    }
-
-    /// The newest snapshot in `root`. Removes incomplete and older ones.
-    pub(crate) fn find_current(root: &Path) -> io::Result<Option<SnapshotDir>> {
-        fs::create_dir_all(root)?;
+        fs::create_dir_all(&root)?;
         remove(&root.join(BUILDING))?;
-        let mut found = Vec::new();
-        for entry in fs::read_dir(root)? {
-            let path = entry?.path();
-            if path
-                .file_name()
-                .and_then(|name| name.to_str())
-                .is_some_and(|name| name.starts_with(PREFIX))
-            {
-                match manifest::read(&path) {
-                    Ok(manifest) => found.push(SnapshotDir::new(path, manifest)),
-                    Err(_) => remove(&path)?,
-                }
+        let current = Self::find_current(&root)?;
+        for path in directories(&root)? {
+            if current.as_ref().is_none_or(|current| current.path() != path) {
+                remove(&path)?;
             }
         }
-        found.sort_by_key(|snapshot| index(&snapshot.manifest));
-        let current = found.pop();
-        for old in found {
-            remove(old.path())?;
+        Ok(Self { root, engine, current: Mutex::new(current), changing: Mutex::new(()) })
+    }
+
+    /// The newest snapshot in `root`. A damaged manifest is an error of the kind `InvalidData`,
+    /// unless the snapshot has been replaced. Changes nothing.
+    pub(crate) fn find_current(root: &Path) -> io::Result<Option<SnapshotDir>> {
+        for path in directories(root)?.into_iter().rev() {
+            match manifest::read(&path) {
+                Ok(manifest) => return Ok(Some(SnapshotDir::new(path, manifest))),
+                // Its removal was interrupted.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
         }
-        Ok(current)
+        Ok(None)
     }
 
     /// The newest snapshot.
@@ -124,6 +119,21 @@ impl SnapshotStore {
         }
         Ok(())
     }
+}
+
+/// The directories of snapshots, oldest first: their names start with the log index.
+fn directories(root: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    if root.exists() {
+        for entry in fs::read_dir(root)? {
+            let entry = entry?;
+            if entry.file_name().to_str().is_some_and(|name| name.starts_with(PREFIX)) {
+                found.push(entry.path());
+            }
+        }
+    }
+    found.sort();
+    Ok(found)
 }
 
 fn index(manifest: &proto::SnapshotManifest) -> u64 {

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use aerodb_engine::{Engine, planted};
 
@@ -28,11 +27,14 @@ impl SnapshotVerifier {
         {
             return manifest::verify_file(dir, missing);
         }
-        if !snapshot.is_verified.load(Ordering::Relaxed) {
-            self.engine.verify_copy(dir, None)?;
-            snapshot.is_verified.store(true, Ordering::Relaxed);
-        }
-        Ok(())
+        let verdict = match snapshot.verdict.get() {
+            Some(known) => known,
+            None => match self.engine.verify_copy(dir, None) {
+                Err(error) if !error.is_corruption() => return Err(error.into()),
+                result => snapshot.verdict.get_or_init(|| result.map_err(|e| e.to_string())),
+            },
+        };
+        verdict.clone().map_err(|damage| io::Error::new(io::ErrorKind::InvalidData, damage))
     }
 
     /// Reports that this node's own snapshot cannot be read. The receiver is waiting for it, so the

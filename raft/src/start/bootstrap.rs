@@ -96,6 +96,8 @@ pub(crate) struct BootstrapContext<'a> {
     pub(crate) learned: &'a LearnedMembership,
     pub(crate) identity: &'a NodeIdentity,
     pub(crate) random: &'a Random,
+    /// The term of the last entry in this node's state.
+    pub(crate) applied_term: u64,
 }
 
 impl BootstrapContext<'_> {
@@ -156,13 +158,15 @@ impl BootstrapContext<'_> {
             loss_marker::clear(self.log_db).map_err(failed)?;
             return Ok(Ok(BootstrapMode::Resume));
         }
+        if let Some(reason) = survey.describe_lost_majority(loss) {
+            return Ok(Err(reason));
+        }
         if let Err(conflict) = self.adopt_cluster_id(survey)? {
             return Ok(Err(conflict));
         }
         loss_marker::write(self.log_db, LossMarker { loss, has_vote: false }).map_err(failed)?;
         // A vote for no node: it may have voted in this term, so it grants no other candidate.
-        let terms = survey.voters.values().filter_map(|status| Some(status.vote?.term));
-        let term = terms.max().unwrap_or(0);
+        let term = survey.highest_term().max(self.applied_term);
         if log.vote().is_none_or(|held| held.leader_id.term < term) {
             log.save_vote(&Vote::new(term, 0)).await.map_err(failed)?;
         }

@@ -16,6 +16,7 @@ use openraft::storage::RaftLogStorage;
 
 use super::loss_marker;
 use crate::convert;
+use crate::integrity::preserve_quarantine;
 use crate::log::{self, LOG_SPEC, LogStore};
 use crate::options::Options;
 use crate::snapshot::{SnapshotStore, remove};
@@ -70,6 +71,8 @@ pub fn recover(
     }
     let converted = convert(env, data_dir, &engine, identity);
     let survived = converted.inspect_err(|_| drop(remove(&workshop)))?;
+    // It can hold the last copy of writes that the new cluster lacks.
+    preserve_quarantine(data_dir, &survived.former_cluster_id).map_err(failed)?;
     // One rename puts the new state in force.
     let made = Engine::folder_of_files(&workshop.join("state")).map_err(failed)?;
     engine.install(&made).map_err(failed)?;
@@ -92,7 +95,7 @@ fn convert(
     engine.checkpoint(&files).map_err(failed)?;
     let copy =
         Engine::open(env.clone(), &workshop.join("state"), Limits::default()).map_err(failed)?;
-    take_snapshot(&data_dir.join("snapshots"), engine, &copy)?;
+    take_snapshot(&data_dir.join("snapshots"), &copy)?;
     apply_log(&*log, &copy)?;
     let (meta, membership) = (copy.meta(), copy.membership().map_err(failed)?);
     // Only now: all data of a young cluster may be in the log.
@@ -119,10 +122,14 @@ fn convert(
 }
 
 /// A snapshot that was received and not installed yet is newer than the state.
-fn take_snapshot(dir: &Path, engine: &Arc<Engine>, copy: &Engine) -> Result<(), RecoveryError> {
-    let snapshots = SnapshotStore::open(dir.to_path_buf(), engine.clone()).map_err(failed)?;
+fn take_snapshot(dir: &Path, copy: &Engine) -> Result<(), RecoveryError> {
+    let current = match SnapshotStore::find_current(dir) {
+        // The state and the log are complete without it.
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => None,
+        found => found.map_err(failed)?,
+    };
     let applied = copy.meta().applied.map_or(0, |id| id.index);
-    match snapshots.current() {
+    match current {
         Some(newer) if newer.manifest.last_log_id.is_some_and(|last| last.index > applied) => {
             copy.install(newer.path()).map_err(failed)
         }

@@ -194,7 +194,7 @@ pub async fn start(mut options: Options, services: Services) -> Result<Handle, S
     identity.set_cluster_level(engine.meta().level_in_force());
     let applied_id = engine.meta().applied;
     if let Some(id) = &applied_id {
-        log_here.drop_conflicts_with(convert::log_id(id)).await.map_err(|e| data(e.to_string()))?;
+        log_here.align_with_state(convert::log_id(id)).await.map_err(|e| data(e.to_string()))?;
     }
     // A power cut may leave a snapshot that is older than the applied state. If the log ends before
     // the applied index, Raft starts it behind that index.
@@ -214,6 +214,7 @@ pub async fn start(mut options: Options, services: Services) -> Result<Handle, S
             learned: &learned,
             identity: &identity,
             random: &random,
+            applied_term: applied_id.map_or(0, |id| id.term),
         };
         context.decide(&mut log_here).await?
     };
@@ -238,23 +239,19 @@ pub async fn start(mut options: Options, services: Services) -> Result<Handle, S
     };
     options.starting.set_step(match begin {
         BootstrapMode::Relearn => {
-            "this node's data is gone: it learns from the other members what the cluster has"
+            "this node may have lost log entries and is catching up from the other members"
         }
-        BootstrapMode::Join => "the node waits for the cluster's data",
+        BootstrapMode::Join => "this node is waiting for the cluster's data",
         BootstrapMode::New | BootstrapMode::Resume => {
-            "the node replays its log and catches up with the cluster"
+            "this node is replaying its log and catching up with the cluster"
         }
     });
-    let config =
-        Arc::new(raft_config(&options).validate().map_err(|e| StartError::Options(e.to_string()))?);
+    let config = Config { enable_elect: begin != BootstrapMode::Relearn, ..raft_config(&options) };
+    let config = Arc::new(config.validate().map_err(|e| StartError::Options(e.to_string()))?);
     let raft =
         run_consensus(&*spawner, Raft::new(options.node_id, config, network, log.clone(), machine))
             .await;
     let raft = raft.map_err(|e| StartError::Raft(e.to_string()))?;
-    if begin == BootstrapMode::Relearn {
-        // Until it knows what the others know, it neither votes nor stands.
-        raft.runtime_config().elect(false);
-    }
     peers.attach(raft.clone());
     fence_when_it_ends(&raft, fence.clone(), stop.clone());
     consensus.set(raft.clone());

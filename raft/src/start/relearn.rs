@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::bootstrap::describe_loss;
 use super::loss_marker;
-use super::survey::{LearnedMembership, MemberSurvey, name_nodes};
+use super::survey::{LearnedMembership, MemberSurvey, has_lost_entries, name_nodes};
 use crate::convert;
 use crate::node::RaftNode;
 use crate::runtime::spawn::run_blocking;
@@ -83,7 +83,7 @@ async fn catch_up(node: &RaftNode, learned: &LearnedMembership) {
         } else {
             match election_floor(&status, &survey) {
                 Ok(floor) => {
-                    set_step("waiting for the node with the most up-to-date log to be elected");
+                    set_step(&describe_election(&survey));
                     node.consensus.gate.set_election_floor(floor);
                     let is_eligible = log_end(&status) >= floor && !node.upkeep.plans.is_leaving();
                     node.consensus.raft.runtime_config().elect(is_eligible);
@@ -95,6 +95,16 @@ async fn catch_up(node: &RaftNode, learned: &LearnedMembership) {
     }
 }
 
+fn describe_election(survey: &MemberSurvey) -> String {
+    let step = "waiting for the node with the most up-to-date log to be elected";
+    let older = survey.voters.iter().filter(|(_, status)| status.integrity.is_none());
+    match name_nodes(older.map(|(id, _)| *id)) {
+        older if older.is_empty() => step.to_owned(),
+        // The floor can be too high, see `log_end`.
+        older => format!("{step}; if none is, upgrade {older}"),
+    }
+}
+
 /// The end of the most up-to-date log of all voters, or why it cannot be trusted.
 fn election_floor(own: &proto::StatusResponse, survey: &MemberSurvey) -> Result<LogEnd, String> {
     if let Some(silent) = survey.describe_silent_voters() {
@@ -102,16 +112,8 @@ fn election_floor(own: &proto::StatusResponse, survey: &MemberSurvey) -> Result<
             "it does not vote until it has caught up; waiting for a leader or for {silent}"
         ));
     }
-    let status_of = |id: &u64| survey.voters.get(id).unwrap_or(own);
-    for voters in &survey.configs {
-        let lost = || voters.iter().copied().filter(|id| has_lost_entries(status_of(id)));
-        if lost().count() > voters.len() / 2 {
-            return Err(format!(
-                "a majority of the voters lost their logs ({}), so committed writes may be missing; \
-                 restore a backup or run `aerodb cluster recover` on the best remaining node",
-                name_nodes(lost())
-            ));
-        }
+    if let Some(reason) = survey.describe_lost_majority(own.log_loss()) {
+        return Err(reason);
     }
     // A node that is still opening its data has not said whether its log has a newer membership.
     let is_starting =
@@ -122,17 +124,12 @@ fn election_floor(own: &proto::StatusResponse, survey: &MemberSurvey) -> Result<
     Ok(survey.voters.values().map(log_end).fold(log_end(own), LogEnd::max))
 }
 
-fn has_lost_entries(status: &proto::StatusResponse) -> bool {
-    // Older binaries do not say why they are recovering.
-    status.log_loss() == LogLoss::Entries || (status.recovering && status.integrity.is_none())
-}
-
 fn log_end(status: &proto::StatusResponse) -> LogEnd {
     let last = status.last_log_id.unwrap_or_default();
-    // Older binaries report term 0. Their vote is an upper bound.
-    let is_term_unknown = last.term == 0 && last.index > 0;
-    let term = if is_term_unknown { status.vote.unwrap_or_default().term } else { last.term };
     let applied = status.applied.unwrap_or_default();
+    // Older binaries report term 0. Their vote is an upper bound.
+    let is_term_unknown = last.term == 0 && last.index > applied.index;
+    let term = if is_term_unknown { status.vote.unwrap_or_default().term } else { last.term };
     (term, last.index).max((applied.term, applied.index))
 }
 

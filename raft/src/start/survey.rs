@@ -157,6 +157,35 @@ impl MemberSurvey {
         })
     }
 
+    /// Why the cluster must wait, if a majority of the voters is known to have lost log entries.
+    /// They may have elected a leader and committed writes that no other node knows of. All voters
+    /// must have responded.
+    pub(crate) fn describe_lost_majority(&self, own_loss: proto::LogLoss) -> Option<String> {
+        let has_lost = |id: &u64| {
+            self.voters.get(id).map_or(own_loss == proto::LogLoss::Entries, has_lost_entries)
+        };
+        self.configs.iter().find_map(|voters| {
+            let lost: Vec<u64> = voters.iter().copied().filter(has_lost).collect();
+            (lost.len() > voters.len() / 2).then(|| {
+                format!(
+                    "a majority of the voters lost their logs ({}), so committed writes may be \
+                     missing; restore a backup or run `aerodb cluster recover` on the best \
+                     remaining node",
+                    name_nodes(lost)
+                )
+            })
+        })
+    }
+
+    /// The highest term that a voter knows of.
+    pub(crate) fn highest_term(&self) -> u64 {
+        let terms = self.voters.values().flat_map(|status| {
+            let entries = [status.last_log_id, status.applied].map(|id| Some(id?.term));
+            entries.into_iter().chain([status.vote.map(|vote| vote.term)])
+        });
+        terms.flatten().max().unwrap_or(0)
+    }
+
     /// The voters that did not respond, for an operator; `None` if all did.
     pub(crate) fn describe_silent_voters(&self) -> Option<String> {
         let silent = name_nodes(self.silent.iter().copied());
@@ -167,6 +196,13 @@ impl MemberSurvey {
             (false, false) => Some(format!("{silent} (another cluster responds as {foreign})")),
         }
     }
+}
+
+/// Whether a member is known to have lost log entries that it has not relearned yet.
+pub(crate) fn has_lost_entries(status: &proto::StatusResponse) -> bool {
+    // Older binaries do not say why they are recovering.
+    status.log_loss() == proto::LogLoss::Entries
+        || (status.recovering && status.integrity.is_none())
 }
 
 /// For example, "node 1, node 3".

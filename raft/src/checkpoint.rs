@@ -82,8 +82,9 @@ impl Handle {
                 let files = files(folder.path())?;
                 Ok(Checkpoint { folder, engine, contents, time_ms, files })
             });
-        made.await
-            .map_err(|error| Error::Fenced(format!("no copy of the state could be made: {error}")))
+        made.await.map_err(|error| {
+            Error::Fenced(format!("cannot create a checkpoint of the state: {error}"))
+        })
     }
 }
 

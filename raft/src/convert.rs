@@ -12,7 +12,7 @@ use crate::types::{
 
 /// Bytes that should be one of our messages and are not: damage, or a newer version's.
 #[derive(Debug, thiserror::Error)]
-#[error("a stored or received {what} cannot be read: {detail}")]
+#[error("cannot decode a stored or received {what}: {detail}")]
 pub(crate) struct MalformedMessage {
     what: &'static str,
     detail: String,
@@ -62,7 +62,7 @@ pub(crate) fn vote_proto(vote: &Vote) -> proto::Vote {
 
 /// A vote that a message must carry.
 pub(crate) fn required_vote(found: Option<&proto::Vote>) -> Result<Vote, MalformedMessage> {
-    found.map(vote).ok_or_else(|| MalformedMessage::new("vote", "it is missing"))
+    found.map(vote).ok_or_else(|| MalformedMessage::new("vote", "the field is missing"))
 }
 
 pub(crate) fn membership(message: &proto::Membership) -> Result<Membership, MalformedMessage> {
@@ -139,8 +139,9 @@ pub(crate) fn encode_entry(entry: &ReplicatedEntry) -> bytes::Bytes {
 pub(crate) fn decode_entry(bytes: bytes::Bytes) -> Result<ReplicatedEntry, MalformedMessage> {
     let message =
         proto::LogEntry::decode(bytes).map_err(|e| MalformedMessage::new("log entry", e))?;
-    let id =
-        message.log_id.ok_or_else(|| MalformedMessage::new("log entry", "it has no log id"))?;
+    let id = message
+        .log_id
+        .ok_or_else(|| MalformedMessage::new("log entry", "the log ID is missing"))?;
     let payload = match message.payload {
         Some(proto::log_entry::Payload::Blank(_)) => Payload::Blank,
         Some(proto::log_entry::Payload::Batch(bytes)) => Payload::Normal(Proposal(bytes)),
@@ -150,7 +151,7 @@ pub(crate) fn decode_entry(bytes: bytes::Bytes) -> Result<ReplicatedEntry, Malfo
         None => {
             return Err(MalformedMessage::new(
                 "log entry",
-                "its kind is not known to this version",
+                "the entry type is not supported by this version",
             ));
         }
     };

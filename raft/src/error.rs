@@ -7,18 +7,19 @@ use std::time::Duration;
 pub enum Error {
     /// No leader is known, or the known one cannot be reached. Nothing happened.
     #[error(
-        "no leader can be reached: an election is going on, or this node is cut off from the majority"
+        "no leader is reachable: an election is in progress, or this node is partitioned from \
+         the majority"
     )]
     NoLeader,
     /// The leader cannot reach a majority. Nothing happened.
-    #[error("the leader cannot reach a majority of the nodes")]
+    #[error("the cluster has no quorum: a majority of the voters is unreachable or recovering")]
     QuorumLost,
     /// Too much is waiting already. Nothing happened.
-    #[error("too many requests are waiting: try again in a moment")]
+    #[error("too many requests are queued: retry later")]
     Overloaded,
     /// The request was handed over and no answer came in time: it may have taken effect, or may
     /// yet.
-    #[error("the outcome is not known: send the request again with the same Idempotency-Key")]
+    #[error("the outcome of the request is unknown: retry with the same Idempotency-Key")]
     OutcomeUnknown,
     /// The time ran out before the request was taken, or before this node had reached the revision
     /// asked for.

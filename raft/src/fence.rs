@@ -33,7 +33,7 @@ impl Fence {
         if self.set(reason) {
             tracing::error!(
                 reason,
-                "this node can no longer vouch for its data and ends; it is never retried in place"
+                "this node is shutting down after a fatal storage or replication error"
             );
         }
     }
@@ -46,7 +46,7 @@ impl Fence {
     /// Ends a node that is no member of its cluster any more.
     pub(crate) fn retire(&self, reason: &str) {
         if self.set(reason) {
-            tracing::warn!(reason, "this node ends");
+            tracing::warn!(reason, "this node is shutting down");
         }
     }
 

@@ -26,7 +26,10 @@ pub fn manifest(bytes: &[u8]) -> Result<(), String> {
     let manifest = proto::SnapshotManifest::decode(bytes).map_err(|error| error.to_string())?;
     snapshot::check(&manifest).map_err(|error| error.to_string())?;
     snapshot::meta(&manifest).map_err(|error| error.to_string())?;
-    assert!(!snapshot::name(&manifest).contains('/'), "its name is that of a folder");
+    assert!(
+        !snapshot::name(&manifest).contains('/'),
+        "the snapshot name contains a path separator"
+    );
     Ok(())
 }
 

@@ -170,7 +170,7 @@ impl Handle {
             (command.encoded_len(), self.node.storage.engine.limits().command_bytes_max);
         if bytes > max {
             return Err(Error::TooLarge(format!(
-                "the request takes {bytes} bytes; at most {max} are taken at once"
+                "the request is too large: {bytes} bytes, but the limit is {max}"
             )));
         }
         let deadline = Instant::now() + timeout;
@@ -296,17 +296,15 @@ impl Handle {
         let quorum = self.node.has_quorum();
         let named = self.node.network.identity.is_founded();
         let reason = match (live, started, leader, named) {
-            (false, ..) => "the node can no longer vouch for its data",
+            (false, ..) => "the node has stopped after a fatal storage or replication error",
             (_, false, true, _) => &*starting,
             (_, false, false, _) => &format!("{starting}; no leader is known"),
             _ if !quorum => &self.node.no_quorum_reason(),
             (.., false, _) => "no leader is known",
-            (.., false) => "the cluster is being made",
-            _ if self.node.upkeep.plans.is_leaving() => {
-                "the node is being drained for planned work"
-            }
+            (.., false) => "the cluster is being initialized",
+            _ if self.node.upkeep.plans.is_leaving() => "the node is being drained for maintenance",
             _ if self.node.upkeep.plans.is_paused() => {
-                "the node is paused: `aerodb cluster resume` ends that"
+                "the node is paused: run `aerodb cluster resume` to resume it"
             }
             _ => "",
         };
@@ -572,7 +570,7 @@ impl Handle {
     pub async fn shutdown(&self) {
         self.node.upkeep.stop.cancel();
         if let Err(error) = self.node.storage.log.sync().await {
-            tracing::warn!(%error, "the log could not be made durable");
+            tracing::warn!(%error, "cannot sync the Raft log to disk");
         }
         if let Err(error) = self.node.consensus.raft.shutdown().await {
             tracing::warn!(%error, "replication did not stop cleanly");
@@ -584,7 +582,7 @@ impl Handle {
             })
             .await;
         if let Err(error) = flushed {
-            tracing::warn!(%error, "the state could not be flushed; the log has it");
+            tracing::warn!(%error, "cannot flush the state; it will be replayed from the Raft log");
         }
     }
 }

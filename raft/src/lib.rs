@@ -1,12 +1,13 @@
-//! Replication: one Raft group over the engine. The only crate that names openraft (A10).
+//! Replication: a single Raft group on top of the storage engine. This is the only crate that
+//! depends on openraft.
 //!
-//! A write enters through [`Handle::write`] on any node, travels to the leader ([`submit`]), is
-//! decided there in the one order of all writes ([`propose`]), goes through the log ([`log`]) and
-//! is applied on every node ([`state_machine`]). A read gets a view that is as fresh as it asks
-//! ([`Handle::read`], [`read`]).
+//! A write enters through [`Handle::write`] on any node and is forwarded to the leader
+//! ([`submit`]). The leader orders and evaluates it ([`propose`]) and appends the result to the
+//! Raft log ([`log`]), and every node applies it ([`state_machine`]). A read gets a view of the
+//! state at the requested consistency level ([`Handle::read`], [`read`]).
 //!
-//! Time, randomness, the network, storage and threads are handed in ([`Services`]), so that all of
-//! this runs in a deterministic simulation too.
+//! The clock, randomness, network, storage and threads are injected ([`Services`]), so the crate
+//! also runs under deterministic simulation.
 
 mod applied_position;
 mod checkpoint;

@@ -51,22 +51,22 @@ pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
     /// The cluster has no such member.
-    #[error("there is no node {0}")]
+    #[error("node {0} is not a member of the cluster")]
     UnknownNode(u64),
     /// The message, or the answer, is longer than [`MESSAGE_BYTES_MAX`].
-    #[error("a message takes at most {MESSAGE_BYTES_MAX} bytes")]
+    #[error("the message exceeds the limit of {MESSAGE_BYTES_MAX} bytes")]
     TooLarge,
     /// Too much waits for the node already, here or there.
-    #[error("too many messages wait for node {0}")]
+    #[error("too many messages are queued for node {0}")]
     Busy(u64),
     /// No service has the topic there: the node is starting, or runs an older version.
-    #[error("node {0} does not take such messages")]
+    #[error("node {0} does not support this message type")]
     NotServed(u64),
     /// The answer did not come in time. The question may have arrived.
-    #[error("node {0} has not answered in time")]
+    #[error("the request to node {0} timed out")]
     TimedOut(u64),
     /// The node cannot be reached, or it dropped the question.
-    #[error("node {node} has not answered: {reason}")]
+    #[error("the request to node {node} failed: {reason}")]
     Failed {
         /// The node.
         node: u64,
@@ -144,8 +144,9 @@ impl Messages {
                 return self.inboxes.ask(to, message).await;
             }
             let client = self.peers.client(to, Lane::Messages);
-            let mut client =
-                client.ok_or_else(|| Status::new(Code::OutOfRange, "there is no such node"))?;
+            let mut client = client.ok_or_else(|| {
+                Status::new(Code::OutOfRange, "the node is not a member of the cluster")
+            })?;
             let request =
                 proto::AskRequest { target: Some(self.peers.target(to)), message: Some(message) };
             client.ask(request).await.map(|answer| answer.into_inner().body)

@@ -57,29 +57,30 @@ impl Metrics {
                 registry,
                 IntCounter::new(
                     "aerodb_messages_dropped_total",
-                    "Messages between nodes that were lost: a node was away, or too many waited.",
+                    "Messages between nodes that were dropped because a node was unreachable or \
+                     a queue was full.",
                 )?,
             )?,
-            term: gauge("aerodb_raft_term", "The Raft term that this node is in.")?,
+            term: gauge("aerodb_raft_term", "Current Raft term of this node.")?,
             is_leader: gauge(
                 "aerodb_raft_is_leader",
-                "1 while this node leads and a majority stands behind it, else 0.",
+                "1 if this node is the leader and has a quorum, otherwise 0.",
             )?,
             has_quorum: gauge(
                 "aerodb_raft_has_quorum",
-                "1 while this node knows of a leader with a majority, else 0.",
+                "1 if this node knows of a leader that has a quorum, otherwise 0.",
             )?,
             commit_index: gauge(
                 "aerodb_raft_commit_index",
-                "The last log entry known to be committed.",
+                "Index of the last log entry known to be committed.",
             )?,
             applied_index: gauge(
                 "aerodb_raft_applied_index",
-                "The last log entry applied on this node.",
+                "Index of the last log entry applied on this node.",
             )?,
             durable_index: gauge(
                 "aerodb_raft_durable_index",
-                "The last log entry whose effects would be found in the state after a power cut.",
+                "Index of the last log entry whose effects on the state are durable on disk.",
             )?,
             revision: gauge("aerodb_revision", "The revision of the data applied on this node.")?,
             lag_entries: register(
@@ -87,7 +88,8 @@ impl Metrics {
                 IntGaugeVec::new(
                     Opts::new(
                         "aerodb_replication_lag_entries",
-                        "Log entries by which a replica is behind the leader: every peer's on the leader, its own elsewhere.",
+                        "Replication lag in log entries. The leader reports every peer; other \
+                         nodes report their own lag.",
                     ),
                     &["peer"],
                 )?,
@@ -97,7 +99,8 @@ impl Metrics {
                 GaugeVec::new(
                     Opts::new(
                         "aerodb_replication_lag_seconds",
-                        "Time by which a replica is behind the leader: every peer's on the leader, its own elsewhere.",
+                        "Replication lag in time. The leader reports every peer; other nodes \
+                         report their own lag.",
                     ),
                     &["peer"],
                 )?,
@@ -107,7 +110,7 @@ impl Metrics {
                 GaugeVec::new(
                     Opts::new(
                         "aerodb_peer_silent_seconds",
-                        "How long ago another node was last heard from. On the leader.",
+                        "Time since the last contact with a peer. Reported by the leader.",
                     ),
                     &["peer"],
                 )?,
@@ -124,32 +127,29 @@ impl Metrics {
             )?,
             entry_commands: histogram(
                 "aerodb_entry_commands",
-                "Commands that travel in one log entry.",
+                "Number of commands per log entry.",
                 COUNTS,
             )?,
-            entry_bytes: histogram("aerodb_entry_bytes", "Bytes of one log entry.", BYTES)?,
+            entry_bytes: histogram("aerodb_entry_bytes", "Size of a log entry, in bytes.", BYTES)?,
             entries_in_flight: gauge(
                 "aerodb_entries_in_flight",
-                "Entries that this leader has handed to the log and not yet seen applied.",
+                "Entries that this leader has proposed and that are not yet applied.",
             )?,
             intake_depth: gauge(
                 "aerodb_intake_depth",
-                "Commands that wait for this leader's decision.",
+                "Number of commands queued on this leader.",
             )?,
-            intake_bytes: gauge(
-                "aerodb_intake_bytes",
-                "Bytes of the commands that wait for this leader's decision.",
-            )?,
+            intake_bytes: gauge("aerodb_intake_bytes", "Bytes of commands queued on this leader.")?,
             session_open: gauge(
                 "aerodb_session_open_commands",
-                "Commands taken by this node without an answer yet.",
+                "Commands accepted by this node that are awaiting a response.",
             )?,
             storage: register(
                 registry,
                 GaugeVec::new(
                     Opts::new(
                         "aerodb_storage",
-                        "Figures of the storage engine; each has its unit in its name.",
+                        "Storage engine statistics. The name of each statistic includes its unit.",
                     ),
                     &["store", "figure"],
                 )?,
@@ -159,21 +159,24 @@ impl Metrics {
                 GaugeVec::new(
                     Opts::new(
                         "aerodb_index_build_ratio",
-                        "The part of its collection's documents that the build of an index has been through, while it runs.",
+                        "Fraction of the collection's documents that a running index build has \
+                         processed.",
                     ),
                     &["collection", "index"],
                 )?,
             )?,
             feature_level: gauge(
                 "aerodb_feature_level",
-                "The cluster's feature level: it rises once the programs of all members support a higher one.",
+                "Feature level of the cluster. It increases once all members support a higher \
+                 level.",
             )?,
             program_feature_level: register(
                 registry,
                 IntGaugeVec::new(
                     Opts::new(
                         "aerodb_program_feature_level",
-                        "The highest feature level that a member's program supports, as this node has heard.",
+                        "Highest feature level that a member supports, as last reported to this \
+                         node.",
                     ),
                     &["peer"],
                 )?,
@@ -182,24 +185,23 @@ impl Metrics {
                 registry,
                 Gauge::new(
                     "aerodb_last_backup_timestamp_seconds",
-                    "When the state of the cluster's last good backup was taken, Unix time. 0: there is none.",
+                    "Unix time of the state in the cluster's last successful backup, or 0 if \
+                     there is none.",
                 )?,
             )?,
             clock_ahead_seconds: register(
                 registry,
                 Gauge::new(
                     "aerodb_clock_ahead_seconds",
-                    "How far this node's clock is ahead of the majority's; below 0: behind. 0 while that is not known.",
+                    "Offset of this node's clock from the majority's: positive if ahead, \
+                     negative if behind, 0 if unknown.",
                 )?,
             )?,
             disk_size_bytes: gauge(
                 "aerodb_disk_size_bytes",
-                "Size of the disk that holds the data, without what is reserved for root; 0 while not known.",
+                "Size of the data disk, excluding space reserved for root, or 0 if unknown.",
             )?,
-            disk_free_bytes: gauge(
-                "aerodb_disk_free_bytes",
-                "Room left on the disk that holds the data.",
-            )?,
+            disk_free_bytes: gauge("aerodb_disk_free_bytes", "Free space on the data disk.")?,
         })
     }
 }

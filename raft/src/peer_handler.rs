@@ -141,7 +141,7 @@ impl PeerHandler for Handler {
                             node.consensus.proposer.submit(task);
                         }
                         Err(error) => {
-                            tracing::error!(%error, "a forwarded command cannot be read");
+                            tracing::error!(%error, "cannot decode a forwarded command");
                             reply.send(ProposeResult::NotTaken { overloaded: false });
                         }
                     }
@@ -191,7 +191,7 @@ impl PeerHandler for Handler {
         Box::pin(async move {
             let from = request.target.map_or(0, |target| target.from);
             let message =
-                request.message.ok_or_else(|| Status::invalid_argument("there is no question"))?;
+                request.message.ok_or_else(|| Status::invalid_argument("the request is empty"))?;
             self.node()?.network.messages.answer(from, message).await
         })
     }
@@ -220,7 +220,9 @@ impl PeerHandler for Handler {
                     response.failed = checks.into_iter().map(check_to_wire).collect();
                 }
                 Err(PromoteError::UnknownNode(id)) => {
-                    return Err(Status::not_found(format!("there is no node {id}")));
+                    return Err(Status::not_found(format!(
+                        "node {id} is not a member of the cluster"
+                    )));
                 }
                 Err(PromoteError::Failed(_)) => response.not_leader = true,
             }
@@ -236,7 +238,7 @@ impl PeerHandler for Handler {
             let node = self.node()?;
             let from = request.target.as_ref().map_or(0, |target| target.from);
             if request.forwarded && !node.network.peers.is_member(from) {
-                return Err(Status::permission_denied("only members pass such requests on"));
+                return Err(Status::permission_denied("only members can forward this request"));
             }
             if node.consensus.is_leader() {
                 return node.join_here(&request).await;

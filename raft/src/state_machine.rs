@@ -180,7 +180,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         installed.await.map_err(|error| self.fatal(error))?;
         let applied = self.engine.meta();
         if applied.applied.as_ref().map(convert::log_id) != meta.last_log_id {
-            return Err(self.fatal("an installed snapshot is not the one that was announced"));
+            return Err(self.fatal("the installed snapshot does not match its metadata"));
         }
         self.note(&applied);
         tracing::info!(

@@ -309,7 +309,7 @@ async fn tend_log(node: &RaftNode) {
     let patience =
         if node.network.transfers.running().is_empty() { 1 } else { GROWTH_WHILE_SENDING_MAX };
     let stopped =
-        |fatal| tracing::debug!(%fatal, "the log is not looked after: replication has stopped");
+        |fatal| tracing::debug!(%fatal, "log maintenance skipped: replication has stopped");
     if grown(patience)
         && let Err(fatal) = node.consensus.raft.trigger().snapshot().await
     {
@@ -326,7 +326,7 @@ async fn tend_log(node: &RaftNode) {
             }
         }
         Ok(_) => {}
-        Err(error) => tracing::debug!(%error, "the log cannot be measured"),
+        Err(error) => tracing::debug!(%error, "cannot determine the size of the Raft log"),
     }
 }
 
@@ -334,7 +334,7 @@ fn tend_storage(engine: &Engine, metrics: &Metrics) -> Result<(), aerodb_engine:
     // Hazard 9: without a write-ahead log a failed flush reaches no writer.
     let errors = engine.background_errors();
     if errors > 0 {
-        let problem = format!("the storage met {errors} errors in the background");
+        let problem = format!("the storage engine reported {errors} background errors");
         return Err(aerodb_engine::kv::Error::new(
             aerodb_engine::kv::StoreErrorKind::Io,
             "flushing",

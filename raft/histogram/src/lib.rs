@@ -1,8 +1,8 @@
-//! How often each size of a batch or length of a wait occurred: what openraft counts on its way.
+//! Histograms for the batch sizes and latencies that openraft records.
 //!
-//! It stands in for the published crate of this name, which fills 24 MB of tables in every node for
-//! precisions that openraft never uses. This one has the precision of openraft's histograms, by
-//! shifts alone: a value is known to a quarter of its size.
+//! This crate replaces the published crate of the same name, which allocates 24 MB of lookup tables
+//! in every node for precisions that openraft never uses. It computes buckets with bit shifts and
+//! has the precision that openraft needs: a relative error of at most 25%.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -50,7 +50,7 @@ impl Handle {
         match timeout(ASK_PATIENCE, client.plan(request)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => {
-                Err(Error::DeadlineExceeded(format!("node {id} does not answer")).into())
+                Err(Error::DeadlineExceeded(format!("node {id} is not responding")).into())
             }
         }
     }
@@ -110,9 +110,9 @@ impl Handle {
         let node = &self.node;
         if node.consensus.is_leader() && node.network.peers.voters().len() > 1 {
             match timeout(HAND_OVER_PATIENCE, node.hand_over()).await {
-                Ok(Ok(true)) => tracing::info!("another node leads now"),
+                Ok(Ok(true)) => tracing::info!("transferred leadership to another node"),
                 Ok(Ok(false) | Err(_)) | Err(_) => {
-                    tracing::warn!("no other node could take the leadership over")
+                    tracing::warn!("cannot transfer leadership to any other node")
                 }
             }
         }

@@ -10,16 +10,16 @@ use crate::convert::MalformedMessage;
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Error {
     /// The storage beneath failed: what was asked may or may not be on disk.
-    #[error("the log's storage failed: {0}")]
+    #[error("Raft log storage failed: {0}")]
     Storage(#[from] kv::Error),
     /// A record is missing, or is not what was written.
-    #[error("the log is damaged: {0}")]
+    #[error("the Raft log is corrupt: {0}")]
     Damaged(String),
     /// A call that would break the log. Our own mistake, or openraft's.
-    #[error("a call that would break the log: {0}")]
+    #[error("invalid Raft log operation: {0}")]
     Misuse(String),
     /// The log is all that would be left of these entries after a power cut.
-    #[error("refused to purge the log up to {upto}: the state is durable up to {durable:?} only")]
+    #[error("cannot purge the Raft log up to {upto}: the state is only durable up to {durable:?}")]
     PurgeBeyondDurable {
         /// The last index that was to go.
         upto: u64,
@@ -27,7 +27,7 @@ pub(crate) enum Error {
         durable: Option<u64>,
     },
     /// The writer ended without an answer.
-    #[error("the log's writer has ended")]
+    #[error("the Raft log writer has stopped")]
     WriterGone,
 }
 

@@ -41,29 +41,32 @@ impl LogMetrics {
         Ok(Self {
             fsync_seconds: histogram(
                 "aerodb_log_fsync_duration_seconds",
-                "Time of one synced write of the Raft log.",
+                "Duration of a synced write to the Raft log.",
                 FSYNC_SECONDS.to_vec(),
             )?,
             batch_entries: histogram(
                 "aerodb_log_write_batch_entries",
-                "Entries that one synced write of the Raft log carried.",
+                "Number of entries per synced write to the Raft log.",
                 entries,
             )?,
             batch_bytes: histogram(
                 "aerodb_log_write_batch_bytes",
-                "Bytes of entries that one synced write of the Raft log carried.",
+                "Bytes of entries per synced write to the Raft log.",
                 bytes,
             )?,
             queue_depth: gauge(
                 "aerodb_log_queue_depth",
-                "Jobs that wait for the Raft log's writer.",
+                "Number of jobs queued for the Raft log writer.",
             )?,
             queue_bytes: gauge(
                 "aerodb_log_queue_bytes",
-                "Bytes of entries that wait for the Raft log's writer.",
+                "Bytes of entries queued for the Raft log writer.",
             )?,
-            log_bytes: gauge("aerodb_log_bytes", "Bytes of entries that the Raft log holds.")?,
-            log_entries: gauge("aerodb_log_entries", "Entries that the Raft log holds.")?,
+            log_bytes: gauge(
+                "aerodb_log_bytes",
+                "Total size of the entries in the Raft log, in bytes.",
+            )?,
+            log_entries: gauge("aerodb_log_entries", "Number of entries in the Raft log.")?,
             ring_bytes: gauge(
                 "aerodb_log_ring_bytes",
                 "Bytes of recent Raft log entries held in memory.",

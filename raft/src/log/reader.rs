@@ -123,7 +123,7 @@ impl EntryStream {
             Some(last) => self.next = last.log_id.index() + 1,
             None if self.begun && self.next < self.to => {
                 return Err(Error::Damaged(format!(
-                    "entry {} vanished while it was to be read",
+                    "entry {} disappeared during a read",
                     self.next
                 )));
             }

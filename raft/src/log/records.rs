@@ -85,14 +85,14 @@ pub(super) fn decode_entry(key: &[u8], value: Vec<u8>) -> Result<StoredEntry, Er
     let what = || format!("entry {index}");
     let mut rest = open(value, what)?;
     if rest.len() < POSITION_BYTES {
-        return Err(Error::Damaged(format!("entry {index} is cut short")));
+        return Err(Error::Damaged(format!("entry {index} is truncated")));
     }
     let mut position = [0; POSITION_BYTES];
     position.copy_from_slice(&rest.split_to(POSITION_BYTES));
     let entry = convert::decode_entry(rest)?;
     if entry.log_id.index() != index {
         return Err(Error::Damaged(format!(
-            "entry {} lies in the place of entry {index}",
+            "found entry {} where entry {index} was expected",
             entry.log_id
         )));
     }
@@ -156,7 +156,9 @@ pub(super) fn read_range(
         let stored = decode_entry(key, value.to_vec())?;
         let index = stored.entry.log_id.index();
         if index != expected {
-            return Err(Error::Damaged(format!("entry {expected} is missing: {index} follows")));
+            return Err(Error::Damaged(format!(
+                "entry {expected} is missing: the next entry is {index}"
+            )));
         }
         bytes = bytes.saturating_add(weight(&stored.entry));
         if !found.is_empty() && bytes > bytes_max {
@@ -171,9 +173,7 @@ pub(super) fn read_range(
 }
 
 fn key_index(key: &[u8]) -> Result<u64, Error> {
-    let bytes = key
-        .try_into()
-        .map_err(|_| Error::Damaged(format!("{key:?} is not the key of an entry")))?;
+    let bytes = key.try_into().map_err(|_| Error::Damaged(format!("invalid entry key {key:?}")))?;
     Ok(u64::from_be_bytes(bytes))
 }
 
@@ -224,11 +224,11 @@ fn seal(mut value: Vec<u8>) -> Bytes {
 fn open(value: Vec<u8>, what: impl Fn() -> String) -> Result<Bytes, Error> {
     let mut body = Bytes::from(value);
     if body.len() < CRC_BYTES {
-        return Err(Error::Damaged(format!("{} is cut short", what())));
+        return Err(Error::Damaged(format!("{} is truncated", what())));
     }
     let crc = body.split_to(CRC_BYTES);
     if crc[..] != crc32c::crc32c(&body).to_le_bytes() {
-        return Err(Error::Damaged(format!("the checksum of {} does not hold", what())));
+        return Err(Error::Damaged(format!("checksum mismatch in {}", what())));
     }
     Ok(body)
 }

@@ -99,19 +99,19 @@ impl MemoryLog {
             let (first_id, last_id) = (first.entry.log_id, last.entry.log_id);
             if after_purged.is_some_and(|index| index != first_id.index()) {
                 return damaged(format!(
-                    "it is purged up to {:?} and begins with {first_id}",
+                    "the log is purged up to {:?}, but its first entry is {first_id}",
                     found.purged
                 ));
             }
             if Some(first_id) <= found.purged || last_id < first_id {
                 return damaged(format!(
-                    "purged, first and last are {:?}, {first_id}, {last_id}",
+                    "log IDs are out of order: purged {:?}, first {first_id}, last {last_id}",
                     found.purged
                 ));
             }
             if last.position < first.position {
                 return damaged(format!(
-                    "position {} lies behind {}",
+                    "the last position {} precedes the first position {}",
                     last.position, first.position
                 ));
             }
@@ -122,7 +122,7 @@ impl MemoryLog {
         }
         if found.committed.is_some_and(|id| id.index() >= state.next_index()) {
             return damaged(format!(
-                "committed is {:?} and the last entry {:?}",
+                "the committed log ID is {:?}, but the last entry is {:?}",
                 found.committed, state.last
             ));
         }
@@ -164,7 +164,7 @@ impl MemoryLog {
         if self.vote().is_none_or(|held| *vote >= held) {
             return Ok(());
         }
-        Err(Error::Misuse(format!("voting {vote} after {:?}", self.vote())))
+        Err(Error::Misuse(format!("saving vote {vote} after {:?}", self.vote())))
     }
 
     /// Drops the entries behind `last`, whose place is `locate_entry` unless everything goes.
@@ -183,7 +183,7 @@ impl MemoryLog {
             [self.purged, self.committed].into_iter().flatten().find(|id| from <= id.index())
         {
             return Err(Error::Misuse(format!(
-                "truncating behind {last:?}, though {kept} is committed"
+                "truncating after {last:?}, although {kept} is committed"
             )));
         }
         if from <= self.first {
@@ -193,7 +193,7 @@ impl MemoryLog {
         } else {
             let Some(place) = place.filter(|place| Some(place.log_id) == last) else {
                 return Err(Error::Misuse(format!(
-                    "truncating behind {last:?}, which is not in the log"
+                    "truncating after {last:?}, which is not in the log"
                 )));
             };
             self.last = last;

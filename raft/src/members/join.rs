@@ -35,19 +35,21 @@ impl RaftNode {
             (request.feature_level, self.storage.engine.meta().level_in_force());
         if level < in_force {
             return refused(format!(
-                "it runs an older version, which supports feature level {level}, and the cluster is at {in_force}: run the \
-                 version of the other nodes"
+                "the joining node runs an older version that supports feature level {level}, but \
+                 the cluster is at level {in_force}: upgrade it to the version of the other \
+                 nodes"
             ));
         }
         if in_force < proto::FEATURE_LEVEL_6 {
             return refused(
-                "some node of the cluster still runs an older version: finish the upgrade first"
+                "a member of the cluster still runs an older version: finish the upgrade first"
                     .to_owned(),
             );
         }
         if let Some(other) = self.network.node_at(request).await? {
             return refused(format!(
-                "node {other} is at {}, the address that it names for itself: give it its own with --advertise-peer",
+                "the advertised address {} is already used by node {other}: set a unique address \
+                 with --advertise-peer",
                 request.peer_addr
             ));
         }
@@ -60,8 +62,8 @@ impl RaftNode {
             if let Some((&node_id, record)) = known {
                 if record.wanted == DesiredRole::Removed {
                     return refused(format!(
-                        "it was removed from the cluster as node {node_id}: to let it join anew, start it with an empty data \
-                         folder"
+                        "the joining node was removed from the cluster as node {node_id}: to \
+                         rejoin, start it with an empty data directory"
                     ));
                 }
                 return Ok(self.network.joined(node_id));
@@ -73,7 +75,8 @@ impl RaftNode {
             }
             if request.replaces != 0 && !members.contains_key(&request.replaces) {
                 return refused(format!(
-                    "it is to replace node {}, and the cluster has no such node: `aerodb cluster status` lists them",
+                    "cannot replace node {}: the cluster has no such node; run `aerodb cluster \
+                     status` to list the members",
                     request.replaces
                 ));
             }
@@ -94,7 +97,8 @@ impl RaftNode {
             };
             if let Some(other) = namesake.filter(|id| former != Some(*id) && is_up(id)) {
                 return refused(format!(
-                    "node {other} is up and has a certificate for the same name, {}: give this node one of its own",
+                    "node {other} is up and has a certificate for the same name, {}: issue a \
+                     separate certificate for the joining node",
                     request.certificate
                 ));
             }
@@ -127,7 +131,7 @@ impl RaftNode {
                 tracing::info!(
                     node = highest + 1,
                     addr = request.peer_addr,
-                    "a node joins the cluster"
+                    "a node is joining the cluster"
                 );
                 return Ok(self.network.joined(highest + 1));
             }
@@ -153,8 +157,9 @@ impl NodeNetwork {
         let mut client = self.peers.client_at_address(addr);
         let Ok(Ok(status)) = timeout(ANSWER_PATIENCE, client.status(asked)).await else {
             return Err(Status::unavailable(format!(
-                "node {} cannot reach it at {addr}: if that goes on, give it the address by which the other nodes reach it \
-                 with --advertise-peer, and open that port",
+                "node {} cannot reach the joining node at {addr}: if this persists, set \
+                 --advertise-peer to an address that the other nodes can reach, and open that \
+                 port",
                 self.identity.node_id()
             )));
         };

@@ -54,26 +54,27 @@ impl CertificateNames {
         self.check_listed(name)?;
         if shared.join_token.is_empty() {
             return Err(
-                "the CA signs for others than this cluster: give all members a join token (join_token_file), then this \
-                 node the same one"
+                "the CA is shared, so a join token is required: set the same join_token_file on \
+                 all members and then on the joining node"
                     .to_owned(),
             );
         }
         let is_right: bool = shared.join_token.as_bytes().ct_eq(token.as_bytes()).into();
         match is_right {
             true => Ok(()),
-            false => Err(
-                "its join token is not that of the cluster: give it the members' join_token_file"
-                    .to_owned(),
-            ),
+            false => {
+                Err("the join token does not match the cluster's: use the same join_token_file as \
+                 the members"
+                    .to_owned())
+            }
         }
     }
 
     fn check_listed(&self, name: &str) -> Result<(), String> {
         match &self.shared_ca {
             Some(shared) if !shared.names.contains(name) => Err(format!(
-                "its certificate is for {name}, and the CA signs for others than this cluster: list {name} in \
-                 peer_names of the members"
+                "the certificate name {name} is not allowed, and the CA is shared: add {name} to \
+                 peer_names on the members"
             )),
             _ => Ok(()),
         }
@@ -91,7 +92,7 @@ impl CertificateNames {
             Some(own) if own == name => return Ok(()),
             Some(own) => {
                 return Err(format!(
-                    "it says that it is node {id}, whose certificate is for {own}"
+                    "the peer claims to be node {id}, whose certificate is for {own}"
                 ));
             }
             None if recorded.removed.contains(&id) => {
@@ -101,7 +102,7 @@ impl CertificateNames {
         }
         if let Some((other, _)) = recorded.names.iter().find(|(_, own)| *own == name) {
             return Err(format!(
-                "it says that it is node {id}, and its certificate is that of node {other}"
+                "the peer claims to be node {id}, but presented the certificate of node {other}"
             ));
         }
         // A new cluster knows its first members by their addresses only.

@@ -23,7 +23,7 @@ const HAND_OVER_PAUSE: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PauseError {
     /// There is no such member.
-    #[error("there is no node {0}")]
+    #[error("node {0} is not a member of the cluster")]
     UnknownNode(u64),
     /// The cluster needs it now, or its program cannot be paused; says what to do first.
     #[error("{0}")]
@@ -63,8 +63,8 @@ impl RaftNode {
             return Ok(());
         }
         Err(PauseError::Refused(format!(
-            "without node {id}, {serving} of {} voters would serve apps, and {needed} have to: \
-             start or resume another node first",
+            "without node {id}, {serving} of {} voters would serve clients, but the minimum is \
+             {needed}: start or resume another node first",
             voters.len()
         )))
     }
@@ -82,7 +82,7 @@ impl RaftNode {
                 "node {id} runs a version that cannot be paused: upgrade it first"
             ))),
             Some(_) => Ok(()),
-            None => Err(Error::DeadlineExceeded(format!("node {id} has not answered yet")).into()),
+            None => Err(Error::DeadlineExceeded(format!("node {id} has not responded yet")).into()),
         }
     }
 
@@ -105,8 +105,12 @@ pub(crate) async fn leave_leadership(node: Arc<RaftNode>) {
     }
     match node.hand_over().await {
         Ok(true) => return,
-        Ok(false) => tracing::debug!("a paused node leads on: no other can"),
-        Err(error) => tracing::debug!(%error, "a paused node leads on"),
+        Ok(false) => {
+            tracing::debug!("this paused node remains the leader: no other node is eligible")
+        }
+        Err(error) => {
+            tracing::debug!(%error, "this paused node remains the leader: leadership transfer failed")
+        }
     }
     tokio::select! {
         () = node.upkeep.stop.cancelled() => {}

@@ -39,15 +39,15 @@ pub(super) enum MembershipStep {
 impl fmt::Display for MembershipStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Settle => f.write_str("finish the former change of voters"),
+            Self::Settle => f.write_str("finish the previous membership change"),
             Self::AddLearner(id) => write!(f, "add node {id}"),
-            Self::Replace(id, replaced) => write!(f, "replace node {replaced} by node {id}"),
+            Self::Replace(id, replaced) => write!(f, "replace node {replaced} with node {id}"),
             Self::SetVoters(voters) => {
                 let voters: Vec<String> = voters.iter().map(u64::to_string).collect();
-                write!(f, "let nodes {} vote", voters.join(", "))
+                write!(f, "set the voters to {}", voters.join(", "))
             }
             Self::RemoveLearner(id) => write!(f, "remove node {id}"),
-            Self::HandOver => f.write_str("let another node lead"),
+            Self::HandOver => f.write_str("transfer leadership"),
         }
     }
 }

@@ -44,10 +44,10 @@ pub struct LeaderPromotion {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PromoteError {
     /// The replica is not fit; nothing has changed.
-    #[error("the replica cannot be made the leader now")]
+    #[error("the replica is not currently eligible to become the leader")]
     NotEligible(Vec<EligibilityCheck>),
     /// There is no such member.
-    #[error("there is no node {0}")]
+    #[error("node {0} is not a member of the cluster")]
     UnknownNode(u64),
     /// It could not be tried or did not succeed.
     #[error(transparent)]
@@ -94,17 +94,21 @@ impl RaftNode {
                 "contact",
                 age <= patience,
                 format!(
-                    "heard from {} ms ago, at most {} ms",
+                    "last contact {} ms ago (limit: {} ms)",
                     age.as_millis(),
                     patience.as_millis()
                 ),
             ),
-            None => check("contact", false, "not heard from since this node leads".to_owned()),
+            None => check(
+                "contact",
+                false,
+                "no contact since the current leader was elected".to_owned(),
+            ),
         });
         let (lag, max) = (self.consensus.replication_lag(node), self.options.promotion_lag_max);
         checks.push(match lag {
-            Some(lag) => check("lag", lag <= max, format!("{lag} entries behind, at most {max}")),
-            None => check("lag", false, "its log has not been compared yet".to_owned()),
+            Some(lag) => check("lag", lag <= max, format!("{lag} entries behind (limit: {max})")),
+            None => check("lag", false, "replication lag is not known yet".to_owned()),
         });
         let status = self.upkeep.member_report(node).map(|heard| heard.status);
         let state = match status.unwrap_or_default() {
@@ -155,7 +159,7 @@ impl RaftNode {
             Err(_) => {
                 self.consensus.proposer.resume().await;
                 let detail = format!(
-                    "writes under way were not done within {:?}",
+                    "in-flight writes did not complete within {:?}",
                     self.options.election_max
                 );
                 return Err(PromoteError::NotEligible(vec![check("drain", false, detail)]));
@@ -171,7 +175,7 @@ impl RaftNode {
             let behind = check(
                 "lag",
                 false,
-                "did not reach the end of the log while writes waited".to_owned(),
+                "did not catch up with the leader while writes were paused".to_owned(),
             );
             let failed = last_look.failed();
             return Err(PromoteError::NotEligible(if failed.is_empty() {

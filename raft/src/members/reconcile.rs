@@ -31,7 +31,7 @@ pub(crate) async fn reconcile_members(node: Arc<RaftNode>) {
     loop {
         let done = node.look_after_members().await;
         if let Err(error) = &done {
-            tracing::debug!(%error, "the members are not changed now");
+            tracing::debug!(%error, "membership change postponed");
         }
         let pause = if matches!(done, Ok(true)) { Duration::ZERO } else { LOOK_EVERY };
         tokio::select! {
@@ -71,7 +71,7 @@ impl RaftNode {
         if self.has_open_requests(&step.leavers(stored.membership())).await {
             return Ok(false);
         }
-        tracing::info!(event = "members_changing", %step, "changing the members of the cluster");
+        tracing::info!(event = "members_changing", %step, "changing the cluster membership");
         match step {
             MembershipStep::HandOver => self.hand_over().await,
             MembershipStep::Replace(id, replaced) => {
@@ -112,7 +112,7 @@ impl RaftNode {
             let request =
                 proto::PlanRequest { target, leave: true, ..proto::PlanRequest::default() };
             if !matches!(timeout(ANSWER_PATIENCE, client.plan(request)).await, Ok(Ok(_))) {
-                tracing::debug!(node = id, "a node that is to go has not heard of it yet");
+                tracing::debug!(node = id, "cannot notify a node of its pending removal");
             }
         }
         !serving.is_empty()
@@ -198,7 +198,7 @@ impl RaftNode {
             match self.promote_here(id, CHANGE_PATIENCE).await {
                 Ok(_) => return Ok(true),
                 Err(error) => {
-                    tracing::info!(%error, node = id, "the leadership cannot be handed to this node")
+                    tracing::info!(%error, node = id, "cannot transfer leadership to the node")
                 }
             }
         }

@@ -18,7 +18,7 @@ const READ_PATIENCE: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RemoveError {
     /// There is no such member.
-    #[error("there is no node {0}")]
+    #[error("node {0} is not a member of the cluster")]
     UnknownNode(u64),
     /// The cluster could not do without it now; says what to do first.
     #[error("{0}")]
@@ -81,7 +81,8 @@ impl RaftNode {
         let rest: BTreeSet<u64> = voters.iter().copied().filter(|voter| *voter != id).collect();
         if rest.is_empty() {
             return Some(format!(
-                "node {id} is the last voter, and all data is there: let another node join first (`aerodb server --join`)"
+                "node {id} is the last voter and cannot be removed: add another node first \
+                 (`aerodb server --join`)"
             ));
         }
         if healthy(&voters, &up) && healthy(&rest, &up) {
@@ -97,7 +98,8 @@ impl RaftNode {
             let complete = up.difference(&fetching).copied().collect();
             let waits = || {
                 format!(
-                    "{} still fetches files that node {id} may have: wait for that",
+                    "files that node {id} may hold are still being replicated to {}: retry when \
+                     that has finished",
                     list(fetching.clone())
                 )
             };
@@ -107,12 +109,13 @@ impl RaftNode {
             let down = list(voters.difference(&up).copied());
             let voters = list(voters);
             return Some(format!(
-                "no majority of {voters} is up, so nothing can be changed: start {down} first"
+                "the membership cannot be changed because a majority of {voters} is not \
+                 available: start {down} first"
             ));
         }
         let down = list(rest.difference(&up).copied());
         Some(format!(
-            "without node {id} no majority of {} would be up: start {down} first",
+            "removing node {id} would leave {} without a quorum: start {down} first",
             list(rest)
         ))
     }

@@ -100,9 +100,9 @@ impl Inboxes {
         let (answer, answered) = oneshot::channel();
         self.put(from, message, Some(answer))?;
         let answer =
-            answered.await.map_err(|_| Status::aborted("the service has dropped the question"))?;
+            answered.await.map_err(|_| Status::aborted("the service dropped the request"))?;
         match answer.len() > MESSAGE_BYTES_MAX {
-            true => Err(Status::aborted("the answer is too long")),
+            true => Err(Status::aborted("the response is too large")),
             false => Ok(answer),
         }
     }
@@ -114,9 +114,9 @@ impl Inboxes {
         answer: Option<oneshot::Sender<Bytes>>,
     ) -> Result<(), Status> {
         let open = self.open.read();
-        let unserved = || Status::not_found("no service takes these messages");
+        let unserved = || Status::not_found("no service handles this message type");
         let slot = open.get(&message.topic).ok_or_else(unserved)?;
-        let busy = || Status::resource_exhausted("too many messages wait");
+        let busy = || Status::resource_exhausted("too many messages are queued");
         let bytes = u32::try_from(message.body.len()).map_err(|_| busy())?;
         let room = slot.room.clone().try_acquire_many_owned(bytes).map_err(|_| busy())?;
         let message = Message { from, body: message.body, answer, _room: room };

@@ -173,7 +173,7 @@ impl PeerConnections {
                     Ok(connected) => connected.map(TokioIo::new),
                     Err(_) => Err(io::Error::new(
                         io::ErrorKind::TimedOut,
-                        format!("no connection after {limit:?}"),
+                        format!("connection timed out after {limit:?}"),
                     )),
                 }
             }

@@ -216,10 +216,12 @@ async fn accept(listener: &TcpListener) -> BoxedIo {
         match listener.accept().await {
             Ok((stream, remote)) => match stream.set_nodelay(true) {
                 Ok(()) => return BoxedIo::new(stream, remote.to_string()),
-                Err(error) => tracing::debug!(%remote, %error, "a peer's connection broke at once"),
+                Err(error) => {
+                    tracing::debug!(%remote, %error, "a peer connection failed immediately after it was accepted")
+                }
             },
             Err(error) => {
-                tracing::warn!(%error, "a peer's connection could not be accepted");
+                tracing::warn!(%error, "cannot accept a peer connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }

@@ -91,8 +91,7 @@ impl NodeIdentity {
 
     /// Refuses a message that was not meant for this node, or comes from another cluster.
     pub(crate) fn check(&self, target: Option<&proto::Target>) -> Result<(), Status> {
-        let target =
-            target.ok_or_else(|| Status::invalid_argument("the request names no target"))?;
+        let target = target.ok_or_else(|| Status::invalid_argument("the request has no target"))?;
         let (me, addr) = (self.node_id(), &self.peer_addr);
         if target.group != GROUP {
             return Err(Status::failed_precondition(format!(
@@ -107,7 +106,7 @@ impl NodeIdentity {
         }
         if target.to != me {
             return Err(Status::failed_precondition(format!(
-                "node {me} is at {addr}, not node {}",
+                "the node at {addr} is node {me}, not node {}",
                 target.to
             )));
         }
@@ -122,7 +121,7 @@ impl NodeIdentity {
         let (me, addr) = (self.node_id(), &self.peer_addr);
         match target {
             Some(target) if target.from == me => Err(Status::failed_precondition(format!(
-                "another node than the one at {addr} says that it is node {me}"
+                "a peer claims to be node {me}, which is the node at {addr}"
             ))),
             Some(target) => self.check_program(target),
             None => Ok(()),
@@ -139,8 +138,8 @@ impl NodeIdentity {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(
-            "node {} runs an older version, which supports feature level {theirs}; the cluster is at {needed}: run the newer \
-             version on it",
+            "node {} runs an older version that supports feature level {theirs}, but the cluster \
+             is at level {needed}: upgrade that node",
             target.from
         )))
     }
@@ -226,6 +225,6 @@ impl VoteGate {
         if flag.load(Ordering::Acquire) {
             return Ok(());
         }
-        Err(Status::unavailable(format!("the node is recovering and takes no {what} yet")))
+        Err(Status::unavailable(format!("the node is recovering and does not accept {what} yet")))
     }
 }

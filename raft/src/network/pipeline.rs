@@ -99,7 +99,8 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
             match self.wait().await {
                 PipelineEvent::Request(Some(request)) if self.leads_nowhere(&request) => {
                     return Some(Err(errors::broken(
-                        "what the node needs next is in no log any more, only in a snapshot",
+                        "the entries that the node needs have been purged from the log; it needs \
+                         a snapshot",
                     )));
                 }
                 PipelineEvent::Request(Some(request)) => self.send(&request),
@@ -111,7 +112,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
                     return None;
                 }
                 PipelineEvent::Answer(Ok(None)) => {
-                    return Some(Err(errors::broken("the node ended the stream")));
+                    return Some(Err(errors::broken("the node closed the stream")));
                 }
                 PipelineEvent::Answer(Err(status)) => {
                     return Some(Err(errors::from_status(&status)));
@@ -184,7 +185,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
 
     fn answered(&mut self, answer: &proto::AppendResponse) -> Result<AppendResult, RpcError> {
         let Some(request) = self.in_flight.pop_front() else {
-            return Err(errors::broken("the node answered what was not asked"));
+            return Err(errors::broken("the node sent an unexpected response"));
         };
         self.in_flight_bytes -= request.bytes;
         self.heard = Instant::now();

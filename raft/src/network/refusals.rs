@@ -31,7 +31,7 @@ impl Refusals {
             None => host.to_owned(),
         };
         if self.is_new(format!("{from}: {why}")) {
-            tracing::warn!(from, "refused on the peer port: {why}");
+            tracing::warn!(from, "rejected on the peer port: {why}");
         }
     }
 

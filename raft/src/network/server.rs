@@ -306,7 +306,7 @@ fn with_refusal<T: Send + 'static>(
 }
 
 fn stopped(fatal: RaftStopped) -> Status {
-    Status::unavailable(format!("the node's replication has stopped: {fatal}"))
+    Status::unavailable(format!("replication has stopped on the node: {fatal}"))
 }
 
 #[tonic::async_trait]

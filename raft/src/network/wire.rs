@@ -56,7 +56,9 @@ fn check_append(
     entries: &[ReplicatedEntry],
 ) -> Result<(), Status> {
     if !vote.committed {
-        return Err(Status::invalid_argument("entries come from a node that was not elected"));
+        return Err(Status::invalid_argument(
+            "received entries from a node that is not an elected leader",
+        ));
     }
     let mut next = prev.map_or(Some(0), |id| id.index().checked_add(1));
     let mut term = prev.map_or(0, |id| id.committed_leader_id().term);
@@ -64,7 +66,7 @@ fn check_append(
         let (id, entry_term) = (&entry.log_id, entry.log_id.committed_leader_id().term);
         if Some(id.index()) != next || entry_term < term || entry_term > vote.leader_id.term {
             return Err(Status::invalid_argument(format!(
-                "entry {id} does not follow what came before it"
+                "entry {id} does not follow the previous entry"
             )));
         }
         (next, term) = (id.index().checked_add(1), entry_term);
@@ -89,7 +91,7 @@ pub(crate) fn appended_from_wire(message: &proto::AppendResponse) -> Result<Appe
         Some(Wire::Conflict(id)) => Ok(Err(StreamAppendError::Conflict(convert::log_id(id)))),
         Some(Wire::HigherVote(vote)) => Ok(Err(StreamAppendError::HigherVote(convert::vote(vote)))),
         None => Err(Status::invalid_argument(
-            "the answer to entries is of a kind that this version does not know",
+            "the AppendEntries response type is not supported by this version",
         )),
     }
 }
@@ -180,7 +182,7 @@ pub(crate) fn transferred_from_wire(
             expected: request.last_log_id().copied(),
             actual: message.actual_log_id.as_ref().map(convert::log_id),
         })),
-        other => Err(Status::failed_precondition(format!("leadership was refused: {other}"))),
+        other => Err(Status::failed_precondition(format!("leadership check failed: {other}"))),
     }
 }
 

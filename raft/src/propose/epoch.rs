@@ -285,7 +285,7 @@ impl<'a> Epoch<'a> {
             .with_leader(CommittedLeaderId::new(self.decider.term()))
             .responder(responder);
         if let Err(fatal) = request.await {
-            tracing::error!(%fatal, "the log takes no more entries");
+            tracing::error!(%fatal, "the Raft log no longer accepts entries");
             self.end = Some(EpochEnd::TermOver);
         }
         let is_unhindered = self.bulk_in_flight() == 0;
@@ -323,7 +323,7 @@ impl<'a> Epoch<'a> {
                 if self.end.is_none() {
                     tracing::error!(
                         seq = entry.seq,
-                        "an entry was void without a refusal before it"
+                        "an entry was voided although no earlier entry was rejected"
                     );
                     self.end = Some(EpochEnd::LeaseExpired);
                 }

@@ -127,9 +127,9 @@ struct ProposerLoop {
 impl ProposerLoop {
     async fn run(mut self) {
         while let Some(term) = self.wait_to_lead().await {
-            tracing::info!(event = "leader_elected", term, "this node leads");
+            tracing::info!(event = "leader_elected", term, "this node is now the leader");
             let outcome = self.lead(term).await;
-            tracing::info!(event = "leader_left", term, "this node no longer leads");
+            tracing::info!(event = "leader_left", term, "this node is no longer the leader");
             if let Err(error) = outcome {
                 self.parts.fence.fence(&error.to_string());
                 return;

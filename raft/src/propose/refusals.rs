@@ -18,7 +18,7 @@ pub(super) fn log(command: &Command, outcome: &Outcome) {
             event = "write_refused",
             request_id,
             code,
-            "this leader refused a write"
+            "the leader rejected a write"
         );
     }
 }

@@ -69,7 +69,7 @@ impl RaftNode {
                     self.storage.reach(deadline, |now| now.revision >= min_revision).await;
                 reached.map_err(|_| {
                     Error::DeadlineExceeded(format!(
-                        "this node has not reached revision {min_revision} in time"
+                        "timed out waiting for this node to reach revision {min_revision}"
                     ))
                 })?;
                 Ok(FreshView { view: self.storage.local_view()?, age: None })

@@ -36,7 +36,7 @@ const MAGIC: &[u8; 8] = b"AERODBS1";
 
 /// A manifest that cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[error("the snapshot's manifest is not valid: {0}")]
+#[error("invalid snapshot manifest: {0}")]
 pub(crate) struct InvalidManifest(String);
 
 impl From<InvalidManifest> for io::Error {
@@ -56,12 +56,12 @@ pub(crate) fn scan(
         let entry = entry?;
         let name = entry.file_name();
         let name =
-            name.to_str().ok_or_else(|| InvalidManifest(format!("a file is called {name:?}")))?;
+            name.to_str().ok_or_else(|| InvalidManifest(format!("invalid file name {name:?}")))?;
         if name == FILE_NAME {
             continue;
         }
         if !entry.file_type()?.is_file() {
-            return Err(InvalidManifest(format!("{name} is not a plain file")).into());
+            return Err(InvalidManifest(format!("{name} is not a regular file")).into());
         }
         check_name(name)?;
         let about = entry.metadata()?;
@@ -138,7 +138,7 @@ pub(crate) fn write(dir: &Path, manifest: &proto::SnapshotManifest) -> io::Resul
 /// The manifest in a snapshot's directory, valid by itself; the files are not looked at.
 pub(crate) fn read(dir: &Path) -> io::Result<proto::SnapshotManifest> {
     let bytes = fs::read(dir.join(FILE_NAME))?;
-    let damaged = || InvalidManifest("its file is damaged".to_owned());
+    let damaged = || InvalidManifest("the manifest file is corrupt".to_owned());
     let (magic, rest) = bytes.split_first_chunk::<8>().ok_or_else(damaged)?;
     let (crc, body) = rest.split_first_chunk::<4>().ok_or_else(damaged)?;
     if magic != MAGIC || crc32c::crc32c(body) != u32::from_le_bytes(*crc) {
@@ -166,7 +166,7 @@ pub(crate) fn verify(dir: &Path, manifest: &proto::SnapshotManifest) -> io::Resu
         .or_else(|| found.iter().find(|f| !expected.contains(f)));
     let name = odd.map_or("", |file| file.name.as_str());
     Err(InvalidManifest(format!(
-        "the snapshot's file {name} is missing, damaged or not part of it"
+        "snapshot file {name} is missing, corrupt or not listed in the manifest"
     ))
     .into())
 }
@@ -174,11 +174,11 @@ pub(crate) fn verify(dir: &Path, manifest: &proto::SnapshotManifest) -> io::Resu
 /// Refuses a manifest that could not have come from [`scan`]: it may come from anywhere.
 pub(crate) fn check(manifest: &proto::SnapshotManifest) -> Result<(), InvalidManifest> {
     if manifest.last_log_id.is_none() {
-        return Err(InvalidManifest("it names no log id".to_owned()));
+        return Err(InvalidManifest("the log ID is missing".to_owned()));
     }
     if manifest.files.len() > FILES_MAX {
         return Err(InvalidManifest(format!(
-            "it has {} files; at most {FILES_MAX} are taken",
+            "it lists {} files, but the limit is {FILES_MAX}",
             manifest.files.len()
         )));
     }
@@ -187,13 +187,13 @@ pub(crate) fn check(manifest: &proto::SnapshotManifest) -> Result<(), InvalidMan
     for file in &manifest.files {
         check_name(&file.name)?;
         if !names.insert(&file.name) {
-            return Err(InvalidManifest(format!("the file {} is there twice", file.name)));
+            return Err(InvalidManifest(format!("the file {} is listed twice", file.name)));
         }
         total = total.saturating_add(file.size_bytes);
     }
     if total > SIZE_BYTES_MAX {
         return Err(InvalidManifest(format!(
-            "it has {total} bytes; at most {SIZE_BYTES_MAX} are taken"
+            "the total size is {total} bytes, but the limit is {SIZE_BYTES_MAX}"
         )));
     }
     Ok(())
@@ -207,11 +207,7 @@ fn check_name(name: &str) -> Result<(), InvalidManifest> {
         && !name.starts_with('.')
         && !name.starts_with(FILE_NAME)
         && name.bytes().all(plain);
-    if good {
-        Ok(())
-    } else {
-        Err(InvalidManifest(format!("{name:?} is not the name of a snapshot's file")))
-    }
+    if good { Ok(()) } else { Err(InvalidManifest(format!("invalid snapshot file name {name:?}"))) }
 }
 
 /// A name for the snapshot that follows from its files: two snapshots up to the same log id differ

@@ -48,8 +48,8 @@ pub(crate) enum BootstrapMode {
 }
 
 /// The error that a removed node receives.
-pub const REMOVED: &str = "this node was removed from the cluster; to let it join anew, move its data folder away and \
-                                  start it with --join and the address of a member";
+pub const REMOVED: &str = "this node was removed from the cluster; to rejoin, move its data directory away and start \
+     it with --join and the address of a member";
 
 const PAUSE: Duration = Duration::from_millis(100);
 /// The number of rounds after which a waiting node logs its reason again.
@@ -252,8 +252,8 @@ pub(crate) fn too_new(member: &proto::StatusResponse) -> Option<String> {
     let (theirs, known) = (member.cluster_feature_level, proto::FEATURE_LEVEL);
     (theirs > known).then(|| {
         format!(
-            "the cluster is at feature level {theirs}, and this program supports up to {known}: run the newer version on this \
-             node"
+            "the cluster is at feature level {theirs}, but this binary only supports up to \
+             {known}: upgrade this node"
         )
     })
 }

@@ -67,7 +67,9 @@ pub fn recover(
         Engine::open(env.clone(), &data_dir.join("state"), Limits::default()).map_err(failed)?,
     );
     if engine.lacks_members().map_err(failed)? {
-        return Err(RecoveryError("it is recovered already: start a node on it".to_owned()));
+        return Err(RecoveryError(
+            "the directory has already been recovered: start a node on it".to_owned(),
+        ));
     }
     let converted = convert(env, data_dir, &engine, identity);
     let survived = converted.inspect_err(|_| drop(remove(&workshop)))?;
@@ -101,7 +103,7 @@ fn convert(
     // Only now: all data of a young cluster may be in the log.
     if meta.applied.is_none() {
         return Err(RecoveryError(
-            "the folder holds no data: this member never had any, or lost it".to_owned(),
+            "the directory contains no data: this member never received any, or lost it".to_owned(),
         ));
     }
     let survived = SurvivingState {
@@ -175,7 +177,8 @@ pub(crate) async fn form_single_node_cluster(
     })?;
     tracing::warn!(
         node = options.node_id,
-        "this folder was restored or recovered: the node begins a cluster of its own, which others can join"
+        "the data directory was restored or recovered: starting a new single-node cluster that \
+         other nodes can join"
     );
     Ok(())
 }

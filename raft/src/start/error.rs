@@ -12,7 +12,7 @@ pub enum StartError {
         reason: String,
     },
     /// The data folder is that of another node.
-    #[error("{dir} has the data of node {id}, and this node is to be node {wanted}")]
+    #[error("{dir} contains the data of node {id}, but this node is configured as node {wanted}")]
     OtherNode {
         /// The folder.
         dir: String,
@@ -22,7 +22,7 @@ pub enum StartError {
         wanted: u64,
     },
     /// The peer address cannot be listened on.
-    #[error("nodes cannot be listened for on {addr}: {reason}")]
+    #[error("cannot listen for peers on {addr}: {reason}")]
     Listen {
         /// The address.
         addr: String,

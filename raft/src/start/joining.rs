@@ -67,8 +67,9 @@ impl OwnRecord {
         {
             let id = own.node_id;
             return Err(StartError::Options(format!(
-                "{} was made for node {id}, a first member of a cluster that has not begun: start it with --node-id {id} and \
-                 --peers, or let it join another cluster with an empty folder",
+                "{} was created for node {id}, an initial member of a cluster that has not \
+                 started yet: start it with --node-id {id} and --peers, or use an empty data \
+                 directory to join another cluster",
                 options.data_dir.display()
             )));
         }
@@ -79,7 +80,8 @@ impl OwnRecord {
             own.node_id = FIRST_ID;
         }
         if own.node_id == 0 && content == FolderContent::Data {
-            let why = "it is the data of a first member, which does not know its number: give it with --node-id";
+            let why = "the data belongs to an initial member and does not record its node ID: specify \
+                 it with --node-id";
             return Err(data(why.to_owned()));
         }
         if own.incarnation == 0 {
@@ -137,15 +139,17 @@ pub(crate) async fn check_cluster(
     if found.is_empty() || found.contains(&*own) {
         tracing::info!(
             cluster = &*own,
-            "this node has data and goes on in its cluster; --join is for an empty folder"
+            "this node already has data and remains in its cluster; --join only applies to an \
+             empty data directory"
         );
         return Ok(());
     }
     let (dir, other) =
         (options.data_dir.display(), found.into_iter().collect::<Vec<_>>().join(", "));
     Err(StartError::Refused(format!(
-        "{dir} holds data of cluster {own}, and --join names a node of cluster {other}: to join that one, start with an empty \
-         data folder; to go on in the former one, leave --join out"
+        "{dir} contains data of cluster {own}, but --join points to a node of cluster {other}: \
+         to join that cluster, start with an empty data directory; to stay in the current \
+         cluster, omit --join"
     )))
 }
 
@@ -165,7 +169,8 @@ pub(crate) async fn join(
     loop {
         let Some(addr) = addresses.next() else {
             let why =
-                "this node has no data and is in no cluster: name a member of one with --join"
+                "this node has no data and is not in a cluster: specify a member's address with \
+                 --join"
                     .to_owned();
             return Err(StartError::Options(why));
         };
@@ -196,17 +201,17 @@ pub(crate) async fn join(
                 noted.map_err(|error| StartError::Raft(error.to_string()))?;
                 identity.set_node_id(answer.node_id);
                 identity.set_cluster_id(&answer.cluster_id);
-                tracing::info!(node = answer.node_id, "this node joins the cluster");
+                tracing::info!(node = answer.node_id, "this node is joining the cluster");
                 return Ok(answer.node_id);
             }
             Ok(Err(status)) => failure(&status, channels.has_certificate()),
-            Err(_) => "no answer".to_owned(),
+            Err(_) => "no response".to_owned(),
         };
         if options
             .starting
-            .set_step(&format!("this node asks {addr} to let it join the cluster: {why}"))
+            .set_step(&format!("this node is requesting to join the cluster through {addr}: {why}"))
         {
-            tracing::info!(addr, why, "this node asks to join the cluster");
+            tracing::info!(addr, why, "requesting to join the cluster");
         }
         sleep(PAUSE).await;
     }
@@ -226,7 +231,9 @@ fn failure(status: &Status, has_certificate: bool) -> String {
     });
     match broke && !has_certificate {
         true => {
-            "it closed the connection; if the members have certificates, this node needs one (--cert-dir)".to_owned()
+            "the member closed the connection; if the members use certificates, this node also \
+             needs one (--cert-dir)"
+                .to_owned()
         }
         false => cause.to_string(),
     }

@@ -163,7 +163,7 @@ pub async fn start(mut options: Options, services: Services) -> Result<Handle, S
     };
     let serving = |connections, service| async move {
         if let Err(error) = serve(connections, service).await {
-            tracing::error!(%error, "the peer port stopped");
+            tracing::error!(%error, "the peer listener stopped");
         }
     };
     let PeerListener { accepted, accepted_other, .. } = listener;
@@ -371,7 +371,9 @@ fn fence_when_it_ends(raft: &Raft, fence: Fence, stop: CancellationToken) {
     tokio::spawn(async move {
         while metrics.changed().await.is_ok() {}
         if !stop.is_cancelled() {
-            fence.fence("replication has stopped by itself; the log lines before this one say why");
+            fence.fence(
+                "replication stopped unexpectedly; see the preceding log entries for the cause",
+            );
         }
     });
 }

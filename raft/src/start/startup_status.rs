@@ -12,7 +12,7 @@ pub struct StartupStatus {
 
 impl Default for StartupStatus {
     fn default() -> Self {
-        Self { text: Arc::new(watch::Sender::new("the node opens its data".into())) }
+        Self { text: Arc::new(watch::Sender::new("the node is opening its data directory".into())) }
     }
 }
 

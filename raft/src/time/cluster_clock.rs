@@ -98,14 +98,16 @@ impl ClusterClock {
             (ClockAgreement::Wrong(_), ClockAgreement::Wrong(_)) => {}
             (_, ClockAgreement::Wrong(ahead_ms)) => tracing::warn!(
                 ahead_ms,
-                "this node's clock disagrees with those of the majority, whose time counts: correct it"
+                "this node's clock differs from the majority's, which determines cluster time: \
+                 synchronize this clock"
             ),
             (ClockAgreement::Wrong(_), ClockAgreement::Right(_)) => {
                 tracing::info!("this node's clock agrees with the majority's again")
             }
             (ClockAgreement::Right(_) | ClockAgreement::Wrong(_), ClockAgreement::Unknown) => {
                 tracing::info!(
-                    "no majority of clocks agrees, or can be asked: time goes on from when one did"
+                    "no majority of clocks is reachable and in agreement: cluster time continues \
+                     from the last agreed value"
                 );
             }
             _ => {}

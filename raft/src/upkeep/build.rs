@@ -68,7 +68,7 @@ pub(super) async fn build(node: &Arc<RaftNode>) -> bool {
             Ok(Some(op)) => submit(&node.consensus, op).await,
             Ok(None) => return true,
             Err(error) => {
-                tracing::warn!(%error, "an index's build, or a schema's check, cannot go on");
+                tracing::warn!(%error, "an index build or schema validation cannot continue");
                 false
             }
         };
@@ -99,7 +99,8 @@ fn due_replacement(view: &StateView) -> Result<Option<ChangeSettings>, QueryErro
         tracing::error!(
             collection,
             ?lacking_indexes,
-            "indexes of a collection lack entries: they are made again, and serve no query until then"
+            "indexes of a collection are missing entries: they are being rebuilt and are not \
+             used by queries until then"
         );
     }
     Ok(due)
@@ -178,14 +179,14 @@ pub(super) async fn submit(consensus: &NodeConsensus, op: Op) -> bool {
         Ok(proto::Outcome { result: Some(outcome::Result::Refusal(refusal)), .. }) => {
             let (code, detail) = (refusal.code.as_str(), refusal.detail.as_str());
             match PASSING_REFUSALS.contains(&code) {
-                true => tracing::debug!(code, detail, "work on an index or a schema is put off"),
-                false => tracing::warn!(code, detail, "work on an index or a schema is refused"),
+                true => tracing::debug!(code, detail, "index build or schema validation postponed"),
+                false => tracing::warn!(code, detail, "index build or schema validation rejected"),
             }
             false
         }
         Ok(_) => true,
         Err(error) => {
-            tracing::debug!(%error, "a step of an index's build, or of a schema's check, is put off");
+            tracing::debug!(%error, "a step of an index build or schema validation was postponed");
             false
         }
     }

@@ -79,7 +79,7 @@ async fn expire_turn(
         let ExpirySearch { mut command, next } = match expired {
             Ok(expired) => expired,
             Err(error) => {
-                tracing::warn!(%error, "documents whose time is over cannot be found");
+                tracing::warn!(%error, "cannot scan for expired documents");
                 return None;
             }
         };
@@ -96,7 +96,7 @@ async fn expire_turn(
                     Some(outcome::Result::Refusal(refusal)) if limit == 1 => {
                         tracing::warn!(
                             refusal = refusal.detail.as_str(),
-                            "a document whose time is over cannot go"
+                            "cannot delete an expired document"
                         );
                     }
                     Some(outcome::Result::Refusal(_)) => {
@@ -106,7 +106,7 @@ async fn expire_turn(
                     Some(outcome::Result::Done(done)) if !done.kept.is_empty() => {
                         kept.note(&seen, done)
                     }
-                    _ => tracing::debug!(documents, "documents whose time was over are gone"),
+                    _ => tracing::debug!(documents, "deleted expired documents"),
                 },
                 // Another leader, or none: looked at again later.
                 Err(_) => return from,
@@ -149,7 +149,7 @@ impl RetainedDocuments {
             tracing::warn!(
                 documents,
                 because,
-                "documents whose time is over stay, because others refer to them"
+                "expired documents were kept because other documents reference them"
             );
             self.since = Some(Instant::now());
         }

@@ -37,7 +37,7 @@ pub(super) async fn raise_feature_level(node: Arc<RaftNode>) {
                         tracing::info!(
                             in_force,
                             ?waits_for,
-                            "the upgrade is unfinished: these nodes run an older version"
+                            "the upgrade is incomplete: these nodes run an older version"
                         );
                         said = Some(waits_for);
                     }
@@ -57,11 +57,11 @@ async fn raise(node: &Arc<RaftNode>, feature_level: u32) {
     let decided =
         node.consensus.submitter.submit_internal(command, Instant::now() + PATIENCE).await;
     if node.storage.engine.meta().level_in_force() >= feature_level {
-        tracing::info!(feature_level, "all members support this feature level: it is in force now");
+        tracing::info!(feature_level, "all members support this feature level: it is now active");
         // What the older versions could not have: another leader goes on if this one stops.
         build(node).await;
     } else {
-        tracing::debug!(?decided, "the feature level is not raised yet");
+        tracing::debug!(?decided, "the feature level has not been raised yet");
     }
 }
 

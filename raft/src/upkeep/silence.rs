@@ -48,7 +48,9 @@ impl RaftNode {
             if self.majority_answer_age().unwrap_or_else(led) <= self.quorum_age_max() {
                 continue;
             }
-            tracing::debug!("no majority answers this leader: it falls silent for a while");
+            tracing::debug!(
+                "this leader has lost contact with the majority: suspending heartbeats temporarily"
+            );
             self.set_silent(true);
             sleep(self.options.election_max * SILENT_ELECTIONS).await;
             self.set_silent(false);

@@ -66,7 +66,7 @@ async fn restore(node: &Arc<RaftNode>) -> bool {
             Ok(Some(RestoreWork::End(end))) => Op::EndRestore(end),
             Ok(None) => return true,
             Err(error) => {
-                tracing::warn!(%error, "a restore cannot go on");
+                tracing::warn!(%error, "a restore cannot continue");
                 return false;
             }
         };
@@ -83,7 +83,7 @@ async fn restore(node: &Arc<RaftNode>) -> bool {
         }
         tracing::error!(
             refusal = refusal.detail.as_str(),
-            "a restore is taken back, because a document cannot be written"
+            "rolling back a restore because a document cannot be written"
         );
         let id = step.documents.into_iter().next().map(|document| document.id).unwrap_or_default();
         let message = obstacle_message(&refusal.detail);
@@ -101,7 +101,7 @@ async fn restore(node: &Arc<RaftNode>) -> bool {
 async fn propose(node: &RaftNode, op: Op) -> Option<Outcome> {
     let command = Command { op: Some(op), ..Command::default() };
     let deciding = node.consensus.submitter.submit_internal(command, Instant::now() + PATIENCE);
-    deciding.await.inspect_err(|error| tracing::debug!(%error, "it is put off")).ok()
+    deciding.await.inspect_err(|error| tracing::debug!(%error, "snapshot operation postponed")).ok()
 }
 
 /// On the leader: proposes that dropped collections go which no snapshot needs, and the oldest
@@ -130,14 +130,14 @@ pub(super) async fn remove_unneeded(node: &Arc<RaftNode>) {
                 tracing::warn!(
                     name,
                     has_no_room,
-                    "the oldest automatic snapshot goes, to make room"
+                    "deleting the oldest automatic snapshot to free capacity"
                 );
                 let Ok(write) = SystemWrite::new().delete(&SNAPSHOTS, &name) else { return };
                 Op::System(write.message())
             }
             Ok((None, None)) => return,
             Err(error) => {
-                tracing::warn!(%error, "snapshots are not looked after");
+                tracing::warn!(%error, "snapshot maintenance failed");
                 return;
             }
         };

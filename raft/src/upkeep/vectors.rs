@@ -24,6 +24,6 @@ pub(super) async fn train_index(node: Arc<RaftNode>) {
             submit(&node.consensus, Op::ChangeSettings(change)).await;
         }
         Ok(None) => {}
-        Err(error) => tracing::debug!(%error, "groups of vectors are looked for later"),
+        Err(error) => tracing::debug!(%error, "IVF index training postponed"),
     }
 }

@@ -24,7 +24,7 @@ pub(crate) enum SnapshotReceiveError {
     #[error("{0}")]
     Invalid(String),
     /// The transfer was replaced by another, or the node has restarted: offer again.
-    #[error("the transfer {0} is not known any more")]
+    #[error("unknown or expired snapshot transfer {0}")]
     Superseded(String),
     /// A snapshot is being installed.
     #[error("another snapshot is being installed")]
@@ -33,7 +33,7 @@ pub(crate) enum SnapshotReceiveError {
     #[error("{0}")]
     Broken(String),
     /// A file is not what the manifest says. It was deleted: offer again.
-    #[error("the received file {0} is damaged and was deleted")]
+    #[error("the received file {0} is corrupt and was deleted")]
     Damaged(String),
     /// This node's disk.
     #[error("the snapshot cannot be stored: {0}")]
@@ -57,7 +57,7 @@ impl From<SnapshotReceiveError> for Status {
             SnapshotReceiveError::Damaged(_) => Status::data_loss(said),
             SnapshotReceiveError::Busy => Status::unavailable(said),
             SnapshotReceiveError::Io(_) => {
-                tracing::error!(error = %said, "a snapshot could not be received");
+                tracing::error!(error = %said, "cannot receive a snapshot");
                 Status::unavailable(said)
             }
         }
@@ -169,7 +169,7 @@ impl SnapshotReceiver {
             store.installed(&transfer, done)
         });
         if let Err(error) = cleaned.await {
-            tracing::warn!(%error, "a received snapshot could not be cleaned up");
+            tracing::warn!(%error, "cannot clean up a received snapshot");
         }
     }
 
@@ -244,7 +244,8 @@ impl TransferFolder {
         let last_term = offered.last_log_id.map_or(0, |id| id.term);
         if vote != no_leader_vote() && (!vote.committed || last_term > vote.leader_id.term) {
             return Err(SnapshotReceiveError::Invalid(
-                "the snapshot is not one that its sender could have as the leader".to_owned(),
+                "the sender is not an elected leader, or the snapshot is newer than its term"
+                    .to_owned(),
             ));
         }
         match self.current.take() {
@@ -344,29 +345,29 @@ impl IncomingTransfer {
         let index = chunk.file as usize;
         let (Some(file), Some(part)) = (self.manifest.files.get(index), self.files.get(index))
         else {
-            return Err(SnapshotReceiveError::Invalid(format!("there is no file {index}")));
+            return Err(SnapshotReceiveError::Invalid(format!("invalid file index {index}")));
         };
         let length = chunk.data.len();
         if length > CHUNK_BYTES_MAX {
             return Err(SnapshotReceiveError::Invalid(format!(
-                "a piece has {length} bytes; at most {CHUNK_BYTES_MAX} are taken"
+                "a chunk has {length} bytes, but the limit is {CHUNK_BYTES_MAX}"
             )));
         }
         if chunk.offset != part.bytes {
             return Err(SnapshotReceiveError::Broken(format!(
-                "a piece of {} begins at {}, not at {}",
+                "a chunk of {} starts at offset {}, expected {}",
                 file.name, chunk.offset, part.bytes
             )));
         }
         if length as u64 > file.size_bytes - part.bytes {
             return Err(SnapshotReceiveError::Invalid(format!(
-                "a piece reaches beyond the end of {}",
+                "a chunk extends beyond the end of {}",
                 file.name
             )));
         }
         if crc32c::crc32c(&chunk.data) != chunk.crc32c && !planted!("checksum-ignored") {
             return Err(SnapshotReceiveError::Broken(format!(
-                "a piece of {} was damaged on its way",
+                "a chunk of {} was corrupted in transit",
                 file.name
             )));
         }
@@ -402,7 +403,7 @@ impl IncomingTransfer {
         for (file, part) in self.manifest.files.iter().zip(&self.files) {
             if part.bytes != file.size_bytes {
                 return Err(SnapshotReceiveError::Broken(format!(
-                    "{} of {} bytes came of {}",
+                    "received only {} of {} bytes of {}",
                     part.bytes, file.size_bytes, file.name
                 )));
             }

@@ -16,13 +16,13 @@ use super::CHUNK_BYTES_MAX;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SnapshotReadError {
     /// It was replaced by a newer one under way.
-    #[error("the snapshot is not there any more: {0}")]
+    #[error("the snapshot no longer exists: {0}")]
     Gone(io::Error),
     /// The other node says that it has what cannot be.
-    #[error("the other node's answer does not fit the snapshot: {0}")]
+    #[error("the peer's response does not match the snapshot: {0}")]
     Offer(String),
     /// The bytes are not those that were written.
-    #[error("the snapshot on this node is damaged: {0}")]
+    #[error("the snapshot on this node is corrupt: {0}")]
     Damaged(String),
     /// The disk failed.
     #[error("the snapshot cannot be read: {0}")]
@@ -72,7 +72,7 @@ impl SnapshotReader {
         let files = &snapshot.manifest.files;
         if have.len() != files.len() {
             return Err(SnapshotReadError::Offer(format!(
-                "it has {} files, not {}",
+                "the peer reports {} files, expected {}",
                 have.len(),
                 files.len()
             )));
@@ -81,7 +81,7 @@ impl SnapshotReader {
             files.iter().zip(&have).find(|(file, have)| **have > file.size_bytes)
         {
             return Err(SnapshotReadError::Offer(format!(
-                "it has more of {} than there is",
+                "the peer reports an offset beyond the end of {}",
                 file.name
             )));
         }
@@ -130,7 +130,7 @@ impl SnapshotFileReader {
         let mut data = vec![0; length];
         self.file.read_exact_at(&mut data, self.offset).map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => {
-                SnapshotReadError::Damaged(format!("{} is too short", file.name))
+                SnapshotReadError::Damaged(format!("{} is truncated", file.name))
             }
             _ => SnapshotReadError::Io(error),
         })?;
@@ -144,7 +144,7 @@ impl SnapshotFileReader {
     fn check(&self, file: &proto::SnapshotFile) -> Result<(), SnapshotReadError> {
         match self.crc {
             Some(crc) if crc != file.crc32c && !planted!("checksum-ignored") => {
-                Err(SnapshotReadError::Damaged(format!("{} has another checksum", file.name)))
+                Err(SnapshotReadError::Damaged(format!("checksum mismatch in {}", file.name)))
             }
             _ => Ok(()),
         }

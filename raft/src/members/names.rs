@@ -165,8 +165,8 @@ mod tests {
         assert!(names.unrecorded_names().is_empty());
         assert_eq!(names.check(Some("db2"), 2, true), Ok(()));
         for (name, id, why) in [
-            ("db2", 1, "it says that it is node 1, whose certificate is for db1"),
-            ("db2", 4, "it says that it is node 4, and its certificate is that of node 2"),
+            ("db2", 1, "the peer claims to be node 1, whose certificate is for db1"),
+            ("db2", 4, "the peer claims to be node 4, but presented the certificate of node 2"),
             ("db3", 3, "node 3 was removed from the cluster"),
         ] {
             assert_eq!(names.check(Some(name), id, true), Err(why.to_owned()));

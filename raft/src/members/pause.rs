@@ -109,7 +109,7 @@ pub(crate) async fn leave_leadership(node: Arc<RaftNode>) {
             tracing::debug!("this paused node remains the leader: no other node is eligible")
         }
         Err(error) => {
-            tracing::debug!(%error, "this paused node remains the leader: leadership transfer failed")
+            tracing::debug!(%error, "cannot transfer leadership from this paused node")
         }
     }
     tokio::select! {

@@ -217,7 +217,7 @@ async fn accept(listener: &TcpListener) -> BoxedIo {
             Ok((stream, remote)) => match stream.set_nodelay(true) {
                 Ok(()) => return BoxedIo::new(stream, remote.to_string()),
                 Err(error) => {
-                    tracing::debug!(%remote, %error, "a peer connection failed immediately after it was accepted")
+                    tracing::debug!(%remote, %error, "an accepted peer connection failed")
                 }
             },
             Err(error) => {

@@ -48,8 +48,8 @@ pub(crate) enum BootstrapMode {
 }
 
 /// The error that a removed node receives.
-pub const REMOVED: &str = "this node was removed from the cluster; to rejoin, move its data directory away and start \
-     it with --join and the address of a member";
+pub const REMOVED: &str = "this node was removed from the cluster; to rejoin, move its data \
+    directory away and start it with --join and the address of a member";
 
 const PAUSE: Duration = Duration::from_millis(100);
 /// The number of rounds after which a waiting node logs its reason again.

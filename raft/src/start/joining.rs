@@ -80,8 +80,8 @@ impl OwnRecord {
             own.node_id = FIRST_ID;
         }
         if own.node_id == 0 && content == FolderContent::Data {
-            let why = "the data belongs to an initial member and does not record its node ID: specify \
-                 it with --node-id";
+            let why = "the data belongs to an initial member and does not record its node ID: \
+                       specify it with --node-id";
             return Err(data(why.to_owned()));
         }
         if own.incarnation == 0 {

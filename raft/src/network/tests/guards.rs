@@ -33,8 +33,8 @@ fn peer_messages_for_another_node_are_refused_with_the_reason() {
     };
     me.check_raft(Some(&target(2))).unwrap();
     me.check_raft(Some(&proto::Target { cluster_id: String::new(), ..target(2) })).unwrap();
-    assert_eq!(refused(target(3)), "node 2 is at 127.0.0.1:7502, not node 3");
-    assert_eq!(refused(target(0)), "node 2 is at 127.0.0.1:7502, not node 0");
+    assert_eq!(refused(target(3)), "the node at 127.0.0.1:7502 is node 2, not node 3");
+    assert_eq!(refused(target(0)), "the node at 127.0.0.1:7502 is node 2, not node 0");
     assert_eq!(
         refused(proto::Target { group: 1, ..target(2) }),
         "node 2 at 127.0.0.1:7502 has no group 1"
@@ -44,7 +44,7 @@ fn peer_messages_for_another_node_are_refused_with_the_reason() {
     let twin = proto::Target { from: 2, ..target(2) };
     assert_eq!(
         refused(twin.clone()),
-        "another node than the one at 127.0.0.1:7502 says that it is node 2"
+        "a peer claims to be node 2, which is the node at 127.0.0.1:7502"
     );
     me.check(Some(&twin)).unwrap();
     assert_eq!(me.check(None).unwrap_err().code(), Code::InvalidArgument);
@@ -57,7 +57,8 @@ fn peer_messages_for_another_node_are_refused_with_the_reason() {
     me.check_raft(Some(&target(2))).unwrap();
     assert_eq!(
         refused(released),
-        "node 1 runs an older version, which supports feature level 5; the cluster is at 6: run the newer version on it"
+        "node 1 runs an older version that supports feature level 5, but the cluster is at level \
+         6: upgrade that node"
     );
 
     me.check_status(Some(&target(0))).unwrap();

@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn membership_steps_are_logged_in_words() {
         assert_eq!(MembershipStep::Replace(4, 2).to_string(), "replace node 2 with node 4");
-        assert_eq!(MembershipStep::SetVoters(set(&[1, 3])).to_string(), "let nodes 1, 3 vote");
+        assert_eq!(MembershipStep::SetVoters(set(&[1, 3])).to_string(), "set the voters to 1, 3");
     }
 
     #[test]

@@ -95,9 +95,10 @@ impl StoreOpener {
         // A state is rebuilt from the other two, so they must be intact.
         let verifies = record.verify_at_start || state.is_err();
         let mut log = self.open_log(verifies)?;
-        let snapshot = self.examine_snapshot(verifies)?;
-
         let engine = state.as_ref().ok();
+        let applied = engine.and_then(|engine| engine.meta().applied);
+        let snapshot = self.examine_snapshot(verifies, applied.map_or(0, |id| id.index + 1))?;
+
         let is_restored = engine.map_or(Ok(false), Engine::lacks_members);
         if is_restored.map_err(|error| self.failed(error))? {
             // The log and the snapshot belong to the former cluster.
@@ -192,6 +193,7 @@ impl StoreOpener {
         }
         let store = self.env.open(&dir, &LOG_SPEC)?;
         let extent = log::check(&*store, verifies || is_torn)?;
+        loss_marker::check_readable(&*store)?;
         let record = self.integrity.record();
         let is_being_replaced = record.log_loss() == LogLoss::Entries;
         if read_node_record(&*store)?.is_none() && record.node.is_some() && !is_being_replaced {
@@ -200,7 +202,13 @@ impl StoreOpener {
         Ok(ExaminedLog { store, extent })
     }
 
-    fn examine_snapshot(&self, verifies: bool) -> Result<Examined<u64>, StartError> {
+    /// A snapshot that reaches past `next_index_of_state` is always verified, because this start is
+    /// going to install it.
+    fn examine_snapshot(
+        &self,
+        verifies: bool,
+        next_index_of_state: u64,
+    ) -> Result<Examined<u64>, StartError> {
         let found = SnapshotStore::find_current(&self.path(SNAPSHOTS));
         let Some(snapshot) = found.map_err(|error| self.failed(error))? else { return Ok(Ok(0)) };
         let verify = || -> io::Result<()> {
@@ -208,7 +216,7 @@ impl StoreOpener {
             files.try_for_each(|file| manifest::verify_file(snapshot.path(), file))?;
             Ok(Engine::verify_copy_with(&*self.env, snapshot.path())?)
         };
-        if verifies
+        if (verifies || snapshot.next_index() > next_index_of_state)
             && let Err(error) = verify()
             && is_proven_damage(error.kind() == io::ErrorKind::InvalidData, &error)
         {

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use aerodb_engine::kv::{Cf, KvStore, WriteBatch};
+use aerodb_engine::kv::{self, Cf, KvStore, WriteBatch};
 use aerodb_proto::LogLoss;
 
 /// The `meta` family of the log store.
@@ -18,6 +18,11 @@ pub(crate) struct LossMarker {
     pub(crate) loss: LogLoss,
     /// The stored vote is at least as high as any that the node may have forgotten.
     pub(crate) has_vote: bool,
+}
+
+/// Fails if the marker is in a damaged block.
+pub(crate) fn check_readable(store: &dyn KvStore) -> kv::Result<()> {
+    store.get(META, KEY).map(drop)
 }
 
 pub(crate) fn read(store: &dyn KvStore) -> io::Result<Option<LossMarker>> {

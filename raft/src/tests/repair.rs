@@ -143,6 +143,18 @@ async fn lost_state_is_fetched_from_a_member_without_a_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn damaged_snapshot_is_not_installed_in_place_of_a_missing_state() {
+    let mut group = RaftGroup::with_document(3).await;
+    group.purge_log(1).await;
+    group.stop(1).await;
+    fs::remove_dir_all(group.dir(1).join("state")).unwrap();
+    damage_tables(&group.dir(1).join("snapshots"));
+    group.resume(&[1]).await;
+    group.assert_has(1, "first").await;
+    group.wait_for_repair(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn damaged_snapshot_does_not_spread_to_its_receiver() {
     let mut group = RaftGroup::with_document(3).await;
     let leader = group.leader().await.leader.unwrap();

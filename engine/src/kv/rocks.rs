@@ -323,6 +323,8 @@ impl KvStore for RocksStore {
             framing::current_manifest(self.db.path())?.ok_or_else(missing)
         };
         check_current().or_else(|_| check_current())?;
+        // A scrub takes a checkpoint, and so restores a deleted `SYNCED`.
+        self.synced.iter().try_for_each(|synced| synced.reopen(self.db.path()))?;
         let checkpoint =
             Checkpoint::new(&self.db).map_err(|e| error("beginning a checkpoint", &e))?;
         checkpoint.create_checkpoint(dir).map_err(|e| error("writing a checkpoint", &e))

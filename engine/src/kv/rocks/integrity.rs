@@ -227,6 +227,18 @@ mod tests {
     }
 
     #[test]
+    fn checkpoint_restores_a_deleted_marker() {
+        let (closed, copies) = (ClosedStore::new(), TempDir::new().unwrap());
+        let store = closed.env.open(closed.dir.path(), &SPEC).unwrap();
+        fs::remove_file(closed.file("SYNCED")).unwrap();
+        store.checkpoint(&copies.path().join("copy")).unwrap();
+        let mut batch = WriteBatch::new();
+        batch.put(Cf(0), "five", vec![7]);
+        store.write(batch, true).unwrap();
+        assert_eq!(synced_marker::read(closed.dir.path()).unwrap(), 5);
+    }
+
+    #[test]
     fn torn_tail_is_copied_and_dropped() {
         let (store, copies) = (ClosedStore::new(), TempDir::new().unwrap());
         store.change(".log", |bytes| bytes.extend(b"\0\0\0\0\x02\0\x01torn"));

@@ -9,19 +9,25 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use parking_lot::Mutex;
+
 use super::super::{Error, Result, StoreErrorKind};
 
 /// The name of the file.
 pub(super) const FILE_NAME: &str = "SYNCED";
 
 /// The open file: a CRC-32C followed by the sequence number, both little-endian.
-pub(super) struct SyncedMarker(File);
+pub(super) struct SyncedMarker(Mutex<File>);
 
 impl SyncedMarker {
     pub(super) fn open(dir: &Path) -> Result<Self> {
-        let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(false);
-        options.open(dir.join(FILE_NAME)).map(Self).map_err(failed)
+        open_file(dir).map(|file| Self(Mutex::new(file)))
+    }
+
+    /// Opens the file again, which recreates it if it was deleted.
+    pub(super) fn reopen(&self, dir: &Path) -> Result<()> {
+        *self.0.lock() = open_file(dir)?;
+        Ok(())
     }
 
     /// Records that all writes up to `sequence` are durable.
@@ -29,8 +35,14 @@ impl SyncedMarker {
         let (mut bytes, sequence) = ([0; 12], sequence.to_le_bytes());
         bytes[..4].copy_from_slice(&crc32c::crc32c(&sequence).to_le_bytes());
         bytes[4..].copy_from_slice(&sequence);
-        self.0.write_all_at(&bytes, 0).map_err(failed)
+        self.0.lock().write_all_at(&bytes, 0).map_err(failed)
     }
+}
+
+fn open_file(dir: &Path) -> Result<File> {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(false);
+    options.open(dir.join(FILE_NAME)).map_err(failed)
 }
 
 /// The sequence number recorded in `dir`; 0 if the file is missing or damaged.

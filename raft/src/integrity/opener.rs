@@ -106,15 +106,13 @@ impl StoreOpener {
         }
         let applied = engine.map(Engine::membership).transpose().map_err(|e| self.failed(e))?;
         let newest = newest_membership([record.membership.clone(), applied]);
-        let (has_other_members, has_other_voters) = match newest.and_then(|it| it.membership) {
-            Some(known) => (
-                known.nodes.len() > 1,
-                known.configs.iter().any(|set| set.ids.iter().any(|id| Some(*id) != self.own_id())),
-            ),
-            None => {
-                let has_peers = self.options.peers.len() > 1 || !self.options.join.is_empty();
-                (has_peers, has_peers)
+        // A learner may not have received anything yet, so only voters count as copies.
+        let has_other_voters = match newest.and_then(|newest| newest.membership) {
+            Some(known) => {
+                let mut voters = known.configs.iter().flat_map(|set| &set.ids);
+                voters.any(|id| Some(*id) != self.own_id())
             }
+            None => self.options.peers.len() > 1 || !self.options.join.is_empty(),
         };
         // Without another copy, damaged data stays in place and is used as far as it opens.
         if let (Err(damage), false) = (&log, has_other_voters) {
@@ -125,7 +123,7 @@ impl StoreOpener {
         let rebuilds_locally = log.as_ref().is_ok_and(|ExaminedLog { extent, .. }| {
             !extent.is_blank && extent.first_index <= next_index
         }) && self.integrity.status().damage.is_empty();
-        if let (Err(damage), false) = (&state, has_other_members || rebuilds_locally) {
+        if let (Err(damage), false) = (&state, has_other_voters || rebuilds_locally) {
             self.integrity.report_damage(damage, super::RepairUrgency::WhenSafe);
             state = Ok(self.open_state(false)?.map_err(|damage| self.irreparable(&damage))?);
             return Ok(ExaminedStores { state, log, snapshot: Ok(next_index) });
@@ -209,8 +207,14 @@ impl StoreOpener {
         verifies: bool,
         next_index_of_state: u64,
     ) -> Result<Examined<u64>, StartError> {
-        let found = SnapshotStore::find_current(&self.path(SNAPSHOTS));
-        let Some(snapshot) = found.map_err(|error| self.failed(error))? else { return Ok(Ok(0)) };
+        let snapshot = match SnapshotStore::find_current(&self.path(SNAPSHOTS)) {
+            Ok(Some(snapshot)) => snapshot,
+            Ok(None) => return Ok(Ok(0)),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                return Ok(Err(error.to_string()));
+            }
+            Err(error) => return Err(self.failed(error)),
+        };
         let verify = || -> io::Result<()> {
             let mut files = snapshot.manifest.files.iter();
             files.try_for_each(|file| manifest::verify_file(snapshot.path(), file))?;

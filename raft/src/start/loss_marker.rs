@@ -10,7 +10,12 @@ use aerodb_proto::LogLoss;
 
 /// The `meta` family of the log store.
 const META: Cf = Cf(1);
-const KEY: &[u8] = b"relearning";
+/// The key until the vote is restored. Binaries below feature level 8 ignore it.
+const WITHOUT_VOTE: &[u8] = b"lost_log";
+/// The key from then on. Those binaries take it as proof that the vote is restored.
+const WITH_VOTE: &[u8] = b"relearning";
+/// The value after a torn write. After any other loss it is empty.
+const TORN: &[u8] = b"torn";
 
 /// What a node has lost, and how far its recovery is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,29 +27,34 @@ pub(crate) struct LossMarker {
 
 /// Fails if the marker is in a damaged block.
 pub(crate) fn check_readable(store: &dyn KvStore) -> kv::Result<()> {
-    store.get(META, KEY).map(drop)
+    [WITHOUT_VOTE, WITH_VOTE].iter().try_for_each(|key| store.get(META, key).map(drop))
 }
 
 pub(crate) fn read(store: &dyn KvStore) -> io::Result<Option<LossMarker>> {
-    Ok(store.get(META, KEY)?.map(|value| match value[..] {
-        [is_torn, has_vote] => LossMarker {
-            loss: if is_torn == 1 { LogLoss::TornTail } else { LogLoss::Entries },
-            has_vote: has_vote == 1,
-        },
-        // Binaries below feature level 8 write an empty value, and ignore the value when reading.
-        _ => LossMarker { loss: LogLoss::Entries, has_vote: true },
-    }))
+    for key in [WITHOUT_VOTE, WITH_VOTE] {
+        if let Some(value) = store.get(META, key)? {
+            let loss = if value == TORN { LogLoss::TornTail } else { LogLoss::Entries };
+            return Ok(Some(LossMarker { loss, has_vote: key == WITH_VOTE }));
+        }
+    }
+    Ok(None)
 }
 
 pub(crate) fn write(store: &dyn KvStore, marker: LossMarker) -> io::Result<()> {
+    let value = if marker.loss == LogLoss::TornTail { TORN.to_vec() } else { Vec::new() };
     let mut batch = WriteBatch::new();
-    let is_torn = marker.loss == LogLoss::TornTail;
-    batch.put(META, KEY, vec![u8::from(is_torn), u8::from(marker.has_vote)]);
+    if marker.has_vote {
+        batch.delete(META, WITHOUT_VOTE);
+        batch.put(META, WITH_VOTE, value);
+    } else {
+        batch.put(META, WITHOUT_VOTE, value);
+    }
     Ok(store.write(batch, true)?)
 }
 
 pub(crate) fn clear(store: &dyn KvStore) -> io::Result<()> {
     let mut batch = WriteBatch::new();
-    batch.delete(META, KEY);
+    batch.delete(META, WITHOUT_VOTE);
+    batch.delete(META, WITH_VOTE);
     Ok(store.write(batch, true)?)
 }

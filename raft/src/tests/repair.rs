@@ -37,6 +37,14 @@ fn damage_tables(dir: &Path) {
     tables.iter().for_each(|table| change(table, |bytes| bytes[20] ^= 1));
 }
 
+/// Damages a table that a node does not need in order to start or to build a snapshot.
+fn damage_document_table(dir: &Path) {
+    let tables = files(&dir.join("state"), "sst");
+    let has_document =
+        |table: &&PathBuf| fs::read(table).unwrap().windows(5).any(|w| w == br#""n":1"#);
+    change(tables.iter().find(has_document).unwrap(), |bytes| bytes[20] ^= 1);
+}
+
 fn wal(dir: &Path) -> PathBuf {
     files(&dir.join("log"), "log").pop().unwrap()
 }
@@ -163,10 +171,7 @@ async fn damaged_snapshot_does_not_spread_to_its_receiver() {
     fs::remove_dir_all(group.dir(wiped)).unwrap();
     // Damage from before the snapshot is built matches the checksums in its manifest.
     group.node(leader).node.storage.engine.flush().unwrap();
-    let tables = files(&group.dir(leader).join("state"), "sst");
-    let has_document =
-        |table: &&PathBuf| fs::read(table).unwrap().windows(5).any(|w| w == br#""n":1"#);
-    change(tables.iter().find(has_document).unwrap(), |bytes| bytes[20] ^= 1);
+    damage_document_table(&group.dir(leader));
     group.purge_log(leader).await;
 
     group.resume(&[wiped]).await;
@@ -233,18 +238,43 @@ async fn cluster_recovers_by_itself_when_every_log_is_torn() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_waits_when_a_majority_has_lost_its_logs() {
+async fn majority_that_lost_its_logs_does_not_revive_a_deposed_leader() {
     let mut group = RaftGroup::with_document(3).await;
-    for id in 1..=3 {
+    let before = group.leader().await;
+    let deposed = before.leader.unwrap();
+    group.isolate(deposed);
+    let elected = group.leader_after(before.term).await.leader.unwrap();
+    group.node(elected).write(insert("paid")).await;
+    let lost = group.others(deposed);
+    for &id in &lost {
         group.stop(id).await;
-    }
-    for id in [1, 2] {
         fs::remove_file(wal(&group.dir(id))).unwrap();
     }
-    group.resume(&[1, 2, 3]).await;
-    group.wait_for_step(1, "a majority of the voters lost their logs (node 1, node 2)").await;
-    assert!(group.dir(1).join("quarantine/1-log").exists(), "nothing is deleted");
-    assert!(group.node(3).try_write(insert("new"), Duration::from_secs(1)).await.is_err());
+    group.net.heal();
+    let starts: Vec<_> = lost.iter().map(|id| group.begin_start(*id)).collect();
+    for &id in &lost {
+        group.wait_for_step(id, "a majority of the voters lost their logs").await;
+        assert!(group.dir(id).join("quarantine/1-log").exists(), "nothing is deleted");
+    }
+    assert!(group.node(deposed).read(Duration::from_secs(1)).await.is_err());
+    for start in starts {
+        start.abort();
+        assert!(start.await.is_err(), "the node was still waiting");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sole_voter_reports_damage_and_keeps_its_only_state() {
+    let mut group = RaftGroup::with_document(1).await;
+    group.purge_log(1).await;
+    damage_document_table(&group.dir(1));
+    group.node(1).handle.start_scrub(1).await.unwrap();
+    let integrity = group.node(1).node.storage.integrity.clone();
+    until("the damage is found", || integrity.record().verify_at_start.then_some(())).await;
+    assert_eq!(group.node(1).fence.reason(), None);
+    group.restart(1, |_| {}).await;
+    assert!(!group.node(1).node.storage.integrity.status().damage.is_empty());
+    assert!(!group.dir(1).join("quarantine").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]

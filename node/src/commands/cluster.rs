@@ -22,6 +22,9 @@ const PROMOTE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) enum ClusterClientCommand {
     /// Show the nodes of the cluster, who leads, and whether all is well
     Status {
+        /// Exit with 1 if a node is not healthy, and with 3 if there is no leader or no quorum
+        #[arg(long)]
+        check: bool,
         #[command(flatten)]
         connect: ConnectArgs,
     },
@@ -73,10 +76,14 @@ pub(crate) async fn run(
     output: CommandOutput,
 ) -> anyhow::Result<()> {
     match command {
-        ClusterClientCommand::Status { connect } => {
+        ClusterClientCommand::Status { check, connect } => {
             let cluster: Value =
                 connect.client()?.send(&ApiRequest::get("/cluster")).await?.json()?;
-            Ok(output.result(&cluster, || status::render(&cluster))?)
+            output.result(&cluster, || status::render(&cluster))?;
+            if check {
+                status::check_health(&cluster)?;
+            }
+            Ok(())
         }
         ClusterClientCommand::Lag { connect } => {
             let lag: Value =

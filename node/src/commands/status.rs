@@ -1,9 +1,12 @@
 //! The state of a cluster as a table.
 
+use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 
+use super::items;
+use crate::exit::UserError;
 use crate::output::{Align, TextTable, cell};
 use crate::units;
 
@@ -59,6 +62,9 @@ fn notes(cluster: &Value, nodes: &[Value]) -> String {
             &format!("upgrade unfinished: run the newer version on {}\n", waits_for.join(", "));
     }
     for node in nodes {
+        if let Some(missing) = describe_missing_chunks(node) {
+            notes += &format!("{missing}\n");
+        }
         let ahead_ms = node["clock_ahead_ms"].as_i64().unwrap_or(0);
         if ahead_ms.abs() > CLOCK_AHEAD_MS_MAX {
             let (by, how) = (
@@ -96,24 +102,71 @@ pub(crate) fn render_lag(nodes: &[Value]) -> String {
 }
 
 fn summary(cluster: &Value) -> String {
-    let quorum = &cluster["quorum"];
-    let health = match quorum["ok"].as_bool() {
-        Some(true) => "quorum ok",
+    let has_leader = !cluster["leader"].is_null();
+    let health = match cluster["quorum"]["ok"].as_bool() {
+        Some(true) if has_leader => "quorum ok",
+        Some(true) => "WRITES UNAVAILABLE",
         Some(false) => "QUORUM LOST",
         None => "quorum unknown",
     };
-    let leader = match &cluster["leader"] {
-        Value::Null => "no leader".to_owned(),
-        id => format!("node {id} leads"),
+    let leader = if has_leader {
+        format!("node {} leads", cluster["leader"])
+    } else {
+        "no leader".to_owned()
     };
     format!(
-        "cluster {}: {leader} in term {}, {health} ({} of {} healthy), revision {}",
+        "cluster {}: {leader} in term {}, {health} ({}), revision {}",
         cell(cluster.get("cluster_id")),
         cell(cluster.get("term")),
-        cell(quorum.get("healthy")),
-        cell(quorum.get("size")),
+        count_voters(cluster),
         number(&cluster["revision"]),
     )
+}
+
+/// Counts the voters by state, such as `1 of 3 healthy, 2 recovering`.
+fn count_voters(cluster: &Value) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for voter in items(cluster, "nodes").iter().filter(|node| node["role"] != "learner") {
+        *counts.entry(node_state(voter)).or_default() += 1;
+    }
+    let voters: usize = counts.values().sum();
+    let healthy = format!("{} of {voters} healthy", counts.remove("healthy").unwrap_or(0));
+    let others = counts.iter().map(|(state, count)| format!("{count} {state}"));
+    std::iter::once(healthy).chain(others).collect::<Vec<_>>().join(", ")
+}
+
+fn node_state(node: &Value) -> &str {
+    node["state"].as_str().unwrap_or("unknown")
+}
+
+/// Implements `--check`: fails unless the cluster has a leader and every node is healthy.
+pub(crate) fn check_health(cluster: &Value) -> Result<(), UserError> {
+    let outage = if cluster["quorum"]["ok"] != true {
+        Some("there is no quorum")
+    } else {
+        cluster["leader"].is_null().then_some("there is no leader")
+    };
+    let mut problems: Vec<String> = outage.iter().map(ToString::to_string).collect();
+    for node in items(cluster, "nodes") {
+        if node_state(node) != "healthy" {
+            problems.push(format!("node {} is {}", node["id"], node_state(node)));
+        }
+        problems.extend(describe_missing_chunks(node));
+    }
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let error = if outage.is_some() {
+        UserError::unavailable("the cluster is unavailable")
+    } else {
+        UserError::failed("the cluster is degraded")
+    };
+    Err(error.why(problems.join("; ")))
+}
+
+fn describe_missing_chunks(node: &Value) -> Option<String> {
+    let missing = node["chunks_missing"].as_u64().filter(|missing| *missing > 0)?;
+    Some(format!("node {} is missing {}", node["id"], units::plural(missing, "file chunk")))
 }
 
 fn number(value: &Value) -> String {
@@ -147,6 +200,25 @@ fn last_contact(node: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::exit::{Exit, code_of};
+
+    #[test]
+    fn cluster_status_reports_the_real_state() {
+        let check = |leader: Option<u64>, ok: bool, states: [&str; 3], text: &str, exit| {
+            let node = |(id, state)| serde_json::json!({"id": id, "state": state});
+            let nodes: Vec<_> = (1..).zip(states).map(node).collect();
+            let cluster = serde_json::json!({"leader":leader,"quorum":{"ok":ok},"nodes":nodes});
+            assert!(summary(&cluster).contains(text), "{}", summary(&cluster));
+            assert_eq!(check_health(&cluster).err().map(|error| code_of(&error.into())), exit);
+        };
+        let (up, degraded, down) = ("healthy", Some(Exit::Failed), Some(Exit::Unavailable));
+        check(Some(1), true, [up; 3], "quorum ok (3 of 3 healthy)", None);
+        check(Some(1), true, [up, up, "lagging"], "ok (2 of 3 healthy, 1 lagging)", degraded);
+        check(None, true, [up; 3], "WRITES UNAVAILABLE (3 of 3 healthy)", down);
+        let recovering = [up, "recovering", "recovering"];
+        check(None, false, recovering, "QUORUM LOST (1 of 3 healthy, 2 recovering)", down);
+        assert!(check_health(&serde_json::json!({})).is_err());
+    }
 
     #[test]
     fn cluster_status_is_shown_as_a_table() {
@@ -158,7 +230,7 @@ mod tests {
               {"id":3,"role":"follower","state":"unreachable","http_addr":"127.0.0.1:7403","version":"0.1.0","applied_index":12,
                "lag":{"entries":1488,"bytes":90000,"seconds":12.5},"last_contact_ms":12500}]});
         let expected = "\
-cluster c-1: node 2 leads in term 4, quorum ok (2 of 3 healthy), revision 1,234
+cluster c-1: node 2 leads in term 4, quorum ok (1 of 2 healthy, 1 unreachable), revision 1,234
 
 ID  ROLE      STATE        HTTP            APPLIED    LAG  VERSION  LAST CONTACT
  2  leader    healthy      127.0.0.1:7402    1,500      0  0.1.0

@@ -16,7 +16,7 @@ function topology(
     uptime_ms: 3_600_000,
     ...(index === 0 ? node : {}),
   }));
-  const healthy = states.filter((state) => state !== 'unreachable').length;
+  const healthy = states.filter((state) => !['unreachable', 'recovering'].includes(state)).length;
   const quorum = { size: states.length, healthy, ok: healthy > states.length / 2 };
   return { leader: 1, quorum, nodes, ...change } as Topology;
 }
@@ -28,14 +28,14 @@ test('problems come worst first, each with its nodes', () => {
   const [up, down] = ['healthy', 'unreachable'];
   expect(titles(topology([up, up, up]))).toEqual([]);
   expect(titles(topology([up, down, up]))).toEqual([
-    'critical: A node does not answer: node 2 (n2:7400)',
+    'critical: A node is unreachable: node 2 (n2:7400)',
   ]);
   expect(titles(topology([up, down, up, up, up]))[0]).toMatch(/^warning/);
   const [lost] = problems(topology([up, down, down]));
-  expect(lost?.title).toBe('No majority: 1 of 3 nodes are up');
+  expect(lost?.title).toBe('Quorum lost: 1 of 3 nodes can vote');
   expect(lost?.advice).toContain('node 2 (n2:7400), node 3 (n3:7400)');
   expect(titles(topology([up, up, up], { leader: null }))).toEqual([
-    'critical: No leader at the moment',
+    'critical: No leader',
   ]);
   const slow = {
     lag: { entries: 9, bytes: 9, seconds: 60 },
@@ -45,7 +45,12 @@ test('problems come worst first, each with its nodes', () => {
   };
   expect(titles(topology(['paused', up, up]))).toEqual(['notice: Node 1 is paused']);
   const behind = { lag: { entries: 9, bytes: 9, seconds: 1_140 } };
-  expect(titles(topology(['recovering', up, up], {}, behind))).toEqual([]);
+  expect(titles(topology(['recovering', up, up], {}, behind))).toEqual([
+    'warning: Node 1 is recovering',
+  ]);
+  const [waiting] = problems(topology([up, 'recovering', 'recovering'], { leader: null }));
+  expect(waiting?.title).toBe('Quorum lost: 1 of 3 nodes can vote');
+  expect(waiting?.advice).toContain('Still recovering: node 2 (n2:7400), node 3 (n3:7400)');
   expect(titles(topology([up, up, up], {}, slow)).map((title) => title.slice(0, 16))).toEqual([
     'critical: The di',
     'critical: The ce',

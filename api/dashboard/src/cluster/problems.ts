@@ -24,31 +24,32 @@ export function problems(topology: Topology): Problem[] {
   const away = topology.nodes.filter((node) => node.state === 'unreachable');
   const { quorum } = topology;
   if (!quorum.ok) {
-    const missing = Math.floor(quorum.size / 2) + 1 - quorum.healthy;
+    const recovering = topology.nodes.filter((node) => node.state === 'recovering');
+    const advice = ['Writes are rejected, and only stale reads are served.'];
+    if (away.length > 0) advice.push(`Restart ${names(away)} with the existing data directory.`);
+    if (recovering.length > 0) advice.push(`Still recovering: ${names(recovering)}.`);
     found.push({
       severity: 'critical',
-      title: `No majority: ${quorum.healthy} of ${quorum.size} nodes are up`,
-      advice:
-        `Writes wait, and reads are answered only where stale data will do. Missing: ${names(away)}. ` +
-        `Start ${plural(missing, 'of these', 'of these')} again with its data folder; no data is lost.`,
+      title: `Quorum lost: ${quorum.healthy} of ${quorum.size} nodes can vote`,
+      advice: advice.join(' '),
     });
   } else if (topology.leader == null) {
     found.push({
       severity: 'critical',
-      title: 'No leader at the moment',
-      advice: 'The nodes elect one; that takes about a second. Writes wait until then.',
+      title: 'No leader',
+      advice: 'An election usually takes about a second. Writes wait for the new leader.',
     });
   }
   if (quorum.ok && away.length > 0) {
     const spare = quorum.healthy - (Math.floor(quorum.size / 2) + 1);
     found.push({
       severity: spare > 0 ? 'warning' : 'critical',
-      title: `${away.length === 1 ? 'A node does' : `${away.length} nodes do`} not answer: ${names(away)}`,
+      title: `${away.length === 1 ? 'A node is' : `${away.length} nodes are`} unreachable: ${names(away)}`,
       advice:
         (spare > 0
-          ? `The cluster works and can lose ${plural(spare, 'more node')}. `
-          : 'The cluster works, but the loss of one more node stops writes. ') +
-        'Start the node again with its data folder, or check its network and log.',
+          ? `The cluster is available and can tolerate ${plural(spare, 'more failure')}. `
+          : 'The cluster is available, but one more failure stops writes. ') +
+        'Restart the node with its data directory, or check its network and log.',
     });
   }
   for (const node of topology.nodes) found.push(...ofNode(node));
@@ -69,6 +70,13 @@ export const isStarting = ({ uptime_ms }: Node): boolean => (uptime_ms ?? 0) < S
 function ofNode(node: Node): Problem[] {
   if (node.state === 'unreachable') return [];
   const found: Problem[] = [];
+  if (node.state === 'recovering') {
+    found.push({
+      severity: 'warning',
+      title: `Node ${node.id} is recovering`,
+      advice: 'It does not vote until it has started and caught up with the cluster.',
+    });
+  }
   if (node.state === 'paused') {
     found.push({
       severity: 'notice',

@@ -86,9 +86,9 @@ pub(crate) struct UpgradeProgress {
 pub(crate) struct QuorumStatus {
     /// Voters.
     size: usize,
-    /// Voters that are up.
+    /// The number of voters that are reachable and able to vote. Recovering nodes do not count.
     healthy: usize,
-    /// Whether those are a majority.
+    /// Whether a majority of the voters follows a leader or is able to elect one.
     ok: bool,
 }
 
@@ -438,9 +438,22 @@ mod shapes {
         let raft::Topology { cluster_id, term, leader, revision, feature_level, quorum, nodes } =
             topology;
         let upgrade = upgrade(feature_level, &nodes);
-        let quorum = QuorumStatus { size: quorum.size, healthy: quorum.healthy, ok: quorum.ok };
+        let quorum = quorum_status(quorum, leader, &nodes);
         let nodes = nodes.into_iter().map(member).collect();
         Topology { cluster_id, node, term, leader, revision, feature_level, upgrade, quorum, nodes }
+    }
+
+    /// A recovering voter cannot elect a leader, but it acknowledges entries from an existing one.
+    pub(super) fn quorum_status(
+        reachable: raft::Quorum,
+        leader: Option<u64>,
+        nodes: &[raft::NodeStatus],
+    ) -> QuorumStatus {
+        let can_vote = |node: &&raft::NodeStatus| {
+            node.role != "learner" && !matches!(node.state, "unreachable" | "recovering")
+        };
+        let (size, healthy) = (reachable.size, nodes.iter().filter(can_vote).count());
+        QuorumStatus { size, healthy, ok: reachable.ok && (leader.is_some() || healthy > size / 2) }
     }
 
     fn upgrade(in_force: u32, nodes: &[raft::NodeStatus]) -> Option<UpgradeProgress> {
@@ -509,5 +522,28 @@ mod shapes {
         let nodes =
             nodes.map(|(&id, behind)| NodeLag { id, role: None, lag: lag(behind) }).collect();
         LagSample { time_ms: sample.time_ms, nodes }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recovering_voters_do_not_make_a_quorum() {
+        let check = |leader: Option<u64>, states: [&'static str; 3], expected: (usize, bool)| {
+            let node = |role, state| raft::NodeStatus { role, state, ..Default::default() };
+            let mut nodes = states.map(|state| node("follower", state)).to_vec();
+            nodes.push(node("learner", "healthy"));
+            let healthy = states.iter().filter(|state| **state != "unreachable").count();
+            let reachable = raft::Quorum { size: 3, healthy, ok: healthy > 1 };
+            let quorum = shapes::quorum_status(reachable, leader, &nodes);
+            assert_eq!((quorum.healthy, quorum.ok), expected, "{leader:?} {states:?}");
+        };
+        check(Some(1), ["healthy", "lagging", "paused"], (3, true));
+        check(None, ["healthy", "healthy", "recovering"], (2, true));
+        check(None, ["healthy", "recovering", "recovering"], (1, false));
+        check(Some(1), ["healthy", "recovering", "unreachable"], (1, true));
+        check(Some(1), ["healthy", "unreachable", "unreachable"], (1, false));
     }
 }

@@ -12,6 +12,7 @@
 mod archive;
 mod create;
 mod delay;
+mod inventory;
 mod job;
 mod metrics;
 mod plan;
@@ -33,6 +34,7 @@ use aerodb_api_http::error::{Code, Problem};
 pub(crate) use archive::{begin_in_new_target, begin_now};
 use create::BackupMaker;
 pub(crate) use delay::ArchiveDelay;
+pub(crate) use inventory::{RecoveryState, TargetInventory};
 pub(crate) use job::{BackupJob, MadeBackup};
 use job::{BackupProof, JOBS, LEASE_MS, due_job};
 use metrics::BackupMetrics;

@@ -157,6 +157,27 @@ pub(super) async fn now(command: &NowCommand, output: CommandOutput) -> anyhow::
     })?)
 }
 
+/// Describes what limits a restore; `None` if the archive is up to date.
+fn describe_recovery(answer: &Value) -> Option<String> {
+    let mut backups = answer["backups"].as_array().into_iter().flatten();
+    if !backups.any(|backup| backup["time_ms"].is_u64()) {
+        return Some("nothing: no backup has completed yet".to_owned());
+    }
+    let text = match (answer["recovery"].as_str(), answer["archived_until"].as_str()) {
+        (Some("missing"), _) => {
+            "nothing: the backups are no longer in the target; mount it, or set it again with --to \
+             and run `aerodb backup now`"
+        }
+        (Some("damaged"), _) => "nothing: all backups in the target failed verification",
+        (Some("unknown"), None) => "unknown: the target cannot be read",
+        (Some("unknown"), Some(until)) => {
+            return Some(format!("unknown: the target cannot be read; last archived {until}"));
+        }
+        (_, until) => return Some(format!("until {}: later writes are not archived", until?)),
+    };
+    Some(text.to_owned())
+}
+
 fn describe(answer: &Value) -> String {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let schedule = &answer["schedule"];
@@ -165,12 +186,8 @@ fn describe(answer: &Value) -> String {
     }
     let is_held = answer["outside_effects_held"] == true;
     let next = if is_held { HELD.to_owned() } else { text(&schedule["next_at"]) };
-    let behind = match answer["archived_until"].as_str() {
-        Some(until) => {
-            format!("\nrestores   until {until}: the target lacks what was written since")
-        }
-        None => String::new(),
-    };
+    let restores = describe_recovery(answer).map(|text| format!("\nrestores   {text}"));
+    let restores = restores.unwrap_or_default();
     let mut table = TextTable::new([
         ("due", Align::Left),
         ("revision", Align::Right),
@@ -180,6 +197,7 @@ fn describe(answer: &Value) -> String {
     ]);
     for backup in answer["backups"].as_array().into_iter().flatten() {
         let state = match text(&backup["state"]) {
+            _ if backup["is_missing"] == true => "missing".to_owned(),
             _ if backup["proven_ms"].is_u64() => "proven".to_owned(),
             state if is_held && state != "done" => "held".to_owned(),
             state => state,
@@ -197,7 +215,7 @@ fn describe(answer: &Value) -> String {
         if keys.is_empty() { "no".to_owned() } else { format!("for {}", keys.join(", ")) };
     let kept = |name: &str| schedule["keep"][name].as_u64().unwrap_or_default();
     format!(
-        "to         {}\nschedule   {} {}\nnext       {next}\nencrypted  {encrypted}\nkept       last {}, daily {}, weekly {}, monthly {}{behind}\n\n{table}",
+        "to         {}\nschedule   {} {}\nnext       {next}\nencrypted  {encrypted}\nkept       last {}, daily {}, weekly {}, monthly {}{restores}\n\n{table}",
         text(&schedule["from"]),
         text(&schedule["schedule"]),
         text(&schedule["time_zone"]),
@@ -256,12 +274,25 @@ mod tests {
     }
 
     #[test]
-    fn schedule_tells_until_when_the_log_is_archived() {
-        let mut answer = json!({ "schedule": { "from": "/enc" }, "backups": [] });
-        assert!(!describe(&answer).contains("restores"));
-        answer["archived_until"] = "2026-01-01T09:41:00Z".into();
-        let behind = describe(&answer);
-        assert!(behind.contains("\nrestores   until 2026-01-01T09:41:00Z: "), "{behind}");
+    fn schedule_shows_a_recovery_window_only_if_a_backup_can_be_restored() {
+        let check = |recovery: Option<&str>, backups: Value, expected: &str| {
+            let text = describe(&json!({
+                "schedule": { "from": "/enc" }, "backups": backups, "recovery": recovery,
+                "archived_until": "2026-01-01T09:41:00Z",
+            }));
+            assert!(text.contains(&format!("\nrestores   {expected}")), "{text}");
+        };
+        let completed = || json!([{ "state": "done", "time_ms": 1 }]);
+        check(Some("available"), completed(), "until 2026-01-01T09:41:00Z: ");
+        check(Some("no_backup"), json!([]), "nothing: no backup has completed");
+        check(Some("missing"), completed(), "nothing: the backups are no longer in the target");
+        check(Some("damaged"), completed(), "nothing: all backups");
+        check(Some("unknown"), completed(), "unknown: the target cannot be read; ");
+        // Nodes of earlier versions do not report `recovery`.
+        check(None, json!([{ "state": "running" }]), "nothing: no backup has completed");
+        check(None, completed(), "until 2026-01-01T09:41:00Z: ");
+        let current = json!({ "schedule": {}, "backups": completed(), "recovery": "available" });
+        assert!(!describe(&current).contains("restores"));
     }
 
     #[test]

@@ -6233,6 +6233,7 @@ export interface components {
             /** Format: int64 */
             revision: number;
         };
+        RecoveryState: "available" | "no_backup" | "missing" | "damaged" | "unknown";
         /** @description A query to be saved. */
         SavedQuery: {
             /** @description Parameters of the query page. */
@@ -6251,6 +6252,8 @@ export interface components {
             error?: string | null;
             /** @description Any moment since the backup before can be restored. */
             is_continuous: boolean;
+            /** @description Whether the backup completed but is no longer in the target. */
+            is_missing: boolean;
             /**
              * Format: int64
              * @description The node that makes it, or has made it.
@@ -6291,6 +6294,7 @@ export interface components {
             archived_until?: string | null;
             /** @description Those that are kept, the newest first. */
             backups: components["schemas"]["ScheduledBackup"][];
+            recovery?: null | components["schemas"]["RecoveryState"];
             /** @description The cluster was restored or recovered, and makes no backups until it is released. */
             outside_effects_held: boolean;
             /** Format: int64 */

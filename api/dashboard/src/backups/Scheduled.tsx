@@ -13,6 +13,7 @@ import { scheduled } from './backups';
 import { Part } from './Part';
 import { inWords } from './rhythm';
 import { ScheduleForm } from './ScheduleForm';
+import { recoveryProblem } from './stretches';
 import { TimeLine } from './TimeLine';
 
 type Backup = Schemas['ScheduledBackup'];
@@ -29,6 +30,7 @@ export function Scheduled() {
   // A form that is open stays, whatever a later reading says.
   if (!data) return <Failure error={error} />;
   const { schedule, backups, outside_effects_held: isHeld } = data;
+  const problem = recoveryProblem(data.recovery);
   const form = edited && (
     <ScheduleForm {...(schedule ? { schedule } : {})} onClose={() => setEdited(false)} />
   );
@@ -72,13 +74,17 @@ export function Scheduled() {
         )}
       </Group>
       {form}
-      <Proof backups={backups} />
-      <TimeLine
-        schedule={schedule}
-        backups={backups}
-        cluster={topology?.cluster_id}
-        archivedUntil={data.archived_until ?? undefined}
-      />
+      <Proof backups={backups.filter(({ is_missing }) => !is_missing)} />
+      {problem ? (
+        <Alert color="red">{problem}</Alert>
+      ) : (
+        <TimeLine
+          schedule={schedule}
+          backups={backups}
+          cluster={topology?.cluster_id}
+          archivedUntil={data.archived_until ?? undefined}
+        />
+      )}
       <List backups={backups} isHeld={isHeld} />
     </Part>
   );
@@ -156,6 +162,12 @@ function Proof({ backups }: { backups: Backup[] }) {
   );
 }
 
+function describeState(backup: Backup, isHeld: boolean): string {
+  if (backup.is_missing) return 'missing from the target';
+  if (backup.proven_ms) return 'proven';
+  return isHeld && backup.state !== 'done' ? 'held' : backup.state;
+}
+
 function List({ backups, isHeld }: { backups: Backup[]; isHeld: boolean }) {
   return (
     <Table.ScrollContainer minWidth={440}>
@@ -173,11 +185,7 @@ function List({ backups, isHeld }: { backups: Backup[]; isHeld: boolean }) {
             <Table.Tr key={backup.due_at}>
               <Table.Td>{time(backup.due_at)}</Table.Td>
               <Table.Td>
-                {backup.proven_ms
-                  ? 'proven'
-                  : isHeld && backup.state !== 'done'
-                    ? 'held'
-                    : backup.state}
+                {describeState(backup, isHeld)}
                 {backup.error && `: ${backup.error}`}
               </Table.Td>
               <Table.Td>{bytes(backup.content_bytes)}</Table.Td>

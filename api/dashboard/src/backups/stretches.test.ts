@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { stretches } from './stretches';
+import { recoveryProblem, stretches } from './stretches';
 
 const backup = (time_ms: number | null, is_continuous: boolean) => ({
   due_at: '',
@@ -7,6 +7,7 @@ const backup = (time_ms: number | null, is_continuous: boolean) => ({
   node: 1,
   time_ms,
   is_continuous,
+  is_missing: false,
 });
 
 test('a gap of the log ends a stretch', () => {
@@ -28,4 +29,12 @@ test('a stretch ends where the log archive does', () => {
   const all = [backup(5, true), backup(3, false)];
   expect(stretches(all, 8)).toEqual([{ from: 3, to: 8 }]);
   expect(stretches(all, 4)).toEqual([{ from: 3, to: 5 }]);
+});
+
+test('backups that are no longer in the target give no recovery window', () => {
+  const missing = { ...backup(3, false), is_missing: true };
+  expect(stretches([missing], 9)).toEqual([]);
+  expect(stretches([backup(5, false), missing], 9)).toEqual([{ from: 5, to: 9 }]);
+  expect(recoveryProblem('missing')).toContain('Nothing can be restored');
+  expect(recoveryProblem('available')).toBeUndefined();
 });

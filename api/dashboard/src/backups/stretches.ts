@@ -13,8 +13,8 @@ export interface Stretch {
  */
 export function stretches(backups: Schemas['ScheduledBackup'][], archivedUntil: number): Stretch[] {
   const found: Stretch[] = [];
-  for (const { time_ms, is_continuous } of backups.toReversed()) {
-    if (!time_ms) continue;
+  for (const { time_ms, is_continuous, is_missing } of backups.toReversed()) {
+    if (!time_ms || is_missing) continue;
     const last = found.at(-1);
     if (last && is_continuous) last.to = time_ms;
     else found.push({ from: time_ms, to: time_ms });
@@ -22,4 +22,20 @@ export function stretches(backups: Schemas['ScheduledBackup'][], archivedUntil: 
   const last = found.at(-1);
   if (last) last.to = Math.max(last.to, archivedUntil);
   return found;
+}
+
+/** Explains why no recovery window can be shown, if that is the case. */
+export function recoveryProblem(
+  recovery: Schemas['RecoveryState'] | null | undefined,
+): string | undefined {
+  switch (recovery) {
+    case 'missing':
+      return 'Nothing can be restored: the backups are no longer in the target. Mount the target, or save the schedule again and create a new backup.';
+    case 'damaged':
+      return 'Nothing can be restored: all backups in the target failed verification.';
+    case 'unknown':
+      return 'The recovery window is unknown because the target cannot be read.';
+    default:
+      return undefined;
+  }
 }

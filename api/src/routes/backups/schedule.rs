@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use crate::backups::{
-    ArchiveDelay, BackupJob, BackupPlan, BackupRetention, EVERY_NIGHT, begin_in_new_target,
-    begin_now,
+    ArchiveDelay, BackupJob, BackupPlan, BackupRetention, EVERY_NIGHT, RecoveryState,
+    TargetInventory, begin_in_new_target, begin_now,
 };
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
@@ -117,8 +117,10 @@ pub(crate) struct ScheduledBackup {
     /// Of a whole one: bytes that were sent for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     sent_bytes: Option<u64>,
-    /// Any moment since the backup before can be restored.
+    /// Whether any point in time between the previous backup and this one can be restored.
     is_continuous: bool,
+    /// Whether the backup completed but is no longer in the target.
+    is_missing: bool,
     /// When it was restored to prove it, milliseconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     proven_ms: Option<u64>,
@@ -131,8 +133,11 @@ pub(crate) struct ScheduledBackups {
     schedule: Option<BackupSchedule>,
     /// Those that are kept, the newest first.
     backups: Vec<ScheduledBackup>,
-    /// While the target does not take the log: until when any moment can be restored. Absent: until
-    /// now.
+    /// Whether a backup can be restored from the target. Absent if there is no schedule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recovery: Option<RecoveryState>,
+    /// The latest recovery point while log archiving is behind. Absent if the archive is up to date
+    /// or there is no backup to restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     archived_until: Option<String>,
     /// The cluster was restored or recovered, and makes no backups until it is released.
@@ -181,9 +186,28 @@ impl From<&BackupJob> for ScheduledBackup {
             content_bytes: made.map(|made| made.content_bytes),
             sent_bytes: made.map(|made| made.sent_bytes),
             is_continuous: made.is_some_and(|made| made.is_continuous),
+            is_missing: false,
             proven_ms: proof.filter(|proof| proof.error.is_none()).map(|proof| proof.at_ms),
         }
     }
+}
+
+/// Describes `jobs`, newest first, according to what the target contains.
+fn describe_backups(
+    jobs: &[BackupJob],
+    inventory: &TargetInventory,
+    keep: BackupRetention,
+) -> Vec<ScheduledBackup> {
+    let present = jobs.iter().filter(|job| job.made.is_some() && !inventory.is_missing(job));
+    // Retention deletes the log before the oldest of the last `keep.last` backups.
+    let with_log: Vec<_> = present.rev().take(keep.last).collect();
+    let base = with_log.iter().rev().find(|job| inventory.is_restorable(job));
+    let describe = |job: &BackupJob| {
+        let (backup, is_missing) = (ScheduledBackup::from(job), inventory.is_missing(job));
+        let has_base = base.is_some_and(|base| base.id < job.id);
+        ScheduledBackup { is_continuous: backup.is_continuous && has_base, is_missing, ..backup }
+    };
+    jobs.iter().rev().map(describe).collect()
 }
 
 /// Shows how the cluster backs itself up, and the backups that it has made.
@@ -204,13 +228,29 @@ async fn answer(state: &ApiState, caller: &Caller) -> Result<Response, Problem> 
     let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
     let (plan, jobs, revision) =
         (BackupPlan::read(&view)?, BackupJob::all(&view)?, view.revision());
-    let schedule = plan.map(|plan| BackupSchedule::of(&plan, &jobs, state.now_ms())).transpose()?;
-    let backups = jobs.iter().rev().map(ScheduledBackup::from).collect();
-    let delay = ArchiveDelay::read(&view)?.filter(|_| schedule.is_some());
+    let delay = ArchiveDelay::read(&view)?;
+    drop(view);
+    let (schedule, backups, recovery) = match &plan {
+        Some(plan) => {
+            let inventory = TargetInventory::read(state, plan, &jobs).await;
+            let schedule = BackupSchedule::of(plan, &jobs, state.now_ms())?;
+            let backups = describe_backups(&jobs, &inventory, plan.keep);
+            (Some(schedule), backups, Some(inventory.recovery_state(&jobs)))
+        }
+        None => (None, jobs.iter().rev().map(ScheduledBackup::from).collect(), None),
+    };
+    let may_restore = matches!(recovery, Some(RecoveryState::Available | RecoveryState::Unknown));
+    let delay = delay.filter(|_| may_restore);
     let archived_until = delay.map(|delay| aerodb_engine::rfc3339(delay.archived_until_ms));
     let outside_effects_held = state.handle().holds_outside_effects();
-    let answer =
-        ScheduledBackups { schedule, backups, archived_until, outside_effects_held, revision };
+    let answer = ScheduledBackups {
+        schedule,
+        backups,
+        recovery,
+        archived_until,
+        outside_effects_held,
+        revision,
+    };
     Ok(ReadRevision::revision(revision).add_to(serialized(StatusCode::OK, &answer)?))
 }
 
@@ -263,6 +303,7 @@ pub(super) async fn put(
         let tried = ScheduledBackups {
             schedule: Some(schedule),
             backups: Vec::new(),
+            recovery: None,
             archived_until: None,
             outside_effects_held: false,
             revision,

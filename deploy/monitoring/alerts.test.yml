@@ -130,13 +130,15 @@ tests:
     alert_rule_test:
       - {eval_time: 9m, alertname: AerodbNoLeader}
 
-  - name: one node is gone and lags
+  - name: one node lags, and a dead node does not count as lagging
     interval: 15s
     input_series:
       - {series: 'up{job="aerodb", instance="a"}', values: '1x40'}
       - {series: 'up{job="aerodb", instance="b"}', values: '1x10 0x30'}
       - {series: 'aerodb_replication_lag_seconds{instance="a", peer="2"}', values: '0x10 0+15x30'}
-      - {series: 'aerodb_replication_lag_seconds{instance="a", peer="3"}', values: '0x40'}
+      - {series: 'aerodb_replication_lag_seconds{instance="a", peer="3"}', values: '0x10 0+15x30'}
+      - {series: 'aerodb_peer_silent_seconds{instance="a", peer="2"}', values: '0.5x40'}
+      - {series: 'aerodb_peer_silent_seconds{instance="a", peer="3"}', values: '0x10 0+15x30'}
     alert_rule_test:
       - eval_time: 5m
         alertname: AerodbNodeGone

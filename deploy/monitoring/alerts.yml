@@ -23,8 +23,11 @@ groups:
           summary: "{{ $labels.instance }} does not answer."
 
       - alert: AerodbReplicaLags
-        # The leader shows every replica; the others show themselves.
-        expr: max by (peer) (aerodb_replication_lag_seconds) > 10
+        # The leader reports every replica, and the others report themselves. An unreachable node
+        # also falls behind, but AerodbNodeGone covers that.
+        expr: >
+          max by (peer) (aerodb_replication_lag_seconds) > 10
+          unless max by (peer) (aerodb_peer_silent_seconds) >= 5
         for: 2m
         labels: {severity: warning}
         annotations:

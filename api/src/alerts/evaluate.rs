@@ -248,7 +248,7 @@ mod tests {
         let cases: &[(&str, &[Course], &[Course])] = &[
             ("errors", &[(2.0, 0.0)], &[(0.05, 0.0)]),
             ("node_gone", &[(75.0, 0.0)], &[(1.0, 0.0)]),
-            ("replica_lags", &[(30.0, 0.0)], &[(0.2, 0.0)]),
+            ("replica_lags", &[(30.0, 0.0), (0.5, 0.0)], &[(0.2, 0.0), (0.5, 0.0)]),
             ("disk_almost_full", &[(0.1, 0.0)], &[(0.5, 0.0)]),
             (
                 "disk_full_soon",
@@ -299,5 +299,7 @@ mod tests {
             assert!(holds(&rules[*name], trouble), "{name}");
             assert!(!holds(&rules[*name], well), "{name}");
         }
+        let dead_peer = [(30.0, 60.0), (30.0, 60.0)];
+        assert!(!holds(&rules["replica_lags"], &dead_peer));
     }
 }

@@ -16,6 +16,7 @@ mod message;
 mod project;
 mod records;
 mod rule;
+mod unreachable_peers;
 mod watch;
 mod without_leader;
 

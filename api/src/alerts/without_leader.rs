@@ -11,6 +11,7 @@ use super::evaluate::AlertLabels;
 use super::message::{AlertEvent, AlertMessage};
 use super::records::{self, AlertReceiver, AlertRecord, RECEIVERS};
 use super::rule::{AlertRule, AlertSeverity};
+use super::unreachable_peers::UnreachablePeers;
 use aerodb_api_core::outbox::JobOutcome;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::panics::of_cluster;
@@ -35,8 +36,10 @@ pub(super) async fn run(state: ApiState) {
     let stopped = state.shutdown().clone();
     // The last term in which there was a leader: all nodes have known it.
     let (mut led_in, mut outage) = (0, None::<LeaderOutage>);
+    let mut peers = UnreachablePeers::new(Instant::now());
     while stopped.run_until_cancelled(looks.tick()).await.is_some() {
         let topology = of_cluster(state.handle().topology()).await;
+        peers.log_changes(&topology.nodes, Instant::now());
         if topology.leader.is_some() && topology.quorum.ok {
             if let Some(LeaderOutage { alert, told, .. }) = outage.take() {
                 let ended = alert.end(state.now_ms());

@@ -36,7 +36,7 @@ tests:
         alertname: AerodbBackupOld
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: No backup was ever made.}
+            exp_annotations: {summary: The cluster has never been backed up.}
 
   - name: a day and a half since the last backup
     interval: 5m
@@ -49,7 +49,7 @@ tests:
         alertname: AerodbBackupOld
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: The last good backup was made 1d 13h 0m 0s ago.}
+            exp_annotations: {summary: The last successful backup was created 1d 13h 0m 0s ago.}
 
   - name: no backup was tried for two days
     interval: 5m
@@ -62,4 +62,4 @@ tests:
         alertname: AerodbBackupUnproven
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: No backup was tried for 2d 2h 0m 0s.}
+            exp_annotations: {summary: No backup has been verified for 2d 2h 0m 0s.}

@@ -63,12 +63,12 @@ tests:
         alertname: AerodbBackupArchiveBehind
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: Writes of the last 7m 15s are in no backup.}
+            exp_annotations: {summary: Log archiving is 7m 15s behind.}
       - eval_time: 12m
         alertname: AerodbBackupTargetDown
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: The target of backups takes nothing.}
+            exp_annotations: {summary: The backup destination is unavailable.}
 
   - name: a backup cannot be restored
     interval: 1m
@@ -81,7 +81,7 @@ tests:
         alertname: AerodbBackupUnproven
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: The last backup that was tried cannot be restored.}
+            exp_annotations: {summary: A backup failed verification.}
 
   - name: an election is no alarm, and no leader is
     interval: 15s
@@ -94,7 +94,7 @@ tests:
         alertname: AerodbNoLeader
         exp_alerts: &no_leader
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: No node leads; writes are refused.}
+            exp_annotations: {summary: The cluster has no leader and cannot accept writes.}
 
   - name: two of three nodes are down, and the third says that it has no majority
     interval: 15s
@@ -144,7 +144,7 @@ tests:
         alertname: AerodbNodeGone
         exp_alerts:
           - exp_labels: {severity: warning, job: aerodb, instance: b}
-            exp_annotations: {summary: b does not answer.}
+            exp_annotations: {summary: b is unreachable.}
       - eval_time: 7m45s
         alertname: AerodbReplicaLags
         exp_alerts:
@@ -169,12 +169,12 @@ tests:
         alertname: AerodbDiskFullSoon
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
-            exp_annotations: {summary: a will have no room on its disk within four hours.}
+            exp_annotations: {summary: a will run out of disk space within four hours.}
       - eval_time: 25m
         alertname: AerodbSlowFsync
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: One in a hundred synced writes of a takes 460ms.}
+            exp_annotations: {summary: The p99 fsync latency of a is 460ms.}
 
   - name: a certificate expires
     interval: 15s
@@ -201,7 +201,7 @@ tests:
         alertname: AerodbCertificateNotOrdered
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a knows of 3 failed orders of the cluster's certificate."}
+            exp_annotations: {summary: "a reports 3 failed attempts to obtain the HTTPS certificate."}
       # No order has failed, and there was none in time.
       - eval_time: 3m
         alertname: AerodbCertificateExpires
@@ -253,17 +253,17 @@ tests:
         alertname: AerodbTriggerWaits
         exp_alerts:
           - exp_labels: {severity: warning, function: f, collection: c}
-            exp_annotations: {summary: 'f has taken no change of c for 25m 0s.'}
+            exp_annotations: {summary: 'f has not accepted changes from c for 25m 0s.'}
       - {eval_time: 25m, alertname: AerodbTriggerLosesChanges}
       - eval_time: 40m
         alertname: AerodbTriggerLosesChanges
         exp_alerts:
           - exp_labels: {severity: critical, function: g, collection: c}
-            exp_annotations: {summary: 'Changes of c that g does not take are lost, or will be soon.'}
+            exp_annotations: {summary: 'Undelivered changes from c to g were or will soon be discarded.'}
       - eval_time: 55m
         alertname: AerodbTriggerLosesChanges
         exp_alerts:
           - exp_labels: {severity: critical, function: f, collection: c}
-            exp_annotations: {summary: 'Changes of c that f does not take are lost, or will be soon.'}
+            exp_annotations: {summary: 'Undelivered changes from c to f were or will soon be discarded.'}
           - exp_labels: {severity: critical, function: g, collection: c}
-            exp_annotations: {summary: 'Changes of c that g does not take are lost, or will be soon.'}
+            exp_annotations: {summary: 'Undelivered changes from c to g were or will soon be discarded.'}

@@ -13,14 +13,14 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: No node leads; writes are refused.
+          summary: The cluster has no leader and cannot accept writes.
 
       - alert: AerodbNodeGone
         expr: up{job="aerodb"} == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
+          summary: "{{ $labels.instance }} is unreachable."
 
       - alert: AerodbReplicaLags
         # The leader reports every replica, and the others report themselves. An unreachable node
@@ -47,7 +47,7 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} will have no room on its disk within four hours."
+          summary: "{{ $labels.instance }} will run out of disk space within four hours."
 
       - alert: AerodbSlowFsync
         # Of fewer writes than a hundred, a single slow one would count.
@@ -58,7 +58,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "One in a hundred synced writes of {{ $labels.instance }} takes {{ $value | humanizeDuration }}."
+          summary: "The p99 fsync latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}."
 
       - alert: AerodbBackupOld
         # 0 stands for no backup at all: that counts once it has been so for a day.
@@ -70,8 +70,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ if eq $value 0.0 }}No backup was ever made.{{ else
-            }}The last good backup was made {{ $value | humanizeDuration }} ago.{{ end }}
+            {{ if eq $value 0.0 }}The cluster has never been backed up.{{ else
+            }}The last successful backup was created {{ $value | humanizeDuration }} ago.{{ end }}
 
       - alert: AerodbBackupsMissed
         # One time is given to a backup that takes long. Every node tells the same.
@@ -86,14 +86,14 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Writes of the last {{ $value | humanizeDuration }} are in no backup."
+          summary: "Log archiving is {{ $value | humanizeDuration }} behind."
 
       - alert: AerodbBackupTargetDown
         expr: min(aerodb_backup_target_up) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The target of backups takes nothing.
+          summary: The backup destination is unavailable.
 
       - alert: AerodbBackupUnproven
         expr: >
@@ -103,8 +103,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            {{ if eq $value 1.0 }}The last backup that was tried cannot be restored.{{ else
-            }}No backup was tried for {{ $value | humanizeDuration }}.{{ end }}
+            {{ if eq $value 1.0 }}A backup failed verification.{{ else
+            }}No backup has been verified for {{ $value | humanizeDuration }}.{{ end }}
 
       - alert: AerodbCertificateExpires
         # The cluster renews those that it has ordered itself, some of them in their last days.
@@ -122,7 +122,7 @@ groups:
         expr: aerodb_certificate_order_failures >= 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} knows of {{ $value }} failed orders of the cluster's certificate."
+          summary: "{{ $labels.instance }} reports {{ $value }} failed attempts to obtain the HTTPS certificate."
 
       - alert: AerodbClockWrong
         expr: abs(aerodb_clock_ahead_seconds) > 2
@@ -138,7 +138,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.function }} has taken no change of {{ $labels.collection }} for {{ $value | humanizeDuration }}.
+            {{ $labels.function }} has not accepted changes from {{ $labels.collection }} for {{ $value | humanizeDuration }}.
 
       - alert: AerodbTriggerLosesChanges
         expr: >
@@ -147,4 +147,4 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            Changes of {{ $labels.collection }} that {{ $labels.function }} does not take are lost, or will be soon.
+            Undelivered changes from {{ $labels.collection }} to {{ $labels.function }} were or will soon be discarded.

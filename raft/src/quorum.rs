@@ -124,9 +124,9 @@ impl RaftNode {
         let silent: Vec<String> =
             voters.iter().filter(is_silent).map(|id| format!("node {id}")).collect();
         match voters.len() - silent.len() > voters.len() / 2 {
-            true => "no node leads a majority; the nodes elect a leader as soon as they can".into(),
+            true => "no leader has the support of a majority; waiting for an election".into(),
             false => format!(
-                "a majority is needed and cannot be reached: no answer from {}",
+                "a majority of the voters is unreachable: no response from {}",
                 silent.join(", ")
             ),
         }

@@ -49,7 +49,7 @@ pub(super) async fn run(shared: Arc<ContentState>) {
             tracing::warn!(
                 code = problem.code().name(),
                 cause = problem.cause(),
-                "files were not looked after"
+                "file chunk repair or garbage collection failed"
             );
         }
         let looking = began.elapsed().saturating_sub(fetching);
@@ -181,7 +181,7 @@ pub(super) async fn remove_unreferenced(
             if since.elapsed() < kept || shared.held.lock().contains_key(&upload) {
                 still.insert(path, since);
             } else if let Err(error) = std::fs::remove_file(&path) {
-                tracing::warn!(%error, path = %path.display(), "a chunk that nothing refers to was not removed");
+                tracing::warn!(%error, path = %path.display(), "failed to delete an unreferenced chunk");
             }
         }
     }
@@ -196,7 +196,7 @@ fn unreferenced(
     shard: u8,
 ) -> Result<Vec<(UploadId, PathBuf)>, QueryError> {
     let files = shared.store.list(shard).unwrap_or_else(|error| {
-        tracing::warn!(%error, shard, "the files of this node could not be listed");
+        tracing::warn!(%error, shard, "failed to list file chunks");
         Vec::new()
     });
     let mut referred: HashMap<UploadId, ReferencedChunks> = HashMap::new();

@@ -1,6 +1,6 @@
-//! Content: bytes of any length beside the documents, as files on every node. It is written once
-//! and never changed, and its hashes are in documents, so every byte is verified against replicated
-//! state (the one exception to A3).
+//! File content, stored as immutable chunks on every node. It is the only durable state outside of
+//! documents (invariant A3). Documents contain the chunk hashes, so every byte is verified against
+//! replicated state.
 //!
 //! ```ignore
 //! let place = contents.place(None);                                 // on the nodes
@@ -12,9 +12,9 @@
 //! state.write_as_service(end_upload(write, upload)?, None).await?;  // from now on it is referred to
 //! ```
 //!
-//! A collection that refers to content keeps [`ContentRef`] among the fields of its documents
-//! (`#[serde(flatten)]`) and has the index [`INDEX`]. Content that no document refers to is removed
-//! ([`garbage_collection`]). Chunks can also be in object stores of other services ([`remote`]).
+//! A collection that refers to content embeds a [`ContentRef`] in its documents
+//! (`#[serde(flatten)]`) and has the index [`INDEX`]. Unreferenced content is deleted by
+//! [`garbage_collection`]. Chunks can also be stored in external object stores ([`remote`]).
 
 // This crate stands outside of what replicas decide: it reads the clock and draws ids.
 #![allow(clippy::disallowed_methods)]
@@ -160,7 +160,7 @@ impl ContentService {
         if place.is_local() && !self.0.store.has_room() {
             return Err(Problem::new(
                 Code::StorageFull,
-                "this node's disk has no room for more files",
+                "this node does not have enough disk space for more files",
             ));
         }
         document["expires_at"] = self.expiry(lifetime).into();
@@ -278,7 +278,7 @@ impl ContentState {
             Ok(Ok(room)) => Ok(room),
             _ => Err(Problem::new(
                 Code::Overloaded,
-                "this node has as many files under way as it takes",
+                "too many file transfers are in progress on this node; retry later",
             )),
         }
     }

@@ -14,11 +14,11 @@ impl Metrics {
     pub fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let missing = IntGauge::new(
             "aerodb_content_chunks_missing",
-            "Chunks of files that this node lacks and could not fetch when it last looked.",
+            "Number of missing file chunks that this node could not fetch in its last check.",
         )?;
         let repaired = IntCounter::new(
             "aerodb_content_chunks_repaired_total",
-            "Chunks of files that were missing or damaged here and came from another node.",
+            "Number of missing or corrupted file chunks that were fetched from another node.",
         )?;
         registry.register(Box::new(missing.clone()))?;
         registry.register(Box::new(repaired.clone()))?;

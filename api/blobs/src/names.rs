@@ -49,7 +49,7 @@ impl FromStr for UploadId {
             // One upload has one name.
             (id.to_string() == text).then_some(id)
         };
-        parse().ok_or("not the id of an upload")
+        parse().ok_or("invalid upload ID")
     }
 }
 
@@ -145,7 +145,7 @@ impl<'de> Deserialize<'de> for ChunkList {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let packed =
             URL_SAFE_NO_PAD.decode(String::deserialize(from)?).map_err(de::Error::custom)?;
-        Self::unpack(&packed).ok_or_else(|| de::Error::custom("not a list of chunks"))
+        Self::unpack(&packed).ok_or_else(|| de::Error::custom("invalid chunk list"))
     }
 }
 

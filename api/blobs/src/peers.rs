@@ -98,7 +98,7 @@ pub(super) async fn put(
     match answer.first() {
         Some(&DONE) => Ok(()),
         Some(&FULL) => Err(ChunkRefusal::Full),
-        _ => Err(ChunkRefusal::Away(format!("node {node} could not write it"))),
+        _ => Err(ChunkRefusal::Away(format!("node {node} failed to write the chunk"))),
     }
 }
 
@@ -167,7 +167,7 @@ fn taken(shared: &ContentState, upload: UploadId, hash: &ChunkHash, content: &[u
         Ok(()) => DONE,
         Err(ChunkWriteError::Full) => FULL,
         Err(ChunkWriteError::Failed(error)) => {
-            tracing::warn!(%error, %upload, "a chunk of another node could not be written");
+            tracing::warn!(%error, %upload, "failed to write a replicated chunk");
             FAILED
         }
     }]

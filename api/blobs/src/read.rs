@@ -83,7 +83,7 @@ impl ContentService {
         if content.size > WHOLE_BYTES_MAX {
             return Err(Problem::new(
                 Code::TooLarge,
-                "the content is too long to be read as a whole",
+                "the content is too large to load into memory (limit: 256 MiB)",
             ));
         }
         let mut parts = self.0.chunks(content).await?.within(&(0..content.size)).into_iter();
@@ -137,7 +137,7 @@ impl ContentState {
                 true => Ok(hold_until_sent(content, room).slice(part)),
                 false => Err(Problem::new(
                     Code::ContentUnavailable,
-                    "the object store gives other bytes than were stored",
+                    "the data from the object store failed checksum verification",
                 )),
             };
         }
@@ -151,7 +151,7 @@ impl ContentState {
                     Ok(ChunkRead::Missing) => "missing".to_owned(),
                     Ok(_) => "damaged".to_owned(),
                 };
-                tracing::warn!(%upload, found, "a chunk is not as it was written: another node is asked for it");
+                tracing::warn!(%upload, found, "chunk is missing or corrupted; fetching it from another node");
                 self.fetch(upload, chunk).await?
             }
         };
@@ -175,7 +175,9 @@ impl ContentState {
                 }
                 match shared.store.put(upload, &chunk.hash, &given) {
                     Ok(()) => shared.metrics.repaired.inc(),
-                    Err(error) => tracing::warn!(?error, %upload, "a chunk was not repaired"),
+                    Err(error) => {
+                        tracing::warn!(?error, %upload, "failed to store a repaired chunk")
+                    }
                 }
                 true
             });
@@ -183,7 +185,8 @@ impl ContentState {
                 return Ok(content);
             }
         }
-        let detail = "no node that can be reached has this part of the file: try again when more nodes are up";
+        let detail =
+            "no reachable node has this part of the file; retry when more nodes are available";
         Err(Problem::new(Code::ContentUnavailable, detail))
     }
 }

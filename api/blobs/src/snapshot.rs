@@ -65,7 +65,7 @@ impl ContentSnapshot {
     pub async fn files(&self, revision: u64, complete: bool) -> Result<Vec<ContentFile>, Problem> {
         let mut fetching = Duration::ZERO;
         if complete && garbage_collection::repair(&self.shared, &mut fetching).await? > 0 {
-            let detail = "this node lacks parts of files, which no other node gives it now: ask another node, or try later";
+            let detail = "this node is missing file chunks and cannot fetch them; use another node or retry later";
             return Err(Problem::new(Code::ContentUnavailable, detail));
         }
         let shared = self.shared.clone();

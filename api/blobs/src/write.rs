@@ -70,7 +70,7 @@ impl ContentWriter {
         self.left = self.left.checked_sub(bytes).ok_or_else(|| {
             Problem::new(
                 Code::BodyTooLarge,
-                "the content is longer than it may be, or than was announced",
+                "the content exceeds the size limit or its declared length",
             )
         })?;
         while !part.is_empty() {
@@ -186,7 +186,7 @@ async fn store(
         match written {
             Ok(()) => stored += usize::from(voters.contains(&node)),
             Err(refused) => {
-                tracing::debug!(node, ?refused, %upload, "a node has not stored a chunk");
+                tracing::debug!(node, ?refused, %upload, "a peer failed to store a chunk");
                 is_full |= refused == ChunkRefusal::Full;
                 shared.note_away(node);
             }
@@ -201,11 +201,12 @@ async fn store(
     Err(match is_full {
         true => Problem::new(
             Code::StorageFull,
-            "the disks have no room for more files; what is left is for documents",
+            "not enough disk space for more files; the remaining space is reserved for documents",
         ),
-        false => {
-            Problem::new(Code::QuorumLost, "too few nodes are up to store the file: try again")
-        }
+        false => Problem::new(
+            Code::QuorumLost,
+            "too few nodes are available to store the file; retry later",
+        ),
     })
 }
 
@@ -222,7 +223,7 @@ async fn local(
         Ok(Ok(())) => Ok(()),
         Ok(Err(ChunkWriteError::Full)) => Err(ChunkRefusal::Full),
         Ok(Err(ChunkWriteError::Failed(error))) => {
-            tracing::warn!(%error, %upload, "a chunk could not be written");
+            tracing::warn!(%error, %upload, "failed to write a chunk");
             Err(ChunkRefusal::Away(error.to_string()))
         }
         Err(error) => Err(ChunkRefusal::Away(error.to_string())),
@@ -281,7 +282,7 @@ pub async fn next_part<E>(
     match timeout(time_max, body.next()).await {
         Ok(None) => Ok(None),
         Ok(Some(Ok(part))) => Ok(Some(part)),
-        Ok(Some(Err(_))) => Err(Problem::new(Code::BadRequest, "the body broke off")),
-        Err(_) => Err(Problem::new(Code::RequestTimeout, "the body did not arrive in time")),
+        Ok(Some(Err(_))) => Err(Problem::new(Code::BadRequest, "the request body was interrupted")),
+        Err(_) => Err(Problem::new(Code::RequestTimeout, "timed out reading the request body")),
     }
 }

@@ -54,50 +54,51 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
 /// Rules, receivers and alerts.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct AlertOverview {
-    /// Those that are active now, the newest first.
+    /// The alerts that are firing, newest first.
     active: Vec<AlertRecord>,
-    /// Those that have ended within 90 days, the newest first.
+    /// The alerts that were resolved in the last 90 days, newest first.
     ended: Vec<AlertRecord>,
-    /// By name. Some are there from the start; one with the same name takes the place of such a
-    /// rule, and to delete it brings the former back.
+    /// The rules by name. A custom rule overrides the built-in rule of the same name until it is
+    /// deleted.
     rules: BTreeMap<String, AlertRule>,
     receivers: Vec<ShownReceiver>,
-    /// Until when nobody is told, by rule; milliseconds since the epoch.
+    /// The end of each rule's silence, in milliseconds since the epoch.
     silences: BTreeMap<String, u64>,
 }
 
-/// Somebody who is told.
+/// A receiver of alert notifications.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ShownReceiver {
     name: String,
     email: Option<String>,
-    /// Who may not change alerts sees only its host: paths of webhooks are often secret.
+    /// The webhook URL. Callers who cannot edit alerts see only its host, because paths often
+    /// contain secrets.
     url: Option<String>,
-    /// With it the receiver of a webhook checks signatures. It is shown once, when it is new.
+    /// The webhook signing secret. It is returned only once, when it is generated.
     #[serde(skip_serializing_if = "Option::is_none")]
     secret: Option<String>,
 }
 
-/// Somebody to be told: by mail or by a signed webhook.
+/// A new receiver: an email address or a signed webhook.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewReceiver {
     #[serde(default)]
     email: Option<String>,
-    /// A public address, `https://..` or `http://..`.
+    /// A public HTTP or HTTPS URL.
     #[serde(default)]
     url: Option<String>,
 }
 
-/// For how long nobody is told.
+/// A new silence.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewSilence {
-    /// 30 days at most.
+    /// The duration in minutes, at most 30 days.
     minutes: u64,
 }
 
-/// Shows all rules, receivers and silences, active alerts, and those of the last 90 days.
+/// Lists rules, receivers, silences, active alerts and the alerts of the last 90 days.
 #[utoipa::path(
     get, path = "/admin/alerts", tag = "operations", operation_id = "listAlerts",
     responses((status = 200, body = AlertOverview), ProblemResponses)
@@ -145,7 +146,9 @@ pub(super) fn check_name(name: &str) -> Result<(), Problem> {
     let is_good = |one: char| one.is_ascii_alphanumeric() || "_-.".contains(one);
     match (1..=NAME_CHARS_MAX).contains(&name.len()) && name.chars().all(is_good) {
         true => Ok(()),
-        false => Err(Problem::parameter("name", "1 to 64 letters, digits, `_`, `-` and `.`")),
+        false => {
+            Err(Problem::parameter("name", "expected 1 to 64 letters, digits, `_`, `-` or `.`"))
+        }
     }
 }
 
@@ -153,14 +156,14 @@ pub(super) fn check_name(name: &str) -> Result<(), Problem> {
 async fn check_reachable(state: &ApiState, receiver: &AlertReceiver) -> Result<(), Problem> {
     if let Some(url) = &receiver.url {
         return aerodb_api_functions::reach_webhook(state, url).await.map_err(|error| {
-            Problem::parameter("/url", format!("the URL of a server that answers: {error}"))
+            Problem::parameter("/url", format!("the webhook is unreachable: {error}"))
         });
     }
     let message = trial(state, &receiver.name)?;
     match message.send_to(state, receiver, &Uuid::now_v7().to_string()).await {
         JobOutcome::Done => Ok(()),
         JobOutcome::Failed(error) | JobOutcome::Hopeless(error) => {
-            Err(Problem::parameter("/email", format!("an address that takes mail: {error}")))
+            Err(Problem::parameter("/email", format!("failed to send a test email: {error}")))
         }
     }
 }
@@ -168,7 +171,7 @@ async fn check_reachable(state: &ApiState, receiver: &AlertReceiver) -> Result<(
 /// A message that says that messages arrive.
 fn trial(state: &ApiState, receiver: &str) -> Result<AlertMessage, Problem> {
     let rule: AlertRule = serde_json::from_value(json!({
-        "summary": "Alerts arrive here.", "advice": "Nothing has happened: somebody has tried it.",
+        "summary": "This is a test notification.", "advice": "No action is required.",
         "severity": "warning", "conditions": [],
     }))
     .map_err(Problem::internal)?;
@@ -181,7 +184,8 @@ fn check_room<T>(known: &[T]) -> Result<(), Problem> {
     match known.len() < DOCUMENTS_MAX {
         true => Ok(()),
         false => {
-            let detail = format!("there are {DOCUMENTS_MAX} already: delete some first");
+            let detail =
+                format!("the limit of {DOCUMENTS_MAX} entries has been reached; delete one first");
             Err(Problem::new(Code::InvalidParameter, detail))
         }
     }
@@ -198,7 +202,9 @@ async fn check_metrics(state: &ApiState, rule: &AlertRule) -> Result<(), Problem
             };
             if !evaluate::is_known(state, metric).await {
                 let place = format!("/conditions/{at}/{member}");
-                let what = format!("a name from /metrics, or one that begins with `{APP_METRICS}`");
+                let what = format!(
+                    "unknown metric; expected a name from /metrics or one that starts with `{APP_METRICS}`"
+                );
                 return Err(Problem::parameter(&place, what));
             }
         }
@@ -206,11 +212,11 @@ async fn check_metrics(state: &ApiState, rule: &AlertRule) -> Result<(), Problem
     Ok(())
 }
 
-/// Writes a rule, also in the place of one that is there from the start.
+/// Creates or replaces a rule. It overrides the built-in rule of the same name.
 #[utoipa::path(
     put, path = "/admin/alerts/rules/{name}", tag = "operations", operation_id = "putAlertRule",
     request_body = AlertRule, params(("name" = String, Path, description = "The rule's name")),
-    responses((status = 204, description = "It counts from now on"), ProblemResponses)
+    responses((status = 204, description = "The rule was saved"), ProblemResponses)
 )]
 async fn put_rule(
     State(state): State<ApiState>,
@@ -233,11 +239,11 @@ async fn put_rule(
     .await
 }
 
-/// Deletes a rule. One that was there from the start is as it was.
+/// Deletes a custom rule, and restores the built-in rule that it overrode.
 #[utoipa::path(
     delete, path = "/admin/alerts/rules/{name}", tag = "operations", operation_id = "deleteAlertRule",
     params(("name" = String, Path, description = "The rule's name")),
-    responses((status = 204, description = "It is gone"), ProblemResponses)
+    responses((status = 204, description = "Deleted"), ProblemResponses)
 )]
 async fn delete_rule(
     State(state): State<ApiState>,
@@ -253,10 +259,10 @@ async fn delete_rule(
     .await
 }
 
-/// Has somebody told of alerts, by mail or by a signed webhook.
+/// Creates or replaces an email or webhook receiver.
 #[utoipa::path(
     put, path = "/admin/alerts/receivers/{name}", tag = "operations", operation_id = "putAlertReceiver",
-    request_body = NewReceiver, params(("name" = String, Path, description = "Name for people")),
+    request_body = NewReceiver, params(("name" = String, Path, description = "The receiver's name")),
     responses((status = 200, body = ShownReceiver), ProblemResponses)
 )]
 async fn put_receiver(
@@ -286,7 +292,7 @@ async fn put_receiver(
             AlertReceiver { name: name.clone(), email: None, url: Some(url), secret: Some(secret) }
         }
         _ => {
-            let what = "either an address for mails, or the `url` of a webhook";
+            let what = "expected exactly one of `email` and `url`";
             return Err(Problem::parameter("/email", what));
         }
     };
@@ -301,11 +307,11 @@ async fn put_receiver(
     Ok(answer)
 }
 
-/// Tells somebody no more.
+/// Deletes a receiver.
 #[utoipa::path(
     delete, path = "/admin/alerts/receivers/{name}", tag = "operations", operation_id = "deleteAlertReceiver",
     params(("name" = String, Path, description = "The receiver's name")),
-    responses((status = 204, description = "It is gone"), ProblemResponses)
+    responses((status = 204, description = "Deleted"), ProblemResponses)
 )]
 async fn delete_receiver(
     State(state): State<ApiState>,
@@ -317,11 +323,11 @@ async fn delete_receiver(
     write(&state, &caller, gone).await
 }
 
-/// Sends a trial message. What comes of it is in the log, and for mails at `/admin/mails`.
+/// Sends a test notification. The result is logged; for email it also appears in `/admin/mails`.
 #[utoipa::path(
     post, path = "/admin/alerts/receivers/{name}/trial", tag = "operations", operation_id = "tryAlertReceiver",
     params(("name" = String, Path, description = "The receiver's name")),
-    responses((status = 204, description = "It is on its way"), ProblemResponses)
+    responses((status = 204, description = "The notification is queued"), ProblemResponses)
 )]
 async fn try_receiver(
     State(state): State<ApiState>,
@@ -331,17 +337,17 @@ async fn try_receiver(
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let receivers: Vec<AlertReceiver> = records::all(&view, &RECEIVERS)?;
     if !receivers.iter().any(|receiver| receiver.name == name) {
-        return Err(Problem::new(Code::NotFound, format!("there is no receiver {name:?}")));
+        return Err(Problem::new(Code::NotFound, format!("receiver {name:?} not found")));
     }
     let (message, now_ms) = (trial(&state, &name)?, state.now_ms());
     write(&state, &caller, enqueue(SystemWrite::new(), ALERT, json!(message), now_ms)?).await
 }
 
-/// Tells nobody of a rule's alerts for a while.
+/// Suppresses a rule's notifications for a period of time.
 #[utoipa::path(
     put, path = "/admin/alerts/silences/{name}", tag = "operations", operation_id = "putAlertSilence",
     request_body = NewSilence, params(("name" = String, Path, description = "The rule's name")),
-    responses((status = 204, description = "Nobody is told"), ProblemResponses)
+    responses((status = 204, description = "The rule is silenced"), ProblemResponses)
 )]
 async fn put_silence(
     State(state): State<ApiState>,
@@ -352,7 +358,7 @@ async fn put_silence(
     check_name(&name)?;
     let NewSilence { minutes } = parsed(&state, request).await?;
     if !(1..=SILENCE_MINUTES_MAX).contains(&minutes) {
-        return Err(Problem::parameter("minutes", "from 1 to 43,200, which is 30 days"));
+        return Err(Problem::parameter("minutes", "expected 1 to 43,200 (30 days)"));
     }
     let until_ms = state.now_ms() + minutes * 60_000;
     let silence = AlertSilence { rule: name.clone(), until_ms };
@@ -366,7 +372,7 @@ async fn put_silence(
 #[utoipa::path(
     delete, path = "/admin/alerts/silences/{name}", tag = "operations", operation_id = "deleteAlertSilence",
     params(("name" = String, Path, description = "The rule's name")),
-    responses((status = 204, description = "Alerts are told again"), ProblemResponses)
+    responses((status = 204, description = "Notifications are resumed"), ProblemResponses)
 )]
 async fn delete_silence(
     State(state): State<ApiState>,

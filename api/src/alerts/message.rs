@@ -36,16 +36,16 @@ impl AlertMessage {
     fn subject(&self) -> String {
         let severity = match self.event {
             AlertEvent::Began => format!("{:?}", self.alert.severity).to_lowercase(),
-            AlertEvent::Ended => "over".to_owned(),
-            AlertEvent::Trial => "trial".to_owned(),
+            AlertEvent::Ended => "resolved".to_owned(),
+            AlertEvent::Trial => "test".to_owned(),
         };
         format!("[AeroDB] {severity}: {}", self.alert.summary)
     }
 
     fn text(&self) -> String {
         let AlertRecord { summary, advice, began_at, ended_at, rule, .. } = &self.alert;
-        let ended = ended_at.as_ref().map(|time| format!("\nEnded: {time}")).unwrap_or_default();
-        format!("{summary}\n\n{advice}\n\nBegan: {began_at}{ended}\nRule: {rule}\n")
+        let ended = ended_at.as_ref().map(|time| format!("\nResolved: {time}")).unwrap_or_default();
+        format!("{summary}\n\n{advice}\n\nStarted: {began_at}{ended}\nRule: {rule}\n")
     }
 
     fn body(&self) -> Value {
@@ -68,7 +68,7 @@ impl AlertMessage {
             (Some(url), Some(secret)) => {
                 aerodb_api_functions::send_webhook(state, url, secret, id, &self.body()).await
             }
-            _ => JobOutcome::Hopeless("the receiver has no address".to_owned()),
+            _ => JobOutcome::Hopeless("the receiver has no email address or URL".to_owned()),
         }
     }
 }
@@ -77,7 +77,7 @@ impl AlertMessage {
 pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOutcome> {
     async move {
         let Ok(message) = serde_json::from_value::<AlertMessage>(job.data) else {
-            return JobOutcome::Hopeless("the job holds no alert".to_owned());
+            return JobOutcome::Hopeless("the job does not contain a valid alert".to_owned());
         };
         let receivers = state.local().and_then(|view| records::all(&view, &RECEIVERS));
         let receivers: Vec<AlertReceiver> = match receivers {

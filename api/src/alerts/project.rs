@@ -114,7 +114,7 @@ fn plan_receiver(
     if wanted.email.is_some() == wanted.url.is_some()
         || wanted.url.is_some() != wanted.secret.is_some()
     {
-        let what = "either an address for mails, or the `url` of a webhook with its `secret`";
+        let what = "expected either `email`, or `url` with `secret`";
         return Err(Problem::parameter("/email", what));
     }
     let url =

@@ -72,15 +72,15 @@ pub(crate) struct AlertRecord {
     /// The name of its rule.
     pub(super) rule: String,
     pub(super) severity: AlertSeverity,
-    /// What has happened.
+    /// A description of the problem.
     pub(super) summary: String,
-    /// What to do.
+    /// The recommended action.
     pub(super) advice: String,
-    /// What it is about, such as a node.
+    /// The labels that identify the alert, such as `node`.
     pub(super) labels: AlertLabels,
-    /// RFC 3339.
+    /// When the alert fired, in RFC 3339 format.
     pub(super) began_at: String,
-    /// RFC 3339; null while it is active.
+    /// When the alert was resolved, in RFC 3339 format. Absent while it is firing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ended_at: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

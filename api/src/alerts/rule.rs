@@ -14,26 +14,26 @@ const CONDITIONS_MAX: usize = 3;
 const FOR_SECONDS_MAX: u64 = 86_400;
 const TEXT_CHARS_MAX: usize = 1_000;
 
-/// How soon somebody has to act.
+/// The urgency of an alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum AlertSeverity {
-    /// Today.
+    /// Requires action today.
     Warning,
-    /// Now.
+    /// Requires immediate action.
     Critical,
 }
 
-/// Which figure of a metric is compared.
+/// The value that is compared with the threshold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum AlertFigure {
     /// The value itself.
     #[default]
     Value,
-    /// How many seconds ago the time is that the metric holds.
+    /// The seconds since the timestamp that the metric contains.
     Age,
-    /// What the value will be in four hours if it goes on as in the last one.
+    /// The value predicted in four hours from the trend of the last hour.
     Forecast,
 }
 
@@ -41,9 +41,9 @@ pub(crate) enum AlertFigure {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AlertCondition {
-    /// As `/metrics` names it.
+    /// The metric name, as in `/metrics`.
     pub(super) metric: String,
-    /// As for `POST /admin/metrics/query`.
+    /// The function to apply, as in `POST /admin/metrics/query`.
     #[serde(default)]
     pub(super) function: MetricFunction,
     #[serde(default)]
@@ -57,37 +57,37 @@ pub(crate) struct AlertCondition {
     pub(super) divided_by: Option<String>,
     #[serde(default)]
     pub(super) figure: AlertFigure,
-    /// It holds above this.
+    /// The condition is true above this threshold.
     #[serde(default)]
     pub(super) above: Option<f64>,
-    /// It holds below this.
+    /// The condition is true below this threshold.
     #[serde(default)]
     pub(super) below: Option<f64>,
 }
 
-/// When somebody is told, and whom.
+/// An alert rule.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AlertRule {
-    /// What has happened. `{value}`, `{percent}` (a fraction as such) and labels such as `{node}`
-    /// are filled in.
+    /// The notification text. Placeholders are `{value}`, `{percent}` (the value as a percentage)
+    /// and labels such as `{node}`.
     pub(super) summary: String,
-    /// What to do.
+    /// The recommended action.
     #[serde(default)]
     pub(super) advice: String,
     pub(super) severity: AlertSeverity,
-    /// All of them have to hold, each for the same labels.
+    /// The conditions, which must all be true for the same labels.
     pub(super) conditions: Vec<AlertCondition>,
-    /// Labels by which alerts are kept apart, such as `node`.
+    /// The labels to group by, such as `node`. Each group has its own alert.
     #[serde(default)]
     pub(super) by: Vec<String>,
-    /// For how long they have to hold.
+    /// How long the conditions must be true before the alert fires.
     #[serde(default)]
     pub(super) for_seconds: u64,
-    /// Names of receivers; empty: all of them.
+    /// The receivers to notify. An empty list means all receivers.
     #[serde(default)]
     pub(super) receivers: Vec<String>,
-    /// False: it is not looked at.
+    /// Whether the rule is evaluated.
     #[serde(default = "is_true")]
     pub(super) enabled: bool,
 }
@@ -109,30 +109,33 @@ impl AlertRule {
     pub(super) fn check(&self) -> Result<(), Problem> {
         let refused = |path: String, message: &str| Err(Problem::parameter(&path, message));
         if !(1..=CONDITIONS_MAX).contains(&self.conditions.len()) {
-            return refused("/conditions".into(), "one to three");
+            return refused("/conditions".into(), "expected 1 to 3 conditions");
         }
         for (at, condition) in self.conditions.iter().enumerate() {
             let path = |member: &str| format!("/conditions/{at}/{member}");
             match (condition.above, condition.below) {
                 (Some(_), None) | (None, Some(_)) => {}
-                _ => return refused(path("above"), "either `above` or `below`"),
+                _ => return refused(path("above"), "expected exactly one of `above` and `below`"),
             }
             if condition.quantile.is_some_and(|quantile| !(0.0..=1.0).contains(&quantile)) {
-                return refused(path("quantile"), "a number from 0 to 1, such as 0.99");
+                return refused(path("quantile"), "expected a number from 0 to 1, such as 0.99");
             }
             let is_negative = condition.below.is_some_and(|below| below <= 0.0)
                 && condition.figure != AlertFigure::Forecast
                 && condition.function != MetricFunction::Value;
             if is_negative {
-                return refused(path("below"), "above 0: a rate or quantile is never below that");
+                return refused(path("below"), "must be greater than 0 for a rate or quantile");
             }
         }
         if self.for_seconds > FOR_SECONDS_MAX {
-            return refused("/for_seconds".into(), "a day at most: older samples are far apart");
+            return refused("/for_seconds".into(), "must be at most 86400 (one day)");
         }
         let is_long = |text: &str| text.chars().count() > TEXT_CHARS_MAX;
         if self.summary.trim().is_empty() || is_long(&self.summary) || is_long(&self.advice) {
-            return refused("/summary".into(), "one to 1,000 characters, as `advice`");
+            return refused(
+                "/summary".into(),
+                "expected 1 to 1,000 characters, and at most 1,000 in `advice`",
+            );
         }
         Ok(())
     }

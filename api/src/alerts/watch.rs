@@ -35,7 +35,7 @@ pub(super) async fn run(state: ApiState) {
         }
         if let Err(problem) = look(&state).await {
             let cause = problem.cause().unwrap_or(problem.detail());
-            tracing::warn!(code = problem.code().name(), cause, "alerts could not be looked at");
+            tracing::warn!(code = problem.code().name(), cause, "failed to evaluate alert rules");
         }
     }
 }
@@ -62,7 +62,7 @@ async fn look(state: &ApiState) -> Result<(), Problem> {
         let found = match evaluate::evaluate(state, rule, now_ms).await {
             Ok(found) => found,
             Err(error) => {
-                tracing::warn!(rule = name, %error, "a rule for alerts cannot be evaluated");
+                tracing::warn!(rule = name, %error, "failed to evaluate an alert rule");
                 known.retain(|_, alert| alert.rule != *name);
                 continue;
             }

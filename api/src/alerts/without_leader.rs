@@ -67,10 +67,9 @@ pub(super) async fn run(state: ApiState) {
 
 fn alert(state: &ApiState, (up, all): (usize, usize)) -> AlertRecord {
     let rule = AlertRule {
-        summary: "No node leads; writes are refused.".to_owned(),
+        summary: "The cluster has no leader and cannot accept writes.".to_owned(),
         advice: format!(
-            "Node {} sees {up} of {all} voters. Start the nodes that are down, and check the network on the peer port: \
-             `aerodb cluster status` says what the others wait for.",
+            "Node {} can reach {up} of {all} voters. Start the stopped nodes and check connectivity on the peer port. `aerodb cluster status` shows the state of each node.",
             state.node_id()
         ),
         severity: AlertSeverity::Critical,
@@ -101,7 +100,7 @@ async fn tell(
         let message = AlertMessage { receiver: name.clone(), event, alert: alert.clone() };
         match message.send_to(state, &receiver, &id).await {
             JobOutcome::Failed(error) => {
-                tracing::warn!(receiver = name, error, "a message about the leader did not arrive");
+                tracing::warn!(receiver = name, error, "failed to send a no_leader notification");
             }
             JobOutcome::Done | JobOutcome::Hopeless(_) => told.push(name),
         }

@@ -74,7 +74,7 @@ pub(super) async fn run(state: ApiState, metrics: BackupMetrics) {
             if let Some(text) = failure.as_ref().filter(|_| failure != error) {
                 tracing::warn!(
                     event = "backup_plan_not_taken_over",
-                    "this cluster was restored, and makes no backups yet: {text}"
+                    "failed to resume scheduled backups after a restore: {text}"
                 );
             }
             error = failure;
@@ -114,7 +114,7 @@ pub(super) async fn run(state: ApiState, metrics: BackupMetrics) {
                 if error.as_ref() != Some(&text) {
                     tracing::warn!(
                         event = "backup_archive_behind",
-                        "the log is not archived: {text}"
+                        "failed to archive the log: {text}"
                     );
                     error = Some(text);
                 }
@@ -128,7 +128,7 @@ pub(super) async fn run(state: ApiState, metrics: BackupMetrics) {
 /// Has all nodes know until when the archive reaches. What cannot be written is noted next time.
 async fn note_delay(state: &ApiState, behind: Option<Duration>) {
     if let Err(problem) = ArchiveDelay::note(state, behind).await {
-        tracing::debug!(detail = problem.detail(), "the state of the log archive was not noted");
+        tracing::debug!(detail = problem.detail(), "failed to record the log archive's delay");
     }
 }
 
@@ -177,7 +177,7 @@ async fn update(
     if sent.is_none() {
         tracing::warn!(
             event = "backup_archive_gap",
-            "the log archive has a gap: the target was away for longer than the log reaches back"
+            "the log archive has a gap: the destination outage outlasted log retention"
         );
         position.gap = Some(last);
     }

@@ -139,7 +139,7 @@ impl BackupMaker<'_> {
         let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
         let time = self.state.options().read_timeout;
         let copied = handle.checkpoint(&id, ReadConsistency::Linearizable, time).await;
-        copied.map_err(|error| Error::Node(format!("no copy of the state was made: {error}")))
+        copied.map_err(|error| Error::Node(format!("failed to create a checkpoint: {error}")))
     }
 
     /// The last backup with the same keys; none where the last one is of others, or damaged.
@@ -268,7 +268,8 @@ impl BackupMaker<'_> {
         };
         let thread = std::thread::Builder::new().name("backup".to_owned()).spawn(work);
         thread.map_err(|error| Error::Node(error.to_string()))?;
-        let read = read.await.map_err(|_| Error::Node("the state was not read".to_owned()))?;
+        let read =
+            read.await.map_err(|_| Error::Node("failed to read the checkpoint".to_owned()))?;
         read.map_err(|error| {
             error.downcast().unwrap_or_else(|error| Error::Node(error.to_string()))
         })
@@ -283,7 +284,7 @@ impl BackupMaker<'_> {
 }
 
 /// Why a backup that another node makes ends here.
-const STOPPED: &str = "another node has taken the backup over, or this one is stopping";
+const STOPPED: &str = "another node took over the backup, or this node is shutting down";
 
 fn refused(problem: Problem) -> Error {
     Error::Node(problem.detail().to_owned())
@@ -361,8 +362,7 @@ impl StateReader {
         self.pace.give_way();
         let free = free_bytes(self.state.handle().data_dir());
         if free < self.free_bytes_min {
-            let detail =
-                format!("the node's disk has {} MiB left: the backup gives up", free >> 20);
+            let detail = format!("backup aborted: only {} MiB of disk space is free", free >> 20);
             return Err(io::Error::other(detail));
         }
         match self.stop.is_cancelled() {

@@ -22,23 +22,23 @@ impl BackupMetrics {
     pub(super) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let missed = IntGauge::new(
             "aerodb_backup_intervals_missed",
-            "Scheduled times that have passed since the last backup that the cluster made by itself.",
+            "Number of scheduled backup times since the last completed scheduled backup.",
         )?;
         let proof_failed = IntGauge::new(
             "aerodb_backup_proof_failed",
-            "1 if the last backup that was tried could not be restored, else 0.",
+            "1 if the last backup verification failed, otherwise 0.",
         )?;
         let unproven = Gauge::new(
             "aerodb_backup_unproven_seconds",
-            "For how long there have been backups without one of them being restored to prove it.",
+            "Age of the oldest backup created after the last verified one.",
         )?;
         let archive_behind = Gauge::new(
             "aerodb_backup_archive_behind_seconds",
-            "For how long writes are not in the log archive yet. On the leader.",
+            "Time since the log archive was last up to date. Reported by the leader.",
         )?;
         let target_up = IntGauge::new(
             "aerodb_backup_target_up",
-            "0 while the target of backups does not take the log archive, else 1. On the leader.",
+            "0 while log archiving to the backup destination fails, otherwise 1. Reported by the leader.",
         )?;
         for gauge in [&missed, &proof_failed, &target_up] {
             registry.register(Box::new(gauge.clone()))?;

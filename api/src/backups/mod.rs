@@ -57,7 +57,9 @@ const PROOFS_TRIED: u32 = 3;
 pub(crate) fn start(state: &ApiState) {
     let metrics = match BackupMetrics::new(state.front().registry()) {
         Ok(metrics) => metrics,
-        Err(error) => return tracing::error!(%error, "this node makes no backups by itself"),
+        Err(error) => {
+            return tracing::error!(%error, "failed to register backup metrics; scheduled backups are disabled on this node");
+        }
     };
     let stopped = state.shutdown().clone();
     let archive = archive::run(state.clone(), metrics.clone());
@@ -72,7 +74,7 @@ async fn run(state: ApiState, metrics: BackupMetrics) {
         sleep(LOOK_INTERVAL).await;
         // Without a state that can be read, it looks again.
         if let Err(problem) = look(&state, &metrics, &mut due_since).await {
-            tracing::debug!(detail = problem.detail(), "backups were not looked after");
+            tracing::debug!(detail = problem.detail(), "failed to check for due backups");
         }
     }
 }
@@ -140,13 +142,13 @@ async fn work(
     let held = match done {
         Ok(done) => done.at_revision_of(&held),
         Err(error) => {
-            tracing::warn!(event = "backup_failed", seconds, "no backup was made: {error}");
+            tracing::warn!(event = "backup_failed", seconds, "backup failed: {error}");
             held.failed(error, state.now_ms())
         }
     };
     // If this cannot be written, the job is taken up again, and finds what was sent.
     if let Err(problem) = held.write(state).await {
-        tracing::warn!(detail = problem.detail(), "the end of a backup could not be written down");
+        tracing::warn!(detail = problem.detail(), "failed to record the result of a backup");
     }
 }
 
@@ -168,11 +170,11 @@ async fn step(
             event = "backup_made",
             revision = made.name.revision,
             sent_bytes = made.sent_bytes,
-            "the cluster was backed up"
+            "backup completed"
         );
         note(state, &made).await;
         if let Err(error) = tidy(state, plan, jobs).await {
-            tracing::warn!("old backups were not removed: {error}");
+            tracing::warn!("failed to delete expired backups: {error}");
         }
         let now_ms = state.now_ms();
         let proven = jobs.iter().rev().find(|job| job.is_proven());
@@ -187,10 +189,10 @@ async fn step(
         return Err(reason);
     }
     if !is_damage {
-        tracing::warn!(event = "backup_untried", "a backup could not be tried: {reason}");
+        tracing::warn!(event = "backup_untried", "failed to run backup verification: {reason}");
         return Ok(job.untried(reason));
     }
-    tracing::error!(event = "backup_unproven", "a backup cannot be restored: {reason}");
+    tracing::error!(event = "backup_unproven", "backup failed verification: {reason}");
     Ok(job.proven(BackupProof { at_ms: state.now_ms(), error: Some(reason) }))
 }
 
@@ -205,7 +207,7 @@ async fn note(state: &ApiState, made: &MadeBackup) {
     let command = proto::Command { op: Some(Op::NoteBackup(note)), ..proto::Command::default() };
     let noted = state.handle().write(command, state.options().request_timeout).await;
     if let Err(error) = noted {
-        tracing::warn!(%error, "the last backup was not noted");
+        tracing::warn!(%error, "failed to record the last backup");
     }
 }
 

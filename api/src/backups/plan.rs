@@ -21,18 +21,18 @@ const KEPT_MAX: usize = 500;
 /// When backups are made unless said otherwise.
 pub(crate) const EVERY_NIGHT: &str = "0 3 * * *";
 
-/// Which backups stay. One that is in several of these groups stays for the longest.
+/// The retention policy. A backup is kept as long as any of these rules applies to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 #[schema(as = BackupsKept)]
 pub(crate) struct BackupRetention {
-    /// The last ones. Any moment since the first of them can be restored.
+    /// The number of recent backups to keep. Point-in-time recovery reaches back to the oldest.
     pub(crate) last: usize,
-    /// The last one of each of so many days.
+    /// The number of days for which the last backup of the day is kept.
     pub(crate) daily: usize,
-    /// The last one of each of so many weeks.
+    /// The number of weeks for which the last backup of the week is kept.
     pub(crate) weekly: usize,
-    /// The last one of each of so many months.
+    /// The number of months for which the last backup of the month is kept.
     pub(crate) monthly: usize,
 }
 
@@ -41,11 +41,14 @@ impl BackupRetention {
     pub(crate) fn check(self) -> Result<(), Problem> {
         let Self { last, daily, weekly, monthly } = self;
         if last == 0 {
-            return Err(Problem::parameter("keep", "at least 1 as `last`"));
+            return Err(Problem::parameter("keep", "`last` must be at least 1"));
         }
         let all = [last, daily, weekly, monthly];
         match all.iter().fold(0, |sum: usize, n| sum.saturating_add(*n)) > KEPT_MAX {
-            true => Err(Problem::parameter("keep", format!("at most {KEPT_MAX} backups in all"))),
+            true => Err(Problem::parameter(
+                "keep",
+                format!("the total must be at most {KEPT_MAX} backups"),
+            )),
             false => Ok(()),
         }
     }

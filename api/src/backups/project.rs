@@ -75,7 +75,8 @@ pub(crate) fn plan_backups(
     for name in SECRETS {
         let Some(secret) = wanted.target.get_mut(name) else { continue };
         let member = format!("/target/{name}");
-        let text = secret.as_str().ok_or_else(|| Problem::parameter(&member, "a text"))?;
+        let text =
+            secret.as_str().ok_or_else(|| Problem::parameter(&member, "expected a string"))?;
         let known = match &known[name] {
             Value::Null => None,
             Value::String(text) => Some(text.clone()),
@@ -114,7 +115,7 @@ pub(crate) fn plan_backups(
     let before = former.as_ref().map(file).transpose()?;
     let is_changed = has_new_secret || before.as_ref() != Some(&shown);
     if is_changed && state.handle().holds_outside_effects() {
-        let detail = "this cluster was restored from a backup, and writes to no target until `aerodb cluster release`";
+        let detail = "this cluster was restored from a backup; run `aerodb cluster release` before scheduling backups";
         return Err(Problem::new(Code::Conflict, detail));
     }
     Ok((plan, shown, has_new_secret))

@@ -54,7 +54,7 @@ pub(super) async fn prove(
     backup: BackupName,
 ) -> Result<(), ProofFailure> {
     let Some((program, arguments)) = &state.options().backup_prover else {
-        return Err("this node has no program that proves backups".to_owned().into());
+        return Err("backup verification is not configured on this node".to_owned().into());
     };
     // The next start of the node removes whatever is left there, too.
     let scratch = state.handle().data_dir().join("backups").join("proof");
@@ -87,7 +87,7 @@ pub(super) async fn prove(
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
     let reason = said.strip_prefix("error: ").unwrap_or(&said);
     let reason = match reason.is_empty() {
-        true => format!("the process that proves backups ended with {}", ended.status),
+        true => format!("the backup verification process ended with {}", ended.status),
         false => reason.chars().take(REASON_CHARS_MAX).collect(),
     };
     let is_damage =

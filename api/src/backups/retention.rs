@@ -73,7 +73,7 @@ pub(super) async fn tidy(
         let manifest = match read_manifest(place, backup).await {
             // Nothing can be restored from it.
             Err(fault) if fault.is_damage() => {
-                tracing::warn!(event = "backup_damaged", "a damaged backup is removed: {fault}");
+                tracing::warn!(event = "backup_damaged", "deleting a damaged backup: {fault}");
                 damaged.push(*backup);
                 continue;
             }

@@ -1,9 +1,9 @@
-//! What happened on a node, kept on that node: [`records`] of requests, log lines and events, and
-//! the past of its [`metrics`]. [`traces`] are sent to a collector.
+//! Node-local observability: log entries ([`records`]) and the history of [`metrics`] are stored on
+//! the node, and [`traces`] are exported to a collector.
 //!
-//! None goes through the Raft log: they are needed most when that stands still. Nothing waits
-//! for them: one thread writes behind a bounded queue, and a full disk ends the recording, never
-//! the node.
+//! None of this uses the Raft log, because it is needed most when replication has stalled. Requests
+//! never wait for it: one thread writes from a bounded queue, and a full disk stops the recording
+//! but not the node.
 
 #![allow(clippy::disallowed_methods, reason = "no replicated state depends on these files")]
 

@@ -32,7 +32,8 @@ struct RaisedLevel {
 pub struct LogLevelStatus {
     /// A level, or levels by module, such as `info,aerodb_raft=debug`.
     pub level: String,
-    /// When the usual level returns, milliseconds since the epoch; null if this is it.
+    /// When a temporary level expires, in milliseconds since the epoch. Null for the configured
+    /// level.
     pub until_ms: Option<u64>,
 }
 
@@ -68,7 +69,9 @@ impl LogLevelControl {
     /// # Errors
     /// When the filter cannot be read: why.
     pub fn override_level(&self, filter: &str, until_ms: u64) -> Result<u64, String> {
-        let Some(state) = &self.0 else { return Err("this node has no log".to_owned()) };
+        let Some(state) = &self.0 else {
+            return Err("logging is not enabled on this node".to_owned());
+        };
         let mut raised = state.raised.lock();
         (state.apply)(filter)?;
         raised.number += 1;

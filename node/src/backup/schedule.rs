@@ -14,41 +14,41 @@ const SCHEDULE: &str = "/admin/backups/schedule";
 /// A restored cluster writes to no target before that.
 const HELD: &str = "held until `aerodb cluster release`";
 
-/// Arguments of `aerodb backup schedule`. Without any the command shows how things are; what is not
-/// named stays as it is.
+/// Arguments of `aerodb backup schedule`. Without options, the command shows the current status.
+/// Omitted options keep their values.
 #[derive(Debug, Args)]
 pub(crate) struct ScheduleCommand {
-    /// Where the cluster keeps its backups from now on: a folder that all nodes share, or s3://,
-    /// gs:// or az:// with a bucket. The keys are those that the tools of these services find in
-    /// the environment of this command; the cluster keeps them
+    /// The backup destination: a directory shared by all nodes, or an s3://, gs:// or az:// URL.
+    /// Credentials are read from the provider's standard environment variables and stored in the
+    /// cluster
     #[arg(long, value_name = "TARGET")]
     to: Option<String>,
-    /// When: minute, hour, day, month, day of week. At first `0 3 * * *`
+    /// The schedule as a cron expression (initially `0 3 * * *`)
     #[arg(long, value_name = "CRON")]
     cron: Option<String>,
-    /// The time zone of --cron, such as Europe/Oslo. At first UTC
+    /// The time zone of --cron, such as Europe/Oslo (initially UTC)
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
-    /// How many of the last backups stay, at first 7; any moment since the first of them can be
-    /// restored
+    /// The number of recent backups to keep (initially 7); point-in-time recovery reaches back to
+    /// the oldest of them
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     keep_last: Option<u64>,
-    /// Of how many days the last backup stays, at first 7
+    /// The number of daily backups to keep (initially 7)
     #[arg(long, value_name = "N")]
     keep_daily: Option<u64>,
-    /// Of how many weeks the last backup stays, at first 4
+    /// The number of weekly backups to keep (initially 4)
     #[arg(long, value_name = "N")]
     keep_weekly: Option<u64>,
-    /// Of how many months the last backup stays, at first 6
+    /// The number of monthly backups to keep (initially 6)
     #[arg(long, value_name = "N")]
     keep_monthly: Option<u64>,
-    /// Encrypt backups for this public key of age (age1…), or those in this file
+    /// Encrypt backups with this age public key (age1…), or with the keys in this file
     #[arg(long, value_name = "KEY", value_delimiter = ',')]
     recipient: Vec<String>,
-    /// Encrypt backups no more
+    /// Disable encryption of new backups
     #[arg(long, conflicts_with = "recipient")]
     no_encryption: bool,
-    /// Make no more backups; those that were made stay
+    /// Disable scheduled backups; existing backups are kept
     #[arg(long, conflicts_with_all = [
         "to", "cron", "time_zone", "keep_last", "keep_daily", "keep_weekly", "keep_monthly",
         "recipient", "no_encryption",
@@ -104,8 +104,8 @@ impl ScheduleCommand {
         } else if !self.recipient.is_empty() {
             let keys = keys::public_texts(&self.recipient)?;
             if keys.is_empty() {
-                let error = UserError::usage("--recipient has no public key");
-                return Err(error.remedy("for plain backups say --no-encryption").into());
+                let error = UserError::usage("--recipient contains no public key");
+                return Err(error.remedy("use --no-encryption for unencrypted backups").into());
             }
             named["recipients"] = keys.into();
         }
@@ -113,8 +113,8 @@ impl ScheduleCommand {
             return Ok(None);
         }
         if self.to.is_none() && former.is_null() {
-            let error = UserError::usage("the cluster has no target for backups");
-            return Err(error.remedy("name one with --to").into());
+            let error = UserError::usage("no backup destination is configured");
+            return Err(error.remedy("set one with --to").into());
         }
         // The route gives a new target the defaults for whatever is left out.
         for name in ["schedule", "time_zone", "keep", "recipients"] {
@@ -131,7 +131,7 @@ pub(super) async fn run(command: ScheduleCommand, output: CommandOutput) -> anyh
     if command.stop {
         client.send(&ApiRequest::delete(SCHEDULE)).await?;
         return Ok(output.result(&json!({ "schedule": null }), || {
-            "the cluster makes no more backups by itself".to_owned()
+            "scheduled backups are disabled".to_owned()
         })?);
     }
     let mut answer: Value = client.send(&ApiRequest::get(SCHEDULE)).await?.json()?;
@@ -151,9 +151,7 @@ pub(super) async fn now(command: &NowCommand, output: CommandOutput) -> anyhow::
     answer["outside_effects_held"] = is_held.into();
     Ok(output.result(&answer, || match is_held {
         true => format!("the backup is {HELD}"),
-        false => {
-            "the cluster makes a backup: `aerodb backup schedule` shows how it gets on".to_owned()
-        }
+        false => "backup started; run `aerodb backup schedule` to see its progress".to_owned(),
     })?)
 }
 
@@ -165,13 +163,13 @@ fn describe_recovery(answer: &Value) -> Option<String> {
     }
     let text = match (answer["recovery"].as_str(), answer["archived_until"].as_str()) {
         (Some("missing"), _) => {
-            "nothing: the backups are no longer in the target; mount it, or set it again with --to \
+            "nothing: the backups are no longer in the destination; mount it, or set it again with --to \
              and run `aerodb backup now`"
         }
-        (Some("damaged"), _) => "nothing: all backups in the target failed verification",
-        (Some("unknown"), None) => "unknown: the target cannot be read",
+        (Some("damaged"), _) => "nothing: all backups in the destination failed verification",
+        (Some("unknown"), None) => "unknown: the destination cannot be read",
         (Some("unknown"), Some(until)) => {
-            return Some(format!("unknown: the target cannot be read; last archived {until}"));
+            return Some(format!("unknown: the destination cannot be read; last archived {until}"));
         }
         (_, until) => return Some(format!("until {}: later writes are not archived", until?)),
     };
@@ -182,7 +180,7 @@ fn describe(answer: &Value) -> String {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let schedule = &answer["schedule"];
     if schedule.is_null() {
-        return "the cluster makes no backups by itself: name a target with --to".to_owned();
+        return "scheduled backups are not configured; set a destination with --to".to_owned();
     }
     let is_held = answer["outside_effects_held"] == true;
     let next = if is_held { HELD.to_owned() } else { text(&schedule["next_at"]) };
@@ -198,7 +196,7 @@ fn describe(answer: &Value) -> String {
     for backup in answer["backups"].as_array().into_iter().flatten() {
         let state = match text(&backup["state"]) {
             _ if backup["is_missing"] == true => "missing".to_owned(),
-            _ if backup["proven_ms"].is_u64() => "proven".to_owned(),
+            _ if backup["proven_ms"].is_u64() => "verified".to_owned(),
             state if is_held && state != "done" => "held".to_owned(),
             state => state,
         };
@@ -285,9 +283,13 @@ mod tests {
         let completed = || json!([{ "state": "done", "time_ms": 1 }]);
         check(Some("available"), completed(), "until 2026-01-01T09:41:00Z: ");
         check(Some("no_backup"), json!([]), "nothing: no backup has completed");
-        check(Some("missing"), completed(), "nothing: the backups are no longer in the target");
+        check(
+            Some("missing"),
+            completed(),
+            "nothing: the backups are no longer in the destination",
+        );
         check(Some("damaged"), completed(), "nothing: all backups");
-        check(Some("unknown"), completed(), "unknown: the target cannot be read; ");
+        check(Some("unknown"), completed(), "unknown: the destination cannot be read; ");
         // Nodes of earlier versions do not report `recovery`.
         check(None, json!([{ "state": "running" }]), "nothing: no backup has completed");
         check(None, completed(), "until 2026-01-01T09:41:00Z: ");

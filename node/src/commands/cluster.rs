@@ -20,7 +20,7 @@ const PROMOTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Commands for a running cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterClientCommand {
-    /// Show the nodes of the cluster, who leads, and whether all is well
+    /// Show the leader, the quorum and the state of each node
     Status {
         /// Exit with 1 if a node is not healthy, and with 3 if there is no leader or no quorum
         #[arg(long)]
@@ -28,42 +28,41 @@ pub(crate) enum ClusterClientCommand {
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Show how far each replica is behind
+    /// Show the replication lag of each node
     Lag {
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Show what a node runs with and where each value comes from, and change some of it
+    /// Show or change the settings of a running node
     Settings(node_settings::SettingsCommand),
-    /// Make a replica the leader; nothing acknowledged is lost and requests in flight succeed
+    /// Transfer leadership to a node without losing writes or failing requests
     Promote(PromoteCommand),
-    /// Remove a node for good, whether it is up or not
+    /// Permanently remove a node from the cluster, whether or not it is running
     Remove(members::RemoveCommand),
-    /// Take a node out of service for planned work: another one leads, and clients go elsewhere
+    /// Take a node out of service for maintenance: transfer leadership and close its connections
     Drain(members::NodeCommand),
-    /// Have a node serve no apps until it is resumed; it replicates and votes meanwhile
+    /// Stop serving application requests on a node; it continues to replicate and vote
     Pause(members::NodeCommand),
-    /// Have a paused node serve apps again
+    /// Resume serving application requests on a paused node
     Resume(members::NodeCommand),
-    /// Restart one node after the other, the leader last, with the program that is installed now
+    /// Perform a rolling restart with the installed binary, restarting the leader last
     Restart(members::RestartCommand),
-    /// After a majority was lost for good: make a cluster of one out of the data folder of a member
-    /// that survived
+    /// Recover from permanent quorum loss: create a single-node cluster from the data directory of
+    /// a surviving node
     Recover(RecoverCommand),
-    /// Let a cluster that was restored or recovered send mail, call webhooks and run schedules
-    /// again
+    /// Allow a restored or recovered cluster to send email, call webhooks and run schedules
     Release {
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Wait until the cluster takes requests
+    /// Wait until the cluster is ready to serve requests
     WaitReady(wait_ready::WaitReadyCommand),
 }
 
 /// Which replica is to lead.
 #[derive(Debug, Args)]
 pub(crate) struct PromoteCommand {
-    /// The id of the node
+    /// The node ID
     #[arg(value_name = "NODE")]
     id: u64,
     #[command(flatten)]
@@ -129,14 +128,16 @@ async fn promote(command: PromoteCommand, output: CommandOutput) -> anyhow::Resu
 fn promoted(answer: &Value, waited: Duration) -> String {
     let took = answer["took_ms"].as_f64().unwrap_or(waited.as_secs_f64() * 1e3);
     match took > 0.0 {
-        true => format!("node {} leads now; it took {}", answer["leader"], units::millis(took)),
-        false => format!("node {} leads already: nothing has changed", answer["leader"]),
+        true => {
+            format!("node {} is now the leader (took {})", answer["leader"], units::millis(took))
+        }
+        false => format!("node {} is already the leader", answer["leader"]),
     }
 }
 
 /// Which checks failed, with their figures.
 fn refusal(id: u64, problem: &Problem) -> UserError {
-    let mut text = format!("node {id} cannot be promoted; nothing has changed");
+    let mut text = format!("cannot promote node {id}; the leader is unchanged");
     for check in items(&problem.body["checks"], "checks") {
         let ok = check["ok"].as_bool().or(check["passed"].as_bool()).unwrap_or(false);
         let name = crate::output::cell(check.get("name").or(check.get("check")));
@@ -155,8 +156,8 @@ mod tests {
         let says = |took_ms: u64| {
             promoted(&serde_json::json!({"leader": 2, "took_ms": took_ms}), Duration::ZERO)
         };
-        assert_eq!(says(0), "node 2 leads already: nothing has changed");
-        assert!(says(12).starts_with("node 2 leads now"), "{}", says(12));
+        assert_eq!(says(0), "node 2 is already the leader");
+        assert!(says(12).starts_with("node 2 is now the leader"), "{}", says(12));
     }
 
     #[test]

@@ -22,15 +22,15 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
 const REACH_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Why a restart of the cluster ends early.
-const NOT_WELL: &str = "the cluster is not well, and no further node is restarted";
+const NOT_WELL: &str = "rolling restart stopped: the cluster is not healthy";
 
 /// Which node is meant.
 #[derive(Debug, Args)]
 pub(crate) struct RemoveCommand {
-    /// The id of the node
+    /// The node ID
     #[arg(value_name = "NODE")]
     id: u64,
-    /// How long to wait until it is done
+    /// How long to wait for the removal to complete
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = units::parse_duration)]
     timeout: Duration,
     #[command(flatten)]
@@ -40,7 +40,7 @@ pub(crate) struct RemoveCommand {
 /// Which node is to be drained, paused or resumed.
 #[derive(Debug, Args)]
 pub(crate) struct NodeCommand {
-    /// The id of the node
+    /// The node ID
     #[arg(value_name = "NODE")]
     id: u64,
     #[command(flatten)]
@@ -50,10 +50,10 @@ pub(crate) struct NodeCommand {
 /// How to restart a cluster.
 #[derive(Debug, Args)]
 pub(crate) struct RestartCommand {
-    /// Only these nodes [default: all]
+    /// The nodes to restart [default: all]
     #[arg(value_name = "NODE")]
     nodes: Vec<u64>,
-    /// How long one node may take until it is well again
+    /// How long to wait for each node to become healthy
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = units::parse_duration)]
     timeout: Duration,
     #[command(flatten)]
@@ -69,13 +69,14 @@ pub(crate) async fn remove(command: RemoveCommand, output: CommandOutput) -> any
         let answer: Value =
             client.send(&ApiRequest::delete(format!("/cluster/nodes/{id}"))).await?.json()?;
         if answer["removed"] == true {
-            return Ok(output
-                .result(&removed, || format!("node {id} is no member of the cluster any more"))?);
+            return Ok(
+                output.result(&removed, || format!("node {id} was removed from the cluster"))?
+            );
         }
         if Instant::now() >= deadline {
             return Err(UserError::failed(format!("node {id} is still being removed"))
-                .why("the cluster removes it as soon as a majority of the others is up")
-                .remedy("look at `aerodb cluster status`; the same command waits on")
+                .why("the removal completes when a majority of the remaining nodes is available")
+                .remedy("check `aerodb cluster status`, or run this command again to keep waiting")
                 .into());
         }
         tokio::time::sleep(LOOK_EVERY).await;
@@ -84,18 +85,17 @@ pub(crate) async fn remove(command: RemoveCommand, output: CommandOutput) -> any
 
 /// Drains a node.
 pub(crate) async fn drain(command: NodeCommand, output: CommandOutput) -> anyhow::Result<()> {
-    ask(command, "drain", "is being drained: it stays up, not ready, until it is stopped", output)
-        .await
+    ask(command, "drain", "is draining; it reports not ready until it is stopped", output).await
 }
 
 /// Has a node serve no apps.
 pub(crate) async fn pause(command: NodeCommand, output: CommandOutput) -> anyhow::Result<()> {
-    ask(command, "pause", "serves no apps until `aerodb cluster resume`", output).await
+    ask(command, "pause", "is paused; run `aerodb cluster resume` to resume it", output).await
 }
 
 /// Has a paused node serve apps again.
 pub(crate) async fn resume(command: NodeCommand, output: CommandOutput) -> anyhow::Result<()> {
-    ask(command, "resume", "serves apps again", output).await
+    ask(command, "resume", "has resumed serving requests", output).await
 }
 
 /// Asks for planned work on a node; `done` tells what has become of it.
@@ -114,12 +114,12 @@ async fn ask(
 /// Restarts one node after the other, the leader last.
 pub(crate) async fn restart(command: RestartCommand, output: CommandOutput) -> anyhow::Result<()> {
     let client = command.connect.client()?;
-    let cluster = look(&client).await.context("asking for the nodes of the cluster")?;
+    let cluster = look(&client).await.context("failed to list the cluster's nodes")?;
     let known: Vec<u64> =
         items(&cluster, "nodes").iter().filter_map(|node| node["id"].as_u64()).collect();
     if let Some(unknown) = command.nodes.iter().find(|id| !known.contains(id)) {
-        return Err(UserError::usage(format!("there is no node {unknown}"))
-            .remedy("`aerodb cluster status` lists them")
+        return Err(UserError::usage(format!("node {unknown} is not a member of the cluster"))
+            .remedy("run `aerodb cluster status` to list the nodes")
             .into());
     }
     let mut nodes = if command.nodes.is_empty() { known } else { command.nodes.clone() };
@@ -132,7 +132,7 @@ pub(crate) async fn restart(command: RestartCommand, output: CommandOutput) -> a
         wait_until_well(&client, command.timeout, Some((id, begun))).await?;
         if !output.is_json() {
             output.note(format!(
-                "node {id} has restarted in {}",
+                "node {id} restarted in {}",
                 units::millis(begun.elapsed().as_secs_f64() * 1e3)
             ));
         }
@@ -143,7 +143,7 @@ pub(crate) async fn restart(command: RestartCommand, output: CommandOutput) -> a
 }
 
 async fn look(client: &ClusterClient) -> anyhow::Result<Value> {
-    let mut failed = anyhow::anyhow!("no node is known");
+    let mut failed = anyhow::anyhow!("no node URL is configured");
     for url in client.urls() {
         match client.probe(url, &ApiRequest::get("/cluster"), LOOK_TIMEOUT).await {
             Ok(answer) => return Ok(answer.json()?),
@@ -159,12 +159,10 @@ async fn check_reachable(client: &ClusterClient) -> anyhow::Result<()> {
     while let Some(id) = node_in_state(&look(client).await?, "unreachable") {
         if Instant::now() >= deadline {
             return Err(UserError::unavailable(
-                "the cluster is not well, and no node is restarted",
+                "rolling restart not started: the cluster is not healthy",
             )
             .why(format!("node {id} is unreachable"))
-            .remedy(format!(
-                "start it, or take it out of the cluster with `aerodb cluster remove {id}`"
-            ))
+            .remedy(format!("start it, or remove it with `aerodb cluster remove {id}`"))
             .into());
         }
         tokio::time::sleep(LOOK_EVERY).await;
@@ -187,7 +185,7 @@ async fn wait_until_well(
                 if let Some(id) = node_in_state(&cluster, "paused") {
                     return Err(UserError::unavailable(NOT_WELL)
                         .why(format!("node {id} is paused"))
-                        .remedy(format!("`aerodb cluster resume {id}` ends that"))
+                        .remedy(format!("run `aerodb cluster resume {id}`"))
                         .into());
                 }
                 match unwell(&cluster, restarted.map(|(id, since)| (id, since.elapsed()))) {
@@ -201,8 +199,7 @@ async fn wait_until_well(
             return Err(UserError::unavailable(NOT_WELL)
                 .why(why)
                 .remedy(
-                    "look at the log of that node; the same command goes on once all nodes are \
-                     healthy",
+                    "check that node's log, and run this command again when all nodes are healthy",
                 )
                 .into());
         }

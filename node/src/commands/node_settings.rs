@@ -15,12 +15,12 @@ use crate::output::{Align, CommandOutput, TextTable, cell};
 #[command(after_help = "Examples:
   aerodb cluster settings 2
   aerodb cluster settings 2 --set query_ms_max=60000
-  aerodb cluster settings 2 --set query_ms_max=        as at the start again")]
+  aerodb cluster settings 2 --set query_ms_max=        restore the startup value")]
 pub(crate) struct SettingsCommand {
-    /// The id of the node
+    /// The node ID
     #[arg(value_name = "NODE")]
     id: u64,
-    /// Change a setting until the node restarts; without a value it is as at the start again
+    /// Change a setting until the node restarts; an empty value restores the startup value
     /// (repeatable)
     #[arg(long, value_name = "NAME=VALUE")]
     set: Vec<String>,
@@ -43,8 +43,8 @@ fn changes(pairs: &[String]) -> Result<BTreeMap<&str, Option<&str>>, UserError> 
     let mut changes = BTreeMap::new();
     for pair in pairs {
         let Some((name, value)) = pair.split_once('=') else {
-            return Err(UserError::usage(format!("'{pair}' is not a change"))
-                .remedy("write NAME=VALUE, such as query_ms_max=60000"));
+            return Err(UserError::usage(format!("invalid --set value '{pair}'"))
+                .remedy("use NAME=VALUE, such as query_ms_max=60000"));
         };
         changes.insert(name, Some(value).filter(|value| !value.is_empty()));
     }

@@ -59,7 +59,7 @@ fn notes(cluster: &Value, nodes: &[Value]) -> String {
     if let Some(waits_for) = cluster["upgrade"]["waits_for"].as_array() {
         let waits_for: Vec<_> = waits_for.iter().map(|id| format!("node {id}")).collect();
         notes +=
-            &format!("upgrade unfinished: run the newer version on {}\n", waits_for.join(", "));
+            &format!("upgrade incomplete: install the newer version on {}\n", waits_for.join(", "));
     }
     for node in nodes {
         if let Some(missing) = describe_missing_chunks(node) {
@@ -71,7 +71,7 @@ fn notes(cluster: &Value, nodes: &[Value]) -> String {
                 units::millis(ahead_ms.abs() as f64),
                 if ahead_ms > 0 { "ahead" } else { "behind" },
             );
-            notes += &format!("the clock of node {} is {by} {how}: correct it\n", node["id"]);
+            notes += &format!("the clock of node {} is {by} {how}; check NTP\n", node["id"]);
         }
     }
     notes
@@ -110,7 +110,7 @@ fn summary(cluster: &Value) -> String {
         None => "quorum unknown",
     };
     let leader = if has_leader {
-        format!("node {} leads", cluster["leader"])
+        format!("leader is node {}", cluster["leader"])
     } else {
         "no leader".to_owned()
     };
@@ -230,7 +230,7 @@ mod tests {
               {"id":3,"role":"follower","state":"unreachable","http_addr":"127.0.0.1:7403","version":"0.1.0","applied_index":12,
                "lag":{"entries":1488,"bytes":90000,"seconds":12.5},"last_contact_ms":12500}]});
         let expected = "\
-cluster c-1: node 2 leads in term 4, quorum ok (1 of 2 healthy, 1 unreachable), revision 1,234
+cluster c-1: leader is node 2 in term 4, quorum ok (1 of 2 healthy, 1 unreachable), revision 1,234
 
 ID  ROLE      STATE        HTTP            APPLIED    LAG  VERSION  LAST CONTACT
  2  leader    healthy      127.0.0.1:7402    1,500      0  0.1.0
@@ -247,8 +247,8 @@ ID  ROLE      STATE        HTTP            APPLIED    LAG  VERSION  LAST CONTACT
         let text = render(&cluster);
         let notes: Vec<_> = text.lines().skip(1).take(3).collect();
         let expected = [
-            "upgrade unfinished: run the newer version on node 2, node 3",
-            "the clock of node 1 is 90.0 s behind: correct it",
+            "upgrade incomplete: install the newer version on node 2, node 3",
+            "the clock of node 1 is 90.0 s behind; check NTP",
             "",
         ];
         assert_eq!(notes, expected, "{text}");

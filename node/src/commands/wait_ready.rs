@@ -21,8 +21,8 @@ pub(crate) struct WaitReadyCommand {
     /// How long to wait
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = units::parse_duration)]
     timeout: Duration,
-    /// How many nodes must be ready [default: all that the cluster has, or without a token all that
-    /// --url names]
+    /// The number of nodes that must be ready [default: all members, or all nodes in --url if there
+    /// is no token]
     #[arg(long, value_name = "N")]
     nodes: Option<usize>,
     #[command(flatten)]
@@ -54,7 +54,7 @@ pub(crate) async fn run(command: WaitReadyCommand, output: CommandOutput) -> any
                     units::plural(seen.wanted as u64, "node"),
                     seen.missing
                 ))
-                .remedy("look at the logs of the nodes that are missing")
+                .remedy("check the logs of the nodes that are not ready")
                 .into());
         }
         tokio::time::sleep(POLL_EVERY).await;

@@ -108,15 +108,15 @@ async fn hand_out(
 /// Logs why a stream ended. It is an ordinary event when the leader changes or stops; with commands
 /// under way it explains why they are sent again.
 fn note_end(leader: u64, error: Option<&Status>, unanswered: usize) {
-    let reason = error.map_or("the leader closed it", Status::message);
+    let reason = error.map_or("closed by the leader", Status::message);
     if unanswered == 0 {
-        tracing::debug!(leader, reason, "the stream of writes to the leader ended");
+        tracing::debug!(leader, reason, "write forwarding stream to the leader closed");
     } else {
         tracing::warn!(
             leader,
             reason,
             unanswered,
-            "the stream of writes to the leader ended; they are sent again"
+            "write forwarding stream to the leader closed; retrying pending writes"
         );
     }
 }

@@ -236,7 +236,9 @@ impl SubmitterState {
             }
             if Instant::now() >= deadline {
                 let never_taken = || {
-                    Error::DeadlineExceeded("the leader did not take the request in time".into())
+                    Error::DeadlineExceeded(
+                        "the leader did not accept the request before the deadline".into(),
+                    )
                 };
                 return Err(if unknown { Error::OutcomeUnknown } else { never_taken() });
             }
@@ -377,7 +379,9 @@ impl SubmitterState {
                     *self.session.lock() = SessionNumbers::new(opened.session)
                 }
                 other => {
-                    return Err(Error::Fenced(format!("the leader opened no session: {other:?}")));
+                    return Err(Error::Fenced(format!(
+                        "unexpected response from the leader when opening a session: {other:?}"
+                    )));
                 }
             }
         }

@@ -50,7 +50,7 @@ pub(crate) async fn run(shared: Arc<ContentState>) {
             tracing::warn!(
                 code = problem.code().name(),
                 detail = problem.detail(),
-                "object stores were not tidied"
+                "object store garbage collection failed"
             );
         }
     }
@@ -180,7 +180,7 @@ async fn remove(client: &StoreClient, name: &str, paths: Vec<Path>) -> usize {
                 tracing::warn!(
                     store = name,
                     cause = cause(&error),
-                    "a file in an object store was not removed"
+                    "failed to delete a file from an object store"
                 );
             }
         }
@@ -206,7 +206,7 @@ async fn empty(shared: &Arc<ContentState>, store: &RemoteStore) -> Result<(), Pr
     if left > 0 {
         return Err(Problem::new(
             Code::StoreUnavailable,
-            format!("{left} files are left in the object store {key}"),
+            format!("failed to delete {left} files from object store {key}"),
         ));
     }
     let root = client.root(key);

@@ -135,10 +135,9 @@ fn element<'a>(answer: &'a str, name: &str) -> Option<&'a str> {
 
 fn unavailable(name: &str, error: &object_store::Error) -> Problem {
     let cause = cause(error);
-    tracing::warn!(store = name, cause, "an object store did not answer as it should");
+    tracing::warn!(store = name, cause, "object store request failed");
     // Every client may read a public bucket, and the cause names hosts and accounts.
-    let detail =
-        "the object store that has the bucket's files did not answer as it should: try again later";
+    let detail = "the request to the bucket's object store failed; retry later";
     Problem::new(Code::StoreUnavailable, detail)
 }
 
@@ -158,7 +157,7 @@ impl ContentState {
         else {
             return Err(Problem::new(
                 Code::StoreUnavailable,
-                "the object store that had the bucket's files was deleted",
+                "the bucket's object store was deleted",
             ));
         };
         let mut clients = self.clients.0.lock();
@@ -196,8 +195,7 @@ impl ContentState {
         content: Bytes,
     ) -> Result<(), Problem> {
         if self.handle.holds_outside_effects() {
-            let detail = "this cluster was restored from a backup, and writes nothing to other services until \
-                          `aerodb cluster release`";
+            let detail = "this cluster was restored from a backup; run `aerodb cluster release` to allow writes to external services";
             return Err(Problem::new(Code::StoreUnavailable, detail));
         }
         let (name, client, path) = self.locate(place, upload, chunk)?;
@@ -215,10 +213,10 @@ impl ContentState {
         let (name, client, path) = self.locate(place, upload, chunk)?;
         let found = client.store.get(&path).await.map_err(|error| unavailable(name, &error))?;
         if found.meta.size != u64::from(chunk.bytes) {
-            tracing::warn!(store = name, %path, bytes = found.meta.size, "an object store has another file than was written");
+            tracing::warn!(store = name, %path, bytes = found.meta.size, "object store returned a file of unexpected size");
             return Err(Problem::new(
                 Code::ContentUnavailable,
-                "the object store has another file than was written",
+                "the file in the object store differs from the uploaded one",
             ));
         }
         found.bytes().await.map_err(|error| unavailable(name, &error))
@@ -255,14 +253,19 @@ impl ContentService {
             .store
             .put(&file, content.clone().into())
             .await
-            .map_err(|error| failed("writing a file there", error))?;
+            .map_err(|error| failed("writing a test file", error))?;
         let reading = async { client.store.get(&file).await?.bytes().await };
-        let read = reading.await.map_err(|error| failed("reading a file there", error))?;
+        let read = reading.await.map_err(|error| failed("reading the test file", error))?;
         let listing = async { client.store.list_with_delimiter(Some(&folder)).await };
-        let listed = listing.await.map_err(|error| failed("listing files there", error))?;
-        client.store.delete(&file).await.map_err(|error| failed("deleting a file there", error))?;
+        let listed = listing.await.map_err(|error| failed("listing files", error))?;
+        client
+            .store
+            .delete(&file)
+            .await
+            .map_err(|error| failed("deleting the test file", error))?;
         if read != content || !listed.objects.iter().any(|found| found.location == file) {
-            let detail = "the store does not give back what was written: is the endpoint the one of the service?";
+            let detail =
+                "the object store did not return the test file as written; check the endpoint";
             return Err(Problem::new(Code::InvalidParameter, detail));
         }
         let marker = client.root(&store.key()).join(MARKER);
@@ -276,10 +279,10 @@ impl ContentService {
         };
         match marked {
             Err(object_store::Error::NotFound { .. }) => {
-                let detail = "buckets keep their files in this store, and they are not there: name the same service";
+                let detail = "this store is used by buckets, but their files are not at the new location; use the same service";
                 Err(Problem::new(Code::InvalidParameter, detail))
             }
-            other => other.map_err(|error| failed("looking for the store's files", error)),
+            other => other.map_err(|error| failed("checking for existing files", error)),
         }
     }
 }

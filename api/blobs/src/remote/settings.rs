@@ -20,29 +20,29 @@ const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
 const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
 const RETRIES_MAX: usize = 5;
 
-/// An object store of another service, as operators set it. Secrets are never shown again.
+/// The settings of an external object store. Secrets are never returned.
 #[derive(Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "type", rename_all = "lowercase", deny_unknown_fields)]
 #[schema(as = ObjectStoreSettings)]
 pub enum ObjectStoreSettings {
-    /// Amazon S3, or a service with its protocol.
+    /// Amazon S3 or an S3-compatible service.
     S3 {
         /// The bucket's name.
         bucket: String,
-        /// Such as `eu-central-1`; `us-east-1` without it.
+        /// The region, such as `eu-central-1`. The default is `us-east-1`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         region: Option<String>,
-        /// The URL of a service other than Amazon's.
+        /// The URL of an S3-compatible service.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         endpoint: Option<String>,
-        /// The id of the access key.
+        /// The access key ID.
         access_key_id: String,
-        /// The secret of the access key.
+        /// The secret access key.
         secret_access_key: String,
-        /// The third part of a key that expires.
+        /// The session token of temporary credentials.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         session_token: Option<String>,
-        /// The folder for everything that AeroDB stores.
+        /// The key prefix for all objects that AeroDB stores.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         prefix: String,
     },
@@ -50,10 +50,10 @@ pub enum ObjectStoreSettings {
     Gcs {
         /// The bucket's name.
         bucket: String,
-        /// The key file of a service account, as an object or as text.
+        /// The service account key file, as a JSON object or a string.
         #[schema(value_type = Object)]
         service_account_key: Value,
-        /// The folder for everything that AeroDB stores.
+        /// The key prefix for all objects that AeroDB stores.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         prefix: String,
     },
@@ -63,12 +63,12 @@ pub enum ObjectStoreSettings {
         container: String,
         /// The storage account.
         account: String,
-        /// One of the two keys of the account.
+        /// An access key of the storage account.
         access_key: String,
-        /// The URL of the account, where it is not Azure's usual one.
+        /// A custom endpoint URL.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         endpoint: Option<String>,
-        /// The folder for everything that AeroDB stores.
+        /// The key prefix for all objects that AeroDB stores.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         prefix: String,
     },
@@ -92,7 +92,7 @@ impl ObjectStoreSettings {
         }
     }
 
-    /// The folder for everything that AeroDB stores.
+    /// The key prefix for all objects that AeroDB stores.
     pub fn prefix(&self) -> &str {
         match self {
             Self::S3 { prefix, .. } | Self::Gcs { prefix, .. } | Self::Azure { prefix, .. } => {
@@ -166,7 +166,7 @@ impl ObjectStoreSettings {
             Self::Gcs { bucket, service_account_key, .. } => {
                 named("bucket", bucket)?;
                 let key = key_file(service_account_key).ok_or_else(|| {
-                    let message = "the JSON key file of a service account, with `client_email` and `private_key`";
+                    let message = "expected the JSON key file of a service account, with `client_email` and `private_key`";
                     Problem::new(Code::InvalidParameter, format!("service_account_key: {message}"))
                 })?;
                 let builder = GoogleCloudStorageBuilder::new()
@@ -220,7 +220,7 @@ fn named(field: &str, value: &str) -> Result<(), Problem> {
     match value.trim().is_empty() || value.trim() != value {
         true => Err(Problem::new(
             Code::InvalidParameter,
-            format!("{field}: is empty, or begins or ends with a space"),
+            format!("{field}: must not be empty, or start or end with whitespace"),
         )),
         false => Ok(()),
     }
@@ -232,15 +232,15 @@ fn url(endpoint: &str, bucket: &str) -> Result<String, Problem> {
     let parsed = trimmed.parse::<http::Uri>().ok().filter(|url| url.host().is_some());
     let message = match parsed {
         Some(url) if !matches!(url.scheme_str(), Some("http" | "https")) => {
-            "begins with https:// or http://"
+            "must start with https:// or http://"
         }
-        None => "a URL such as https://minio.example:9000",
+        None => "expected a URL such as https://minio.example:9000",
         // It is shown to admins, and secrets are not.
         Some(_) if endpoint.contains(['@', '?', '#']) => {
-            "without a user, a password and parameters"
+            "must not contain credentials, a query or a fragment"
         }
         Some(url) if url.path().ends_with(&format!("/{bucket}")) => {
-            "without the name of the bucket at its end"
+            "must not end with the bucket name"
         }
         Some(_) => return Ok(trimmed.to_owned()),
     };

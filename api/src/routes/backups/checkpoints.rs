@@ -52,8 +52,9 @@ impl BackupRegistry {
         let oldest =
             idle.min_by_key(|backup| backup.header.time_ms).map(|backup| backup.header.id.clone());
         let Some(oldest) = oldest else {
-            let detail =
-                format!("{COPIES_MAX} backups are under way on this node: ask another one");
+            let detail = format!(
+                "{COPIES_MAX} backups are already in progress on this node; use another node"
+            );
             return Err(Problem::new(Code::Overloaded, detail));
         };
         kept.remove(&oldest);
@@ -86,7 +87,7 @@ impl BackupRegistry {
         self.0.lock().get(id).cloned().ok_or_else(|| {
             Problem::new(
                 Code::BackupNotFound,
-                "this node does not have that backup, or not any more: begin a new one",
+                "the backup to resume has expired or was started on another node; start a new backup",
             )
         })
     }

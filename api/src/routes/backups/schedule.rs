@@ -26,22 +26,23 @@ use aerodb_api_http::response::{ReadRevision, serialized};
 /// Bytes of a schedule, with the key file of a service account.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-/// How a cluster is to back itself up. Without a target, whatever else is left out stays as it was,
-/// too; a new target has the defaults.
+/// A new backup schedule. If `target` is omitted, other omitted fields keep their values. Otherwise
+/// they take their defaults.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewBackupSchedule {
-    /// `{"type":"folder","path":"/backups"}` with a folder that all nodes share, or an object store
-    /// as for `PUT /admin/storage/stores/{name}`. Without it the target stays, with its keys.
+    /// The destination: `{"type":"folder","path":"/backups"}` for a directory shared by all nodes,
+    /// or an object store as in `PUT /admin/storage/stores/{name}`. If omitted, the current
+    /// destination and its credentials are kept.
     #[schema(value_type = Option<Object>)]
     target: Option<TargetSettings>,
-    /// Minute, hour, day, month, day of week. For a new target `0 3 * * *` unless said otherwise.
+    /// A cron expression. The default is `0 3 * * *`.
     schedule: Option<String>,
-    /// Such as `Europe/Oslo`. For a new target `UTC` unless said otherwise.
+    /// An IANA time zone, such as `Europe/Oslo`. The default is `UTC`.
     time_zone: Option<String>,
-    /// Which backups stay.
+    /// The retention policy.
     keep: Option<BackupRetention>,
-    /// Public keys of age, for which backups are encrypted. An empty list: they are not.
+    /// The age public keys to encrypt backups with. An empty list disables encryption.
     recipients: Option<Vec<String>>,
 }
 
@@ -56,7 +57,7 @@ impl NewBackupSchedule {
         let kept = former.filter(|_| self.target.is_none());
         let target = self.target.or_else(|| kept.map(|kept| kept.target.clone()));
         let target = target.ok_or_else(|| {
-            Problem::parameter("target", "a folder or an object store for backups")
+            Problem::parameter("target", "expected a directory or an object store")
         })?;
         let schedule = self.schedule.or_else(|| kept.map(|kept| kept.schedule.clone()));
         let time_zone = self.time_zone.or_else(|| kept.map(|kept| kept.time_zone.clone()));
@@ -76,13 +77,13 @@ impl NewBackupSchedule {
     }
 }
 
-/// How the cluster backs itself up.
+/// The backup schedule.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct BackupSchedule {
-    /// The target, without secrets.
+    /// The destination, without secrets.
     #[schema(value_type = Object)]
     target: Value,
-    /// The target as `--from` of a restore names it.
+    /// The destination in the format of `aerodb backup restore --from`.
     from: String,
     schedule: String,
     time_zone: String,
@@ -92,46 +93,45 @@ pub(crate) struct BackupSchedule {
     next_at: Option<String>,
 }
 
-/// A backup that the cluster makes, or has made, by itself.
+/// A scheduled backup.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ScheduledBackup {
-    /// When it was due.
+    /// When the backup was due.
     due_at: String,
-    /// `running`: a node makes it; `failed`: it is tried again; `proving`: it is whole, and
-    /// restored once to prove it; `done`.
+    /// `running`, `failed` (will be retried), `proving` (complete and being verified) or `done`.
     state: &'static str,
-    /// The node that makes it, or has made it.
+    /// The node that runs or ran the backup.
     node: u64,
-    /// Why the last attempt failed, or why it cannot be restored.
+    /// The error of the last attempt or of the verification.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
-    /// Of a whole one: its revision.
+    /// The revision of a completed backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<u64>,
-    /// Of a whole one: the time of its last write, milliseconds since the epoch.
+    /// The time of the last write in a completed backup, in milliseconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     time_ms: Option<u64>,
-    /// Of a whole one: bytes of what it restores.
+    /// The size of the data in a completed backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     content_bytes: Option<u64>,
-    /// Of a whole one: bytes that were sent for it.
+    /// The bytes uploaded for a completed backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     sent_bytes: Option<u64>,
     /// Whether any point in time between the previous backup and this one can be restored.
     is_continuous: bool,
     /// Whether the backup completed but is no longer in the target.
     is_missing: bool,
-    /// When it was restored to prove it, milliseconds since the epoch.
+    /// When the backup was verified by a test restore, in milliseconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     proven_ms: Option<u64>,
 }
 
-/// How the cluster backs itself up, and its backups.
+/// The backup schedule and its backups.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ScheduledBackups {
-    /// Null: it makes none by itself.
+    /// Null if scheduled backups are disabled.
     schedule: Option<BackupSchedule>,
-    /// Those that are kept, the newest first.
+    /// The retained backups, newest first.
     backups: Vec<ScheduledBackup>,
     /// Whether a backup can be restored from the target. Absent if there is no schedule.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -140,7 +140,7 @@ pub(crate) struct ScheduledBackups {
     /// or there is no backup to restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     archived_until: Option<String>,
-    /// The cluster was restored or recovered, and makes no backups until it is released.
+    /// Whether backups are held because the cluster was restored or recovered and not yet released.
     outside_effects_held: bool,
     revision: u64,
 }
@@ -210,7 +210,7 @@ fn describe_backups(
     jobs.iter().rev().map(describe).collect()
 }
 
-/// Shows how the cluster backs itself up, and the backups that it has made.
+/// Returns the backup schedule, its backups, and whether they can be restored.
 #[utoipa::path(
     get, path = "/admin/backups/schedule", tag = "backups", operation_id = "readBackupSchedule",
     responses((status = 200, body = ScheduledBackups), ProblemResponses)
@@ -254,15 +254,15 @@ async fn answer(state: &ApiState, caller: &Caller) -> Result<Response, Problem> 
     Ok(ReadRevision::revision(revision).add_to(serialized(StatusCode::OK, &answer)?))
 }
 
-/// Has the cluster back itself up from now on. The target is tried first, by a write and a read,
-/// and the first backup begins at once.
+/// Sets the backup schedule. The destination is tested with a write and a read, and the first
+/// backup starts immediately.
 ///
-/// Without `target` it stays, with its keys, and so does whatever else the body leaves out. A new
-/// target has the defaults.
+/// If `target` is omitted, the destination, its credentials and all other omitted fields are kept.
+/// Otherwise omitted fields take their defaults.
 #[utoipa::path(
     put, path = "/admin/backups/schedule", tag = "backups", operation_id = "putBackupSchedule",
     request_body = NewBackupSchedule,
-    params(("dry_run" = Option<bool>, Query, description = "`true`: tries the target and changes nothing else; the answer has the schedule as it would be")),
+    params(("dry_run" = Option<bool>, Query, description = "If `true`, tests the destination and returns the resulting schedule without saving it")),
     responses((status = 200, body = ScheduledBackups), ProblemResponses)
 )]
 pub(super) async fn put(
@@ -276,10 +276,10 @@ pub(super) async fn put(
     params.finish()?;
     let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let new: NewBackupSchedule = serde_json::from_slice(&body.bytes).map_err(|error| {
-        Problem::new(Code::InvalidParameter, format!("not a schedule of backups: {error}"))
+        Problem::new(Code::InvalidParameter, format!("invalid backup schedule: {error}"))
     })?;
     if state.handle().holds_outside_effects() {
-        let detail = "this cluster was restored from a backup, and writes to no target until `aerodb cluster release`";
+        let detail = "this cluster was restored from a backup; run `aerodb cluster release` before scheduling backups";
         return Err(Problem::new(Code::Conflict, detail));
     }
     new.keep.unwrap_or_default().check()?;
@@ -320,10 +320,10 @@ pub(super) async fn put(
     answer(&state, &caller).await
 }
 
-/// Ends the schedule. Backups that were made stay in the target.
+/// Disables scheduled backups. Existing backups are kept.
 #[utoipa::path(
     delete, path = "/admin/backups/schedule", tag = "backups", operation_id = "deleteBackupSchedule",
-    responses((status = 204, description = "The cluster makes no more backups"), ProblemResponses)
+    responses((status = 204, description = "Scheduled backups are disabled"), ProblemResponses)
 )]
 pub(super) async fn delete(
     State(state): State<ApiState>,
@@ -341,7 +341,7 @@ pub(super) async fn delete(
     }
 }
 
-/// Has the cluster make its next backup now. One that was restored makes it once it is released.
+/// Starts a backup now. A restored cluster starts it when it is released.
 #[utoipa::path(
     post, path = "/admin/backups/now", tag = "backups", operation_id = "beginBackup",
     responses((status = 202, body = ScheduledBackup), ProblemResponses)
@@ -354,7 +354,7 @@ pub(super) async fn begin(
     QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     if BackupPlan::read(&view)?.is_none() {
-        let detail = "the cluster has no target for backups: set a schedule first";
+        let detail = "no backup destination is configured; set a backup schedule first";
         return Err(Problem::new(Code::Conflict, detail));
     }
     drop(view);

@@ -47,10 +47,11 @@ pub(super) fn send(
         let writer = BufWriter::with_capacity(PIECE_BYTES, ChunkSender(to_client.clone()));
         let writing = || write(&backup, from, writer, &is_allowed, &revision);
         // The client must not take a part for the whole.
-        let written = catch_unwind(AssertUnwindSafe(writing))
-            .unwrap_or_else(|_| Err(io::Error::other("a bug has cut off this backup")));
+        let written = catch_unwind(AssertUnwindSafe(writing)).unwrap_or_else(|_| {
+            Err(io::Error::other("the backup was aborted by an internal error"))
+        });
         if let Err(error) = &written {
-            tracing::info!(%error, backup = backup.header.id, "a backup was not sent to its end");
+            tracing::info!(%error, backup = backup.header.id, "backup stream ended early");
             let _ = to_client.blocking_send(Err(io::Error::other(error.to_string())));
         }
         let _ = done.send(written.is_ok());
@@ -94,7 +95,9 @@ fn parts<W: Write>(
     let mut pace = CpuThrottle::new(revision.clone());
     for (name, bytes, path) in state.chain(content).skip(from) {
         if !is_allowed() {
-            return Err(io::Error::other("the node is stopping, or the key is not valid any more"));
+            return Err(io::Error::other(
+                "the node is shutting down, or the API key is no longer valid",
+            ));
         }
         writer.add(&name, bytes, ThrottledFile { file: File::open(path)?, pace: &mut pace })?;
     }
@@ -117,7 +120,7 @@ fn parts<W: Write>(
             }
             Err(RecvTimeoutError::Timeout) => writer.wait()?,
             Err(RecvTimeoutError::Disconnected) => {
-                return Err(io::Error::other("the copy could not be read"));
+                return Err(io::Error::other("failed to read the checkpoint"));
             }
         }
     }
@@ -143,7 +146,7 @@ impl Write for ChunkSender {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes))) {
             Ok(()) => Ok(bytes.len()),
-            Err(_) => Err(io::Error::new(io::ErrorKind::BrokenPipe, "the client has gone")),
+            Err(_) => Err(io::Error::new(io::ErrorKind::BrokenPipe, "the client disconnected")),
         }
     }
 

@@ -21,33 +21,33 @@ use aerodb_api_http::response::{ReadRevision, serialized};
 /// Bytes of a note.
 const NOTE_BYTES_MAX: usize = 4 << 10;
 
-/// A backup that is whole.
+/// A completed backup.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = BackupNote)]
 pub(crate) struct BackupRecord {
-    /// The backup's id, from its header.
+    /// The backup ID from the file header.
     id: String,
-    /// The revision that it holds.
+    /// The revision that the backup contains.
     revision: u64,
-    /// When its state was taken, milliseconds since the epoch.
+    /// When the state was captured, in milliseconds since the epoch.
     time_ms: u64,
-    /// Bytes of the file.
+    /// The size of the file in bytes.
     bytes: u64,
 }
 
-/// Records of the cluster's backups.
+/// The backup status of the cluster.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Backups)]
 pub(crate) struct BackupStatus {
-    /// The last good one; null where there is none.
+    /// The last successful backup, or null if there is none.
     last: Option<BackupRecord>,
-    /// The cluster was restored or recovered, and is not released yet: it sends no mail, calls no
-    /// webhook, runs no schedule, makes no backups by itself.
+    /// Whether the cluster was restored or recovered and has not been released. Until then it does
+    /// not send email, call webhooks, or run schedules and backups.
     outside_effects_held: bool,
 }
 
-/// Tells when the last good backup was made.
+/// Returns the last successful backup.
 #[utoipa::path(
     get, path = "/admin/backups", tag = "backups", operation_id = "readBackups",
     responses((status = 200, body = BackupStatus), ProblemResponses)
@@ -71,8 +71,8 @@ fn answer(state: &ApiState) -> Result<Response, Problem> {
     Ok(at.add_to(serialized(StatusCode::OK, &BackupStatus { last, outside_effects_held })?))
 }
 
-/// Notes that a backup was written and is whole: `aerodb backup create` does so. Its age is a
-/// metric on every node.
+/// Records a completed backup. `aerodb backup create` calls this, and every node exports the
+/// backup's time as a metric.
 #[utoipa::path(
     post, path = "/admin/backups", tag = "backups", operation_id = "noteBackup", request_body = BackupRecord,
     responses((status = 200, body = BackupStatus), ProblemResponses)
@@ -86,10 +86,7 @@ pub(super) async fn note(
     QueryParams::parse(parts.uri.query())?.finish()?;
     let body = body::read_body(&state, &parts.headers, body, NOTE_BYTES_MAX).await?;
     let note: BackupRecord = serde_json::from_slice(&body.bytes).map_err(|error| {
-        Problem::new(
-            Code::InvalidParameter,
-            format!("the body is not the note of a backup: {error}"),
-        )
+        Problem::new(Code::InvalidParameter, format!("invalid backup record: {error}"))
     })?;
     let BackupRecord { id, revision, time_ms, bytes } = note;
     state
@@ -98,8 +95,8 @@ pub(super) async fn note(
     answer(&state)
 }
 
-/// Lets a cluster that was restored or recovered act on the outside world: mail, webhooks and
-/// schedules begin. Until then a copy for tests writes to nobody.
+/// Allows a restored or recovered cluster to send email, call webhooks and run schedules. These are
+/// held until then, so that a test copy has no external effects.
 #[utoipa::path(
     post, path = "/cluster/release", tag = "cluster", operation_id = "releaseCluster",
     responses((status = 200, body = BackupStatus), ProblemResponses)

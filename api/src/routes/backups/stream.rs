@@ -24,18 +24,17 @@ use aerodb_api_http::response::{ReadRevision, typed, unbuffered};
 
 const CONTENT_TYPE: &str = "application/vnd.aerodb.backup";
 
-/// The whole state of the cluster at one revision, as a file: what `aerodb backup create` writes.
-/// Any node gives it, best a follower, while clients write. Nothing is gathered before: it begins
-/// at once.
+/// Streams a single-file backup of the cluster at one revision, as written by `aerodb backup
+/// create`. Any node can serve it while clients write; prefer a follower.
 ///
-/// After an interruption `resume` and `parts` go on with the same backup behind its first parts, at
-/// the same node and within ten minutes.
+/// To resume an interrupted download, send `resume` and `parts` to the same node within ten
+/// minutes.
 #[utoipa::path(
     get, path = "/admin/backups/stream", tag = "backups", operation_id = "streamBackup",
     params(
-        ("consistency" = Option<String>, Query, description = "`stale`: whatever this node has, also without a majority"),
-        ("resume" = Option<String>, Query, description = "The id of the backup to go on with"),
-        ("parts" = Option<u64>, Query, description = "How many of its parts are there already"),
+        ("consistency" = Option<String>, Query, description = "`stale` backs up this node's local state, even without a quorum"),
+        ("resume" = Option<String>, Query, description = "The ID of the backup to resume"),
+        ("parts" = Option<u64>, Query, description = "The number of parts already received"),
     ),
     responses((status = 200, content_type = "application/vnd.aerodb.backup", body = Vec<u8>), ProblemResponses)
 )]

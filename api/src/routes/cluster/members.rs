@@ -24,16 +24,16 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 /// How long a removal is waited for. It goes on after that.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// A removal.
+/// The status of a node removal.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Removal)]
 pub(crate) struct NodeRemoval {
     node: u64,
-    /// False while it is under way: ask again, or look at `/cluster`.
+    /// False while the removal is in progress. Repeat the request or check `/cluster`.
     removed: bool,
 }
 
-/// Planned work that has begun.
+/// A maintenance operation that has started.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Work)]
 pub(crate) struct NodeMaintenance {
@@ -42,15 +42,15 @@ pub(crate) struct NodeMaintenance {
     work: &'static str,
 }
 
-/// Removes a node from the cluster, whether it is up or not. Its number is never used again. A
-/// leader hands over first. Refused with 409 while the cluster cannot do without it; `detail` says
-/// what to do. Asked twice, it does no harm.
+/// Removes a node from the cluster, whether or not it is running. Its ID is never reused. A leader
+/// transfers leadership first. Returns 409 if the cluster needs the node; `detail` explains what to
+/// do. The request is idempotent.
 #[utoipa::path(
     delete, path = "/cluster/nodes/{node}", tag = "cluster", operation_id = "removeNode",
-    params(("node" = u64, Path, description = "The node's id")),
+    params(("node" = u64, Path, description = "The node ID")),
     responses(
-        (status = 200, body = NodeRemoval, description = "It is no member any more"),
-        (status = 202, body = NodeRemoval, description = "It is being removed"),
+        (status = 200, body = NodeRemoval, description = "The node was removed"),
+        (status = 202, body = NodeRemoval, description = "The removal is in progress"),
         ProblemResponses
     )
 )]
@@ -72,13 +72,13 @@ pub(super) async fn remove(
     serialized(status, &NodeRemoval { node, removed })
 }
 
-/// Drains a node for planned work: it reports that it is not ready, goes on serving for
-/// `drain_wait_ms`, hands the leadership over and closes its connections. It stays up, not ready,
-/// until it is stopped.
+/// Drains a node for maintenance. The node reports not ready, continues to serve for
+/// `drain_wait_ms`, transfers leadership and closes its connections. It stays not ready until it is
+/// stopped.
 #[utoipa::path(
     post, path = "/cluster/nodes/{node}/drain", tag = "cluster", operation_id = "drainNode",
-    params(("node" = u64, Path, description = "The node's id")),
-    responses((status = 202, body = NodeMaintenance, description = "It has begun"), ProblemResponses)
+    params(("node" = u64, Path, description = "The node ID")),
+    responses((status = 202, body = NodeMaintenance, description = "The operation has started"), ProblemResponses)
 )]
 pub(super) async fn drain(
     state: State<ApiState>,
@@ -89,11 +89,11 @@ pub(super) async fn drain(
     plan(state, caller, node, request, MaintenanceKind::Drain).await
 }
 
-/// Drains a node and restarts its process with the currently installed program.
+/// Drains a node and restarts it with the currently installed binary.
 #[utoipa::path(
     post, path = "/cluster/nodes/{node}/restart", tag = "cluster", operation_id = "restartNode",
-    params(("node" = u64, Path, description = "The node's id")),
-    responses((status = 202, body = NodeMaintenance, description = "It has begun"), ProblemResponses)
+    params(("node" = u64, Path, description = "The node ID")),
+    responses((status = 202, body = NodeMaintenance, description = "The operation has started"), ProblemResponses)
 )]
 pub(super) async fn restart(
     state: State<ApiState>,
@@ -104,14 +104,14 @@ pub(super) async fn restart(
     plan(state, caller, node, request, MaintenanceKind::Restart).await
 }
 
-/// Pauses a node: it refuses requests of apps with 503 `node_paused` until it is resumed or
-/// restarted. It goes on replicating and voting, serves operators, and hands the leadership over.
-/// Refused with 409 where fewer than a majority of the voters would serve apps; `detail` says what
-/// to do. Asked twice, it does no harm.
+/// Pauses a node. It rejects application requests with 503 `node_paused` until it is resumed or
+/// restarted, and transfers leadership. It continues to replicate, vote and serve admin requests.
+/// Returns 409 if fewer than a majority of the voters would remain in service. The request is
+/// idempotent.
 #[utoipa::path(
     post, path = "/cluster/nodes/{node}/pause", tag = "cluster", operation_id = "pauseNode",
-    params(("node" = u64, Path, description = "The node's id")),
-    responses((status = 202, body = NodeMaintenance, description = "It has begun"), ProblemResponses)
+    params(("node" = u64, Path, description = "The node ID")),
+    responses((status = 202, body = NodeMaintenance, description = "The operation has started"), ProblemResponses)
 )]
 pub(super) async fn pause(
     State(state): State<ApiState>,
@@ -126,11 +126,11 @@ pub(super) async fn pause(
     serialized(StatusCode::ACCEPTED, &NodeMaintenance { node, work: "pause" })
 }
 
-/// Has a paused node take requests of apps again.
+/// Resumes serving application requests on a paused node.
 #[utoipa::path(
     post, path = "/cluster/nodes/{node}/resume", tag = "cluster", operation_id = "resumeNode",
-    params(("node" = u64, Path, description = "The node's id")),
-    responses((status = 202, body = NodeMaintenance, description = "It has begun"), ProblemResponses)
+    params(("node" = u64, Path, description = "The node ID")),
+    responses((status = 202, body = NodeMaintenance, description = "The operation has started"), ProblemResponses)
 )]
 pub(super) async fn resume(
     State(state): State<ApiState>,

@@ -55,14 +55,13 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Topology {
     cluster_id: String,
-    /// The node that answers.
+    /// The node that served this request.
     node: u64,
     term: u64,
-    /// The id of the node that leads; null while nobody is known to.
+    /// The leader's node ID, or null if no leader with a quorum is known.
     leader: Option<u64>,
     revision: u64,
-    /// Level of the data format. It rises by itself once all nodes run a version that supports a
-    /// higher one.
+    /// The data format level. It increases automatically when all nodes support a higher one.
     feature_level: u32,
     /// Null unless some nodes run a newer version than others.
     upgrade: Option<UpgradeProgress>,
@@ -70,21 +69,21 @@ pub(crate) struct Topology {
     nodes: Vec<ClusterNode>,
 }
 
-/// An upgrade that is unfinished.
+/// A rolling upgrade in progress.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Upgrade)]
 pub(crate) struct UpgradeProgress {
-    /// The feature level that the cluster will have.
+    /// The feature level after the upgrade.
     feature_level: u32,
-    /// The nodes that run an older version, or cannot be asked.
+    /// The nodes that run an older version or are unreachable.
     waits_for: Vec<u64>,
 }
 
-/// Whether writes can be decided.
+/// The state of the quorum.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Quorum)]
 pub(crate) struct QuorumStatus {
-    /// Voters.
+    /// The number of voters.
     size: usize,
     /// The number of voters that are reachable and able to vote. Recovering nodes do not count.
     healthy: usize,
@@ -104,49 +103,48 @@ pub(crate) struct ClusterNode {
     http_addr: String,
     peer_addr: String,
     version: String,
-    /// The commit that its program was built from; null where that is not known.
+    /// The commit that the binary was built from, or null if unknown.
     commit: Option<String>,
-    /// When that was committed, RFC 3339.
+    /// The time of that commit, in RFC 3339 format.
     committed_at: Option<String>,
-    /// The highest that its version supports.
+    /// The highest feature level that the node supports.
     feature_level: Option<u32>,
-    /// How far its clock is ahead of the majority's; below 0: behind.
+    /// The offset of the node's clock from the majority's. Negative if it is behind.
     clock_ahead_ms: Option<i64>,
-    /// When its certificate for the other nodes expires, milliseconds since the epoch; null without
-    /// TLS.
+    /// When the peer certificate expires, in milliseconds since the epoch. Null without TLS.
     certificate_expires_ms: Option<u64>,
-    /// When its certificate for clients expires, milliseconds since the epoch; null without HTTPS.
+    /// When the HTTPS certificate expires, in milliseconds since the epoch. Null without HTTPS.
     https_certificate_expires_ms: Option<u64>,
     zone: String,
     uptime_ms: Option<u64>,
-    /// CPU time that its process has used.
+    /// The CPU time used by the process.
     cpu_seconds: Option<f64>,
     memory_bytes: Option<u64>,
     disk_used_bytes: Option<u64>,
     disk_free_bytes: Option<u64>,
-    /// How long ago it was last heard from.
+    /// The time since the node last responded.
     last_contact_ms: Option<u64>,
-    /// The last entry of its log, which is on disk.
+    /// The index of the last entry in the node's Raft log.
     last_index: Option<u64>,
-    /// Up to which entry the leader knows its log to be the same; only the leader knows.
+    /// The highest index known to be replicated to the node. Reported only by the leader.
     matched_index: Option<u64>,
-    /// The last log entry that it has applied: reads there see it.
+    /// The index of the last applied entry, which is visible to reads on the node.
     applied_index: Option<u64>,
-    /// The last log entry whose effects are in its data files. Later ones are applied from its log
-    /// again after a power cut, so that nothing is lost. It may be far behind `applied_index`.
+    /// The index of the last entry that is flushed to the state files. Later entries are replayed
+    /// from the log after a crash, so this can safely be far behind `applied_index`.
     durable_index: Option<u64>,
-    /// The revision that it has applied.
+    /// The last applied revision.
     revision: Option<u64>,
     lag: ReplicationLag,
-    /// It has not looked yet whether it has all files, or fetches some.
+    /// Whether the node is still checking for or fetching missing file chunks.
     fetches_files: bool,
-    /// Parts of files that it could not get from any node.
+    /// The number of file chunks that the node could not fetch from any other node.
     chunks_missing: u64,
-    /// A snapshot on its way to it; only the leader knows.
+    /// The Raft snapshot that is being sent to the node. Reported by the leader and the receiver.
     snapshot_transfer: Option<SnapshotProgress>,
 }
 
-/// A snapshot on its way to a node.
+/// The progress of a Raft snapshot transfer.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Transfer)]
 pub(crate) struct SnapshotProgress {
@@ -159,13 +157,13 @@ pub(crate) struct SnapshotProgress {
 #[schema(as = Lag)]
 pub(crate) struct ReplicationLag {
     entries: u64,
-    /// As far as the node that answers can tell.
+    /// An estimate by the node that served this request.
     bytes: u64,
-    /// For how long it has been behind.
+    /// How long the node has been behind.
     seconds: f64,
 }
 
-/// How far each node is behind, now and in the last hour.
+/// The replication lag of each node, now and during the last hour.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct LagReport {
     nodes: Vec<NodeLag>,
@@ -177,7 +175,7 @@ pub(crate) struct LagReport {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct NodeLag {
     id: u64,
-    /// `leader`, `follower` or `learner`; only now, not in the history.
+    /// `leader`, `follower` or `learner`. Omitted in the history.
     #[serde(skip_serializing_if = "Option::is_none")]
     role: Option<&'static str>,
     #[serde(flatten)]
@@ -192,7 +190,7 @@ pub(crate) struct LagSample {
     nodes: Vec<NodeLag>,
 }
 
-/// Whether a replica could lead.
+/// Whether a node is eligible to become the leader.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Promotion)]
 pub(crate) struct PromotionReadiness {
@@ -200,23 +198,23 @@ pub(crate) struct PromotionReadiness {
     checks: Vec<PromotionCondition>,
 }
 
-/// One condition of a promotion.
+/// A precondition for a leadership transfer.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Check)]
 pub(crate) struct PromotionCondition {
     name: String,
     ok: bool,
-    /// The figure behind it.
+    /// The observed value.
     detail: String,
 }
 
-/// A promotion that happened.
+/// The result of a leadership transfer.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Promoted)]
 pub(crate) struct PromotionResponse {
     leader: u64,
     term: u64,
-    /// 0: it led already, and nothing has changed.
+    /// The duration of the transfer, or 0 if the node was already the leader.
     took_ms: u64,
 }
 
@@ -231,7 +229,7 @@ async fn topology(state: &ApiState) -> Topology {
     shapes::topology(state.handle().node_id(), of_cluster(state.handle().topology()).await)
 }
 
-/// The cluster: who leads, who is there, who lags.
+/// Returns the leader, the quorum and the state of each node.
 #[utoipa::path(
     get, path = "/cluster", tag = "cluster", operation_id = "readCluster",
     responses((status = 200, body = Topology), ProblemResponses)
@@ -246,7 +244,7 @@ async fn cluster(
     Ok(ReadRevision::revision(topology.revision).add_to(serialized(StatusCode::OK, &topology)?))
 }
 
-/// The same as Server-Sent Events: on every change, and each second.
+/// Streams the cluster status as Server-Sent Events, on every change and once per second.
 #[utoipa::path(
     get, path = "/cluster/events", tag = "cluster", operation_id = "followCluster",
     responses((status = 200, content_type = "text/event-stream", body = String), ProblemResponses)
@@ -322,7 +320,7 @@ impl TopologyWatcher {
     }
 }
 
-/// How far each replica is behind the leader, now and over the last hour.
+/// Returns the replication lag of each node, now and during the last hour.
 #[utoipa::path(
     get, path = "/cluster/lag", tag = "cluster", operation_id = "readLag",
     responses((status = 200, body = LagReport), ProblemResponses)
@@ -343,7 +341,7 @@ async fn lag(
     serialized(StatusCode::OK, &LagReport { nodes, history })
 }
 
-/// One node of the cluster.
+/// Returns the status of one node.
 #[utoipa::path(
     get, path = "/cluster/nodes/{node}", tag = "cluster", operation_id = "readNode",
     params(NodePath),
@@ -361,10 +359,10 @@ async fn node(
 }
 
 fn unknown(id: u64) -> Problem {
-    Problem::new(Code::NodeNotFound, format!("the cluster has no node {id}"))
+    Problem::new(Code::NodeNotFound, format!("node {id} is not a member of the cluster"))
 }
 
-/// Whether that node could be made the leader now, with every condition and its figure.
+/// Checks whether the node is eligible to become the leader, and lists each precondition.
 #[utoipa::path(
     get, path = "/cluster/nodes/{node}/promotion", tag = "cluster", operation_id = "checkPromotion",
     params(NodePath),
@@ -385,13 +383,12 @@ async fn promotion(
     )
 }
 
-/// Makes that replica the leader. No acknowledged write is lost; requests under way wait and
-/// succeed. A replica that is not eligible is refused with 409 and the conditions that it does not
-/// meet, and nothing is changed.
+/// Transfers leadership to the node. No acknowledged write is lost, and in-flight requests succeed.
+/// If the node is not eligible, returns 409 with the failed preconditions.
 #[utoipa::path(
     post, path = "/cluster/nodes/{node}/promote", tag = "cluster", operation_id = "promoteNode",
     params(NodePath),
-    responses((status = 200, body = PromotionResponse, description = "It leads"), ProblemResponses)
+    responses((status = 200, body = PromotionResponse, description = "The node is the leader"), ProblemResponses)
 )]
 async fn promote(
     State(state): State<ApiState>,
@@ -404,7 +401,7 @@ async fn promote(
     let raft::LeaderPromotion { leader, term, took_ms } =
         promoted.map_err(|error| not_promoted(id, error))?;
     if took_ms > 0 {
-        tracing::info!(event = "leader_promoted", leader, term, took_ms, "a replica was promoted");
+        tracing::info!(event = "leader_promoted", leader, term, took_ms, "leadership transferred");
         let detail = json!({ "term": term });
         record_action(&state, &caller, "node_promoted", &leader.to_string(), detail).await;
     }
@@ -417,7 +414,7 @@ fn not_promoted(id: u64, error: PromoteError) -> Problem {
             let failed = checks(failed);
             let reasons: Vec<_> =
                 failed.iter().map(|check| format!("{}: {}", check.name, check.detail)).collect();
-            let detail = format!("node {id} cannot be made the leader: {}", reasons.join("; "));
+            let detail = format!("cannot promote node {id}: {}", reasons.join("; "));
             Problem::new(Code::NotEligible, detail)
                 .with("checks", serde_json::to_value(failed).unwrap_or_default())
         }

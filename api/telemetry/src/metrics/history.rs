@@ -101,7 +101,7 @@ impl MetricHistory {
         let is_counter = evaluation.found;
         let asks_rise = matches!(query.function, MetricFunction::Rate | MetricFunction::Increase);
         if is_counter == Some(false) && asks_rise {
-            let text = "the metric is a gauge, which has no rate: ask for its value";
+            let text = "the metric is a gauge and has no rate; query its value instead";
             return Err(MetricQueryError::WrongFunction(text.to_owned()));
         }
         if is_counter.is_none() {
@@ -129,11 +129,11 @@ impl MetricHistory {
             return Ok(());
         }
         if is_histogram {
-            let text = "the metric is a histogram: ask for a quantile, or for the rate of `_count`";
+            let text = "the metric is a histogram; query a quantile or the rate of `_count`";
             return Err(MetricQueryError::WrongFunction(text.to_owned()));
         }
         if names.contains(&query.metric) {
-            let text = "the metric is no histogram: ask for its value or rate";
+            let text = "the metric is not a histogram; query its value or rate";
             return Err(MetricQueryError::WrongFunction(text.to_owned()));
         }
         let shared_words = |name: &String| {
@@ -250,7 +250,7 @@ fn decompress(path: &Path) -> io::Result<Vec<u8>> {
     let file = zstd::stream::read::Decoder::new(File::open(path)?)?;
     let read = io::Read::read_to_end(&mut io::Read::take(file, READ_BYTES_MAX), &mut content);
     if let Err(error) = read {
-        tracing::warn!(%error, path = %path.display(), "a file of past metrics is damaged");
+        tracing::warn!(%error, path = %path.display(), "metric history file is corrupted");
     }
     Ok(content)
 }
@@ -300,7 +300,7 @@ impl SampleFile {
             && !is_in_place(file, &stored.path)
         {
             let path = stored.path.display();
-            tracing::warn!(%path, "a file of past metrics was removed: a new one begins");
+            tracing::warn!(%path, "metric history file was deleted; starting a new one");
             (self.open, self.writer, self.frames) = (None, FrameWriter::default(), 0);
         }
         if is_back && self.open.is_some() {
@@ -355,13 +355,13 @@ impl MetricSampler {
             files.iter().filter(|file| !file.is_compressed()).try_for_each(StoredSamples::compress)
         });
         if let Err(error) = tidied {
-            tracing::warn!(%error, "past metrics could not be tidied");
+            tracing::warn!(%error, "failed to clean up metric history");
         }
         loop {
             let now_ms = now_ms();
             let sampled = self.sample(now_ms);
             if let Err(error) = sampled {
-                tracing::warn!(%error, "metrics are not kept for now");
+                tracing::warn!(%error, "metric history is temporarily not being stored");
                 (self.fine.open, self.coarse.open) = (None, None);
                 (self.fine.writer, self.coarse.writer) = Default::default();
             }

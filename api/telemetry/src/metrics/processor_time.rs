@@ -19,7 +19,7 @@ impl ProcessorTime {
     /// # Errors
     /// None that happen: its name is valid.
     pub fn new() -> Result<Self, prometheus::Error> {
-        let help = "Processor time of this node, of all threads, in seconds.";
+        let help = "Total CPU time of this node's process, in seconds.";
         Desc::new(NAME.to_owned(), help.to_owned(), Vec::new(), Default::default()).map(Self)
     }
 }

@@ -18,7 +18,7 @@ pub const COARSE_SECONDS: u64 = 300;
 /// How far back the fine samples reach, seconds.
 pub const FINE_SECONDS_MAX: u64 = 86_400;
 
-/// What is computed from the samples of a step.
+/// The function that is applied to the samples of each step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MetricFunction {
@@ -27,20 +27,20 @@ pub enum MetricFunction {
     Value,
     /// The increase per second of a counter.
     Rate,
-    /// By how much a counter has risen, as far as there are samples.
+    /// The increase of a counter over the available samples.
     Increase,
-    /// A quantile of a histogram: `quantile` says which.
+    /// The quantile of a histogram that `quantile` specifies.
     Quantile,
 }
 
-/// How series that fall into one group become one.
+/// How the series of a group are aggregated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MetricCombination {
-    /// They are added.
+    /// The sum.
     #[default]
     Sum,
-    /// The highest counts.
+    /// The maximum.
     Max,
 }
 
@@ -75,25 +75,23 @@ pub struct MetricQuery {
 #[serde(rename_all = "snake_case")]
 pub enum MetricQueryError {
     /// There is no such metric; these have similar names.
-    #[error("there is no metric of this name")]
+    #[error("unknown metric")]
     UnknownMetric(Vec<String>),
     /// The function does not fit the metric.
     #[error("{0}")]
     WrongFunction(String),
     /// More than [`SERIES_MAX`], or than fit one message with so many steps.
-    #[error(
-        "the answer has too many series, of which there are {SERIES_MAX} at most, or too many steps"
-    )]
+    #[error("the result has more than {SERIES_MAX} series or too many steps; narrow the query")]
     TooManySeries,
     /// The files could not be read.
     #[error("{0}")]
     Failed(String),
 }
 
-/// One series of an answer.
+/// A time series in a query result.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MetricSeries {
-    /// The labels by which it is kept apart.
+    /// The labels that identify the series.
     pub labels: BTreeMap<String, String>,
     /// One value for each step; null where there are no samples.
     pub values: Vec<Option<f64>>,

@@ -83,7 +83,7 @@ fn read(path: &Path, is_compressed: bool, bytes_max: usize) -> io::Result<Vec<u8
     };
     if let Err(error) = read {
         // The rest of the past is worth as much as before.
-        tracing::warn!(%error, path = %path.display(), "a file of records is damaged");
+        tracing::warn!(%error, path = %path.display(), "log file is corrupted");
     }
     Ok(content)
 }

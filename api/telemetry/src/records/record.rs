@@ -180,7 +180,7 @@ impl Record {
         }
     }
 
-    /// The request that it belongs to.
+    /// The ID of the related request.
     #[must_use]
     pub fn of_request(self, id: Arc<str>) -> Self {
         Self { request_id: Some(id), ..self }
@@ -280,7 +280,7 @@ impl Serialize for WrittenFields<'_> {
     }
 }
 
-/// A record, as readers get it.
+/// A log entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(as = LogRecord)]
 pub struct RecordLine {
@@ -291,21 +291,21 @@ pub struct RecordLine {
     pub level: RecordLevel,
     /// `request`, `function`, the name of an event, or the module of a log line.
     pub name: String,
-    /// What happened.
+    /// The message.
     pub text: String,
-    /// The node that it happened on.
+    /// The node that wrote the entry.
     #[serde(default)]
     pub node: u64,
-    /// The request that it belongs to.
+    /// The ID of the related request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_id: Option<String>,
-    /// The trace that the request's caller has named.
+    /// The trace ID that the caller sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace_id: Option<String>,
     /// The request's caller: `user` and an id, the id of a key, or `anonymous`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caller: Option<String>,
-    /// Figures and names.
+    /// Structured fields.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = Object)]
     pub fields: BTreeMap<String, serde_json::Value>,

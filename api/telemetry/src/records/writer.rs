@@ -85,7 +85,7 @@ impl RecordLog {
         let (queue, messages) = mpsc::channel();
         let dropped = IntCounter::new(
             "aerodb_records_dropped_total",
-            "Records of requests, log lines and events that found no place in the store.",
+            "Number of log entries that were dropped instead of stored.",
         )
         .map_err(io::Error::other)?;
         let shared = Arc::new(SharedLog {
@@ -246,7 +246,7 @@ impl RecordWriter {
             // What has been written of a line is skipped by readers.
             self.file = None;
             self.paused_until = Some(Instant::now() + UPKEEP);
-            tracing::warn!(%error, "records of requests and log lines are not kept for now");
+            tracing::warn!(%error, "log entries are temporarily not being stored");
             self.discard();
         }
         self.waiting.clear();
@@ -266,7 +266,7 @@ impl RecordWriter {
             && !is_in_place(&open.file, &open.info.path)
         {
             let path = open.info.path.display();
-            tracing::warn!(%path, "a file of records was removed: a new one begins");
+            tracing::warn!(%path, "log file was deleted; starting a new one");
             self.file = None;
         }
         let open = match &mut self.file {
@@ -303,11 +303,12 @@ impl RecordWriter {
                 .try_for_each(RecordFile::compress)
         });
         if let Err(error) = tidied {
-            tracing::warn!(%error, "files of records could not be tidied");
+            tracing::warn!(%error, "failed to clean up log files");
         }
         let dropped = self.shared.upgrade().map_or(0, |shared| shared.dropped.get());
         if dropped > self.dropped_before {
-            let text = "some records found no place: more came than could be written";
+            let text =
+                "log entries were dropped because they arrived faster than they could be written";
             let record = Record::new(RecordLevel::Warn, "records_dropped", text)
                 .with("records", dropped - self.dropped_before);
             self.dropped_before = dropped;
@@ -322,7 +323,7 @@ fn open(dir: &Path, lines: &[u8]) -> io::Result<OpenFile> {
     let disk = rustix::fs::statvfs(dir)?;
     let (free, all) = (disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize);
     if free < DISK_FREE_BYTES_MIN.min(all / DISK_FREE_PART_MIN) {
-        return Err(io::Error::other("the rest of the disk is left to the node"));
+        return Err(io::Error::other("the remaining disk space is reserved for data"));
     }
     let start = search::time_of(lines).and_then(|time| time.parse().ok()).unwrap_or_default();
     let path = RecordFile::path_for(dir, start);

@@ -36,7 +36,7 @@ const UNNAMED: &str = "unknown_service";
 #[derive(Debug, thiserror::Error)]
 pub enum TraceError {
     /// A variable asks for what this program does not do.
-    #[error("{0} can only be {1}")]
+    #[error("{0} must be {1}")]
     Unsupported(&'static str, &'static str),
     /// The library refuses what the variables say.
     #[error(transparent)]
@@ -76,7 +76,7 @@ impl TraceSender {
         exporter.set_resource(&resource);
         let dropped = IntCounter::new(
             "aerodb_spans_dropped_total",
-            "Spans of traces that found no place in the queue, or that the collector did not take.",
+            "Number of spans dropped because the queue was full or the export failed.",
         )?;
         let (messages, queue) = mpsc::channel(settings.queue_requests_max);
         let sender = SpanSender {

@@ -91,13 +91,13 @@ impl SpanSender {
         {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "it has not answered in time".to_owned(),
+            Err(_) => "the request timed out".to_owned(),
         };
         self.dropped.inc_by(count);
         if self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_PAUSE) {
             self.warned = Some(Instant::now());
             let dropped = self.dropped.get();
-            tracing::warn!(error, dropped, "the collector does not take traces");
+            tracing::warn!(error, dropped, "failed to export traces to the collector");
         }
     }
 }

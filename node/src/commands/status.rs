@@ -110,7 +110,7 @@ fn summary(cluster: &Value) -> String {
         None => "quorum unknown",
     };
     let leader = if has_leader {
-        format!("leader is node {}", cluster["leader"])
+        format!("node {} leads", cluster["leader"])
     } else {
         "no leader".to_owned()
     };
@@ -230,7 +230,7 @@ mod tests {
               {"id":3,"role":"follower","state":"unreachable","http_addr":"127.0.0.1:7403","version":"0.1.0","applied_index":12,
                "lag":{"entries":1488,"bytes":90000,"seconds":12.5},"last_contact_ms":12500}]});
         let expected = "\
-cluster c-1: leader is node 2 in term 4, quorum ok (1 of 2 healthy, 1 unreachable), revision 1,234
+cluster c-1: node 2 leads in term 4, quorum ok (1 of 2 healthy, 1 unreachable), revision 1,234
 
 ID  ROLE      STATE        HTTP            APPLIED    LAG  VERSION  LAST CONTACT
  2  leader    healthy      127.0.0.1:7402    1,500      0  0.1.0

@@ -279,9 +279,9 @@ mod tests {
     fn object_store_settings_are_checked() {
         assert_eq!(opened(s3("https://minio.example:9000/")), Ok(()));
         for (settings, part) in [
-            (s3("minio.example"), "begins with https"),
-            (s3("https://minio.example/b"), "without the name of the bucket"),
-            (s3("https://a:secret@minio.example"), "without a user"),
+            (s3("minio.example"), "must start with https"),
+            (s3("https://minio.example/b"), "must not end with the bucket name"),
+            (s3("https://a:secret@minio.example"), "must not contain credentials"),
             (json!({ "type": "ftp" }), "unknown variant"),
             (
                 json!({ "type": "gcs", "bucket": "b", "service_account_key": "{}" }),

@@ -22,7 +22,7 @@ export function AlertsPage() {
       {data && (
         <>
           {data.active.length === 0 ? (
-            <Empty title="No active alerts">No rule holds now.</Empty>
+            <Empty title="No active alerts">No rule is firing.</Empty>
           ) : (
             <List title="Active" items={data.active} />
           )}

@@ -26,7 +26,7 @@ export function Receivers(props: { items: AlertOverview['receivers']; editable: 
         )}
       </Group>
       {items.length === 0 && (
-        <Text size="sm">Nobody is told of alerts yet: add an address for mails, or a webhook.</Text>
+        <Text size="sm">No receivers are configured. Add an email address or a webhook.</Text>
       )}
       {items.length > 0 && (
         <Table.ScrollContainer minWidth={480} className="card">
@@ -45,8 +45,8 @@ export function Receivers(props: { items: AlertOverview['receivers']; editable: 
                           onClick={() =>
                             attempt(
                               () => tryReceiver(receiver.name),
-                              'A trial message is on its way',
-                              'No message was sent',
+                              'Test notification queued',
+                              'Failed to send the test notification',
                             )
                           }
                         >
@@ -58,7 +58,7 @@ export function Receivers(props: { items: AlertOverview['receivers']; editable: 
                           onClick={() =>
                             confirm({
                               title: `Delete the receiver ${receiver.name}?`,
-                              text: 'Alerts no longer go there.',
+                              text: 'It will no longer receive notifications.',
                               action: 'Delete',
                               message: `Deleted ${receiver.name}`,
                               work: async () => {
@@ -82,10 +82,10 @@ export function Receivers(props: { items: AlertOverview['receivers']; editable: 
       {secret && (
         <>
           <Text size="sm">
-            The receiver checks signatures with this secret (Standard Webhooks). Copy it now: it is
-            not shown again.
+            Use this secret to verify webhook signatures (Standard Webhooks). Copy it now, because
+            it is shown only once.
           </Text>
-          <Code text={secret} label="Secret of the webhook" />
+          <Code text={secret} label="Webhook signing secret" />
         </>
       )}
       <FormModal
@@ -93,7 +93,7 @@ export function Receivers(props: { items: AlertOverview['receivers']; editable: 
         onClose={() => setOpened(false)}
         title="New receiver"
         submit="Add"
-        failed="Not added"
+        failed="Failed to add the receiver"
         onSubmit={async () => {
           setSecret((await putReceiver(name.trim(), address.trim())) ?? '');
           setName('');
@@ -110,7 +110,7 @@ export function Receivers(props: { items: AlertOverview['receivers']; editable: 
           data-autofocus
         />
         <TextInput
-          label="Mail address, or URL of a webhook"
+          label="Email address or webhook URL"
           placeholder="ops@example.com"
           autoComplete="off"
           value={address}

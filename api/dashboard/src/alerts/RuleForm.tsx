@@ -83,7 +83,7 @@ export function RuleForm(props: { value: SimpleRule; onChange: (value: SimpleRul
           onChange={(compare) => set({ compare: compare as SimpleRule['compare'] })}
         />
         <NumberInput
-          label="Limit"
+          label="Threshold"
           value={value.limit}
           onChange={(limit) => set({ limit })}
           required
@@ -99,8 +99,8 @@ export function RuleForm(props: { value: SimpleRule; onChange: (value: SimpleRul
       </Group>
       <TextInput
         label="Message"
-        description="{value} is filled in"
-        placeholder="{value} orders wait."
+        description="{value} is replaced with the current value"
+        placeholder="{value} orders are waiting."
         value={value.summary}
         onChange={(event) => set({ summary: event.currentTarget.value })}
       />

@@ -34,7 +34,7 @@ export function Rules({ overview, editable }: { overview: AlertOverview; editabl
         await reload();
       },
       message,
-      'Nothing was changed',
+      'Failed to update the rule',
     );
 
   function open(rule: string, value?: AlertRule) {
@@ -62,14 +62,14 @@ export function Rules({ overview, editable }: { overview: AlertOverview; editabl
                 <Table.Td>
                   <Switch
                     size="xs"
-                    aria-label={`Look at ${rule}`}
+                    aria-label={`Enable ${rule}`}
                     checked={value.enabled !== false}
                     disabled={!editable}
                     onChange={(event) => {
                       const enabled = event.currentTarget.checked;
                       void change(
                         () => putRule(rule, { ...value, enabled }),
-                        enabled ? `${rule} is looked at` : `${rule} is not looked at`,
+                        enabled ? `Enabled ${rule}` : `Disabled ${rule}`,
                       );
                     }}
                   />
@@ -90,9 +90,9 @@ export function Rules({ overview, editable }: { overview: AlertOverview; editabl
                         <Button
                           size="compact-xs"
                           variant="default"
-                          onClick={() => change(() => endSilence(rule), `${rule} is told again`)}
+                          onClick={() => change(() => endSilence(rule), `Unsilenced ${rule}`)}
                         >
-                          Silent until {time(silences[rule])}
+                          Silenced until {time(silences[rule])}
                         </Button>
                       ) : (
                         <Button
@@ -101,7 +101,7 @@ export function Rules({ overview, editable }: { overview: AlertOverview; editabl
                           onClick={() =>
                             change(
                               () => silence(rule, SILENCE_MINUTES),
-                              `Nobody is told of ${rule} for an hour`,
+                              `Silenced ${rule} for an hour`,
                             )
                           }
                         >
@@ -109,7 +109,7 @@ export function Rules({ overview, editable }: { overview: AlertOverview; editabl
                         </Button>
                       )}
                       <Button size="compact-xs" variant="default" onClick={() => open(rule, value)}>
-                        Change
+                        Edit
                       </Button>
                     </Group>
                   )}
@@ -149,11 +149,9 @@ export function Rules({ overview, editable }: { overview: AlertOverview; editabl
           <Button
             variant="default"
             size="xs"
-            onClick={() =>
-              change(() => deleteRule(edited), `${edited} is gone, or as it was from the start`)
-            }
+            onClick={() => change(() => deleteRule(edited), `Deleted or reset ${edited}`)}
           >
-            Delete, or bring back what was there from the start
+            Delete or reset to default
           </Button>
         )}
       </FormModal>

@@ -38,18 +38,20 @@ export function BackupsPage() {
       {data && (
         <Alert
           color={age > AGE_MAX_MS ? 'orange' : 'green'}
-          title={last ? `The last good backup is ${duration(age)} old` : 'There is no backup yet'}
+          title={
+            last ? `The last successful backup is ${duration(age)} old` : 'There is no backup yet'
+          }
         >
           {last
-            ? `It is of ${time(last.time_ms)}, revision ${count(last.revision)}, and has ${bytes(last.bytes)}.`
-            : 'Copies on several nodes do not protect from a wrong delete, a stolen key or a fire.'}
-          {last && age > AGE_MAX_MS && ' It is time for a new one.'}
+            ? `Created ${time(last.time_ms)} at revision ${count(last.revision)} (${bytes(last.bytes)}).`
+            : 'Replication does not protect against an accidental delete, a stolen key or the loss of a site.'}
+          {last && age > AGE_MAX_MS && ' A new backup is overdue.'}
         </Alert>
       )}
       {schedules && <Scheduled />}
       {hasSnapshots && (
         <PageLink to="/snapshots" size="sm">
-          Compare and restore single collections by snapshots
+          Compare and restore individual collections with snapshots
         </PageLink>
       )}
       <WorstDay />
@@ -67,9 +69,8 @@ function Held() {
     <Alert color="blue" title="This cluster was restored from a backup">
       <Stack gap="xs">
         <Text size="sm">
-          It sends no mail, calls no webhook, runs no schedule and makes no backups by itself, so
-          that a copy for tests writes to nobody. Release it once it is to take the place of the old
-          cluster.
+          Email, webhooks, schedules and backups are on hold, so that a test copy has no external
+          effects. Release the cluster when it replaces the old one.
         </Text>
         {editable && (
           <div>
@@ -78,7 +79,7 @@ function Held() {
               onClick={() =>
                 confirm({
                   title: 'Release this cluster?',
-                  text: 'Mails that waited when the backup was made are sent now, and schedules and backups begin.',
+                  text: 'Email that was queued at the time of the backup will be sent, and schedules and backups will start.',
                   action: 'Release',
                   message: 'The cluster is released',
                   work: async () => {
@@ -121,23 +122,25 @@ function Create({ urls }: { urls: string }) {
       const whole = await download(setReceived, stop.current.signal);
       setMade(whole);
       // The file is good, whether the cluster knows of it or not.
-      await note(whole).catch((failure) => failed(failure, 'The cluster does not know of it'));
+      await note(whole).catch((failure) =>
+        failed(failure, 'Failed to record the backup in the cluster'),
+      );
       await client.invalidateQueries({ queryKey: backups.queryKey });
     } catch (failure) {
       // The person closed the window in which the file is named, or stopped the download.
       if (failure instanceof DOMException && failure.name === 'AbortError') return;
       setError(failure);
-      if (!isShown.current) failed(failure, 'The backup is not whole');
+      if (!isShown.current) failed(failure, 'The backup is incomplete');
     } finally {
       setReceived(null);
     }
   }
 
   return (
-    <Part title="In one file">
+    <Part title="Single-file backup">
       <Text size="sm">
-        A backup is one file with the whole state: documents, history, users, keys and settings.
-        Clients go on writing meanwhile.
+        The file contains the full state: documents, history, users, keys and settings. Writes
+        continue during the backup.
       </Text>
       <Group>
         <Button
@@ -160,11 +163,11 @@ function Create({ urls }: { urls: string }) {
         )}
       </Group>
       {made && <Whole checked={made} />}
-      {error !== null && <Failure error={error} title="The backup is not whole" />}
-      <Text size="sm">On a server, a timer runs this. It keeps seven backups:</Text>
+      {error !== null && <Failure error={error} title="The backup is incomplete" />}
+      <Text size="sm">To keep the last seven backups on a server, run this from a timer:</Text>
       <Code
         text={`${connect(urls)}\naerodb backup create /backups --keep 7`}
-        label="Commands for a backup"
+        label="Backup commands"
       />
     </Part>
   );
@@ -172,9 +175,9 @@ function Create({ urls }: { urls: string }) {
 
 function Whole({ checked }: { checked: Checked }) {
   return (
-    <Alert color="green" icon={<IconShieldCheck size={18} />} title="The backup is whole">
-      {bytes(checked.bytes)}, of {time(checked.time_ms)}, revision {count(checked.revision)}; every
-      checksum holds.
+    <Alert color="green" icon={<IconShieldCheck size={18} />} title="The backup is valid">
+      {bytes(checked.bytes)}, created {time(checked.time_ms)} at revision {count(checked.revision)}.
+      All checksums match.
     </Alert>
   );
 }
@@ -202,8 +205,8 @@ function Verify() {
   return (
     <Part title="Verify">
       <Text size="sm">
-        Checks every checksum of a file here in the browser. The command also restores it into a
-        scratch folder and compares the result.
+        Verify the checksums of a backup file in the browser. The command below also restores it
+        into a temporary directory and compares the result.
       </Text>
       <Group>
         <FileButton onChange={check} accept=".aero">
@@ -218,12 +221,12 @@ function Verify() {
       {busy && (
         <Progress
           value={(100 * read) / Math.max(file.size, 1)}
-          aria-label="Part that was checked"
+          aria-label="Verification progress"
         />
       )}
       {checked && <Whole checked={checked} />}
       {error !== null && <Failure error={error} title="This backup cannot be used" />}
-      <Code text="aerodb backup verify /backups/FILE.aero" label="Command that verifies a backup" />
+      <Code text="aerodb backup verify /backups/FILE.aero" label="Verification command" />
     </Part>
   );
 }

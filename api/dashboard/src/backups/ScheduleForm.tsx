@@ -30,10 +30,10 @@ const PATH = '/admin/backups/schedule';
 const SAME = 'same';
 const FOLDER = 'folder';
 const KEPT = [
-  ['last', 'Last ones'],
-  ['daily', 'Days'],
-  ['weekly', 'Weeks'],
-  ['monthly', 'Months'],
+  ['last', 'Latest'],
+  ['daily', 'Daily'],
+  ['weekly', 'Weekly'],
+  ['monthly', 'Monthly'],
 ] as const;
 const USUAL = { last: 7, daily: 7, weekly: 4, monthly: 6 };
 
@@ -63,7 +63,7 @@ export function ScheduleForm({ schedule, onClose }: { schedule?: Schedule; onClo
 
   async function save() {
     await exchange('PUT', PATH, body());
-    done('The cluster backs itself up');
+    done('Backup schedule saved');
     await client.invalidateQueries({ queryKey: ['backups'] });
   }
 
@@ -71,24 +71,24 @@ export function ScheduleForm({ schedule, onClose }: { schedule?: Schedule; onClo
     <FormModal
       opened
       onClose={onClose}
-      title="Backups by the cluster itself"
+      title="Backup schedule"
       submit="Save"
-      failed="Not saved"
+      failed="Failed to save the schedule"
       onSubmit={save}
       choices={{
-        Target: choice(type, setType),
-        Rhythm: choice(when, setWhen),
-        Keep: choice(keep, setKeep),
+        Destination: choice(type, setType),
+        Frequency: choice(when, setWhen),
+        Retention: choice(keep, setKeep),
         Recipients: choice(recipients, setRecipients),
       }}
       size="lg"
     >
       <Fieldset legend="Where">
         <Select
-          label="Target"
+          label="Destination"
           data={[
-            ...(schedule ? [{ value: SAME, label: `As now: ${schedule.from}` }] : []),
-            { value: FOLDER, label: 'A folder that all nodes share' },
+            ...(schedule ? [{ value: SAME, label: `Current: ${schedule.from}` }] : []),
+            { value: FOLDER, label: 'Shared directory' },
             ...Object.entries(KINDS).map(([value, { label }]) => ({ value, label })),
           ]}
           value={type}
@@ -98,8 +98,8 @@ export function ScheduleForm({ schedule, onClose }: { schedule?: Schedule; onClo
         <Stack gap="xs" mt="xs">
           {type === FOLDER && (
             <TextInput
-              label="Folder"
-              description="Mount it on every machine under this path, best from another machine"
+              label="Directory"
+              description="Mount it at this path on every node, preferably from another machine"
               value={path}
               onChange={(event) => setPath(event.currentTarget.value)}
               required
@@ -112,7 +112,7 @@ export function ScheduleForm({ schedule, onClose }: { schedule?: Schedule; onClo
       <Fieldset legend="When">
         <SimpleGrid cols={{ base: 1, xs: 2 }} spacing="xs">
           <Select
-            label="How often"
+            label="Frequency"
             data={RHYTHMS}
             value={when.rhythm}
             onChange={(to) =>
@@ -140,7 +140,7 @@ export function ScheduleForm({ schedule, onClose }: { schedule?: Schedule; onClo
           )}
           {when.rhythm === 'cron' && (
             <TextInput
-              label="Minute, hour, day, month, day of week"
+              label="Cron expression (minute, hour, day, month, day of week)"
               value={when.cron}
               onChange={(event) => setWhen({ ...when, cron: event.currentTarget.value })}
               required
@@ -158,10 +158,10 @@ export function ScheduleForm({ schedule, onClose }: { schedule?: Schedule; onClo
           )}
         </SimpleGrid>
       </Fieldset>
-      <Fieldset legend="What stays">
+      <Fieldset legend="Retention">
         <Text size="sm" mb="xs">
-          Any moment since the first of the last ones can be restored. Of older days, weeks and
-          months the last backup stays.
+          Point-in-time recovery reaches back to the oldest of the latest backups. Before that, the
+          last backup of each day, week and month is kept.
         </Text>
         <SimpleGrid cols={{ base: 2, xs: 4 }} spacing="xs">
           {KEPT.map(([name, label]) => (
@@ -177,9 +177,9 @@ export function ScheduleForm({ schedule, onClose }: { schedule?: Schedule; onClo
         </SimpleGrid>
       </Fieldset>
       <TagsInput
-        label="Encrypt them for these public keys"
-        description="aerodb backup key makes one. Without its secret key nobody can restore, so keep two copies"
-        placeholder={recipients.length > 0 ? '' : 'age1…; nothing: not encrypted'}
+        label="Public keys for encryption"
+        description="Generate one with aerodb backup key. A restore requires the secret key, so keep two copies"
+        placeholder={recipients.length > 0 ? '' : 'age1… (leave empty for no encryption)'}
         value={recipients}
         onChange={setRecipients}
       />
@@ -215,16 +215,16 @@ function Trial({ body }: { body: () => JsonObject }) {
     <>
       <Group>
         <Button size="xs" variant="default" onClick={attempt} loading={busy}>
-          Try it
+          Test destination
         </Button>
       </Group>
       {next !== undefined && (
-        <Alert color="green" title="The target works" role="status">
-          A node has written to it and read that again.
+        <Alert color="green" title="The destination works" role="status">
+          A node wrote a test file and read it back.
           {next && ` With this schedule, the next backup is due ${time(next)}.`}
         </Alert>
       )}
-      {error !== null && <Failure error={error} title="The target does not work" />}
+      {error !== null && <Failure error={error} title="The destination test failed" />}
     </>
   );
 }

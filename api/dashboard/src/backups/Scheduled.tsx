@@ -36,11 +36,11 @@ export function Scheduled() {
   );
   if (!schedule)
     return (
-      <Part title="By the cluster itself">
+      <Part title="Scheduled backups">
         <Failure error={error} />
         <Text size="sm">
-          The cluster can back itself up to a folder that all nodes share, or to S3, Google Cloud
-          Storage or Azure. Any moment since then can be restored.
+          Schedule backups to a shared directory, S3, Google Cloud Storage or Azure to enable
+          point-in-time recovery.
         </Text>
         {editable && (
           <Group>
@@ -53,7 +53,7 @@ export function Scheduled() {
       </Part>
     );
   return (
-    <Part title="By the cluster itself">
+    <Part title="Scheduled backups">
       <Failure error={error} />
       <Group justify="space-between">
         <Text size="sm">
@@ -67,7 +67,7 @@ export function Scheduled() {
           <Group gap="xs">
             <Now />
             <Button size="xs" variant="default" onClick={() => setEdited(true)}>
-              Change …
+              Edit …
             </Button>
             <Stop />
           </Group>
@@ -99,7 +99,7 @@ function Now() {
       await write('POST', '/admin/backups/now');
       await client.invalidateQueries({ queryKey: scheduled.queryKey });
     } catch (error) {
-      failed(error, 'No backup was begun');
+      failed(error, 'Failed to start the backup');
     } finally {
       setBusy(false);
     }
@@ -107,9 +107,9 @@ function Now() {
   useOpening('now', () =>
     confirm({
       title: 'Back up now?',
-      text: 'The cluster makes a backup beside those of its schedule. Clients go on meanwhile.',
+      text: 'This creates a backup in addition to the scheduled ones. The cluster remains available.',
       action: 'Back up',
-      message: 'The backup has begun',
+      message: 'Backup started',
       harmless: true,
       work: async () => {
         await write('POST', '/admin/backups/now');
@@ -128,10 +128,10 @@ function Stop() {
   const client = useQueryClient();
   const ask = () =>
     confirm({
-      title: 'Make no more backups?',
-      text: 'Those that were made stay in the target, and can be restored.',
+      title: 'Stop scheduled backups?',
+      text: 'Existing backups are kept and can still be restored.',
       action: 'Stop',
-      message: 'The cluster makes no more backups by itself',
+      message: 'Scheduled backups are disabled',
       work: async () => {
         await write('DELETE', '/admin/backups/schedule');
         await client.invalidateQueries({ queryKey: scheduled.queryKey });
@@ -149,22 +149,23 @@ function Proof({ backups }: { backups: Backup[] }) {
   const last = backups.find(
     ({ state, proven_ms, error }) => proven_ms || (state === 'done' && error),
   );
-  if (!last) return <Text size="sm">No backup was proven yet.</Text>;
+  if (!last) return <Text size="sm">No backup has been verified yet.</Text>;
   if (!last.proven_ms)
     return (
-      <Alert color="red" title={`The backup of ${time(last.time_ms ?? undefined)} is not good`}>
+      <Alert
+        color="red"
+        title={`The backup of ${time(last.time_ms ?? undefined)} could not be verified`}
+      >
         {last.error}
       </Alert>
     );
   const age = duration(Date.now() - last.proven_ms);
-  return (
-    <Text size="sm">A backup was restored {age} ago, to prove it: it was as it should be.</Text>
-  );
+  return <Text size="sm">A backup was verified by a test restore {age} ago.</Text>;
 }
 
 function describeState(backup: Backup, isHeld: boolean): string {
-  if (backup.is_missing) return 'missing from the target';
-  if (backup.proven_ms) return 'proven';
+  if (backup.is_missing) return 'missing from the destination';
+  if (backup.proven_ms) return 'verified';
   return isHeld && backup.state !== 'done' ? 'held' : backup.state;
 }
 
@@ -176,8 +177,8 @@ function List({ backups, isHeld }: { backups: Backup[]; isHeld: boolean }) {
           <Table.Tr>
             <Table.Th>Due</Table.Th>
             <Table.Th>State</Table.Th>
-            <Table.Th>Restores</Table.Th>
-            <Table.Th>Sent</Table.Th>
+            <Table.Th>Size</Table.Th>
+            <Table.Th>Uploaded</Table.Th>
           </Table.Tr>
         </Table.Thead>
         <Table.Tbody>

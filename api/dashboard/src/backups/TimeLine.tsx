@@ -23,17 +23,17 @@ export function TimeLine(props: {
   const end = found.at(-1)?.to;
   const [chosen, setChosen] = useState<number | null>(null);
   if (begin === undefined || end === undefined)
-    return <Text size="sm">Nothing can be restored before the first backup is whole.</Text>;
+    return <Text size="sm">Nothing can be restored until the first backup completes.</Text>;
   const isInside = chosen === null || found.some(({ from, to }) => from <= chosen && chosen <= to);
   const at = chosen === null ? undefined : `${new Date(chosen).toISOString().slice(0, 19)}Z`;
   return (
     <Stack gap="xs">
       <Text size="sm">
-        {found.length === 1 ? 'Any moment' : 'Any moment in green'}{' '}
+        {found.length === 1 ? 'Any point in time' : 'Any point in time shown in green'}{' '}
         {archivedUntil ? (
           <>
-            from <b>{time(begin)}</b> to <b>{time(end)}</b> can be restored: the target lacks what
-            was written since.
+            from <b>{time(begin)}</b> to <b>{time(end)}</b> can be restored. Later writes are not
+            archived.
           </>
         ) : (
           <>
@@ -43,7 +43,7 @@ export function TimeLine(props: {
       </Text>
       <Bar found={found} begin={begin} end={end} />
       <Slider
-        thumbLabel="The moment to go back to"
+        thumbLabel="Point in time to restore"
         step={1_000}
         min={begin}
         max={end}
@@ -66,7 +66,7 @@ export function TimeLine(props: {
         w={220}
         type="datetime-local"
         step={1}
-        label="Go back to"
+        label="Restore to"
         min={local(begin)}
         max={local(end)}
         value={local(chosen ?? end)}
@@ -76,12 +76,11 @@ export function TimeLine(props: {
         }}
       />
       {isInside ? (
-        <Code
-          text={restoreCommand(schedule, cluster, at)}
-          label="Command that goes back to this moment"
-        />
+        <Code text={restoreCommand(schedule, cluster, at)} label="Restore command" />
       ) : (
-        <Text size="sm">That moment lies in a gap: choose another one.</Text>
+        <Text size="sm">
+          This point in time is in a gap of the log archive. Choose another one.
+        </Text>
       )}
     </Stack>
   );
@@ -93,7 +92,7 @@ function Bar({ found, begin, end }: { found: Stretch[]; begin: number; end: numb
   return (
     <div
       role="img"
-      aria-label={`Any moment can be restored from ${said}`}
+      aria-label={`Recovery window: ${said}`}
       style={{
         position: 'relative',
         height: 10,

@@ -15,28 +15,28 @@ export function WorstDay() {
   const isDescribed = useQuery(outline).data !== undefined;
   const commands = isDescribed ? worstDay(schedules, data, topology?.cluster_id) : undefined;
   return (
-    <Part title="The worst day">
+    <Part title="Disaster recovery">
       <Text size="sm">
-        Most nodes are gone for good, or the data is wrong. This page may be gone then, too: keep a
-        copy of these lines in another place.
+        Follow these steps if a majority of the nodes is permanently lost or the data is wrong. This
+        page may be unavailable then, so keep a copy elsewhere.
       </Text>
       <List type="ordered" size="sm" spacing="xs">
         <List.Item>
-          Stop the nodes that are left: <code>systemctl stop aerodb</code>.
+          Stop the remaining nodes: <code>systemctl stop aerodb</code>.
         </List.Item>
         <List.Item>
-          Is the data folder of one node left, and its data right? Copy the folder, then{' '}
+          If one node's data directory is intact, copy it and then run{' '}
           <code>aerodb cluster recover --data-dir /var/lib/aerodb</code>. Otherwise restore the last
           backup:
         </List.Item>
       </List>
-      {commands && <Code text={commands} label="Commands of the worst day" />}
+      {commands && <Code text={commands} label="Disaster recovery commands" />}
       <List type="ordered" size="sm" spacing="xs" start={3}>
-        <List.Item>Look at the data. The node is a new cluster of one.</List.Item>
-        <List.Item>Let the other machines join, each with an empty data folder.</List.Item>
+        <List.Item>Check the data. The node is now a new single-node cluster.</List.Item>
+        <List.Item>Join the other nodes, each with an empty data directory.</List.Item>
         <List.Item>
-          Release it, once it takes the place of the old cluster:{' '}
-          <code>aerodb cluster release</code>. Until then it sends no mail and calls no webhook.
+          When the new cluster replaces the old one, release it: <code>aerodb cluster release</code>
+          . Until then it does not send email or call webhooks.
         </List.Item>
       </List>
     </Part>

@@ -82,7 +82,7 @@ export class Checker {
         return;
       }
       if (!MAGIC.every((byte, index) => all[index] === byte))
-        throw new Damage('This is no backup, or one of a newer version.');
+        throw new Damage('The file is not a backup, or was created by a newer version.');
       at = MAGIC.length;
     }
     const view = new DataView(all.buffer);
@@ -102,7 +102,7 @@ export class Checker {
   }
 
   private damage(at: number): Damage {
-    return new Damage(`Damaged at byte ${this.bytes + at}: a checksum does not hold.`);
+    return new Damage(`Damaged at byte ${this.bytes + at}: checksum mismatch.`);
   }
 
   private record(kind: number, body: Uint8Array): void {
@@ -123,7 +123,7 @@ export class Checker {
   /** What the backup is; throws if its end is missing. */
   finish(): Header {
     if (!this.header || !this.ended || this.rest.length > 0)
-      throw new Damage(`Cut short after ${this.bytes} bytes: its end is missing.`);
+      throw new Damage(`The file is truncated after ${this.bytes} bytes.`);
     return this.header;
   }
 }

@@ -15,7 +15,7 @@ export const RHYTHMS: { value: Rhythm; label: string }[] = [
   { value: 'hours', label: 'Every 6 hours' },
   { value: 'day', label: 'Every day' },
   { value: 'week', label: 'Every week' },
-  { value: 'cron', label: 'By a cron expression' },
+  { value: 'cron', label: 'Cron expression' },
 ];
 export const WEEKDAYS = [
   'Sunday',
@@ -53,7 +53,7 @@ export function toCron({ rhythm, time, weekday, cron }: When): string {
 export function inWords(cron: string, zone: string): string {
   const when = fromCron(cron);
   if (when.rhythm === 'hours') return 'every 6 hours';
-  if (when.rhythm === 'cron') return `by the schedule ${cron} (${zone})`;
+  if (when.rhythm === 'cron') return `on the schedule ${cron} (${zone})`;
   const day = when.rhythm === 'day' ? 'every day' : `every ${WEEKDAYS[Number(when.weekday)]}`;
   return `${day} at ${when.time} (${zone})`;
 }

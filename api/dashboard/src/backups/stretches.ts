@@ -30,11 +30,11 @@ export function recoveryProblem(
 ): string | undefined {
   switch (recovery) {
     case 'missing':
-      return 'Nothing can be restored: the backups are no longer in the target. Mount the target, or save the schedule again and create a new backup.';
+      return 'Nothing can be restored: the backups are no longer in the destination. Mount it, or save the schedule again and create a new backup.';
     case 'damaged':
-      return 'Nothing can be restored: all backups in the target failed verification.';
+      return 'Nothing can be restored: all backups in the destination failed verification.';
     case 'unknown':
-      return 'The recovery window is unknown because the target cannot be read.';
+      return 'The recovery window is unknown because the destination cannot be read.';
     default:
       return undefined;
   }

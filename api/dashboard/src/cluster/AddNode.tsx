@@ -44,7 +44,7 @@ export function AddNode({ topology }: { topology: Topology }) {
       ) : (
         <>
           <Text size="sm">
-            The cluster goes on meanwhile.
+            The cluster remains available while a node joins.
             {size % 2 === 1 &&
               ` Add two: ${size + 1} voters tolerate no more failures than ${size} do.`}
           </Text>
@@ -75,7 +75,7 @@ function Address({ nodes, onChosen }: { nodes: Node[]; onChosen: (node: NewNode)
       <Stack gap="sm" maw={480}>
         <TextInput
           label="Address of the new machine"
-          description="The name or address by which the other nodes reach it"
+          description="The host name or IP address that the other nodes connect to"
           placeholder="db4 or 10.0.0.4"
           value={typed}
           error={error}
@@ -86,19 +86,19 @@ function Address({ nodes, onChosen }: { nodes: Node[]; onChosen: (node: NewNode)
           }}
         />
         <TextInput
-          label="Folder for its data"
+          label="Data directory"
           value={dir}
-          error={dir.trim() ? undefined : 'Type a folder that is empty or not there yet.'}
+          error={dir.trim() ? undefined : 'Enter an empty or new directory.'}
           onChange={(event) => setDir(event.currentTarget.value)}
         />
         <Checkbox
-          label="It only serves reads, and does not vote"
+          label="Read replica (does not vote)"
           checked={learner}
           onChange={(event) => setLearner(event.currentTarget.checked)}
         />
         {secure && (
           <Checkbox
-            label="Certificates come from another CA than that of “aerodb cert”"
+            label="Certificates are issued by an external CA instead of “aerodb cert”"
             checked={otherCa}
             onChange={(event) => setOtherCa(event.currentTarget.checked)}
           />
@@ -117,15 +117,15 @@ function Steps(props: { wanted: NewNode; nodes: Node[]; onEnd: () => void }) {
   const { wanted, nodes, onEnd } = props;
   const { done, text } = progress(wanted, nodes);
   const steps: [string, ReactNode][] = [];
-  if (isSecure(nodes)) steps.push(['Give it a certificate', certificate(wanted)]);
+  if (isSecure(nodes)) steps.push(['Issue a certificate', certificate(wanted)]);
   steps.push([
     `Start it on ${wanted.host}`,
     <Stack key="join" gap="xs">
       <Code text={joinCommand(wanted, nodes)} label="Command for the new machine" />
       {isSecure(nodes) && (
         <Text size="sm">
-          It ends with its shell. To run the package’s service instead, write the same settings into{' '}
-          <code>/etc/aerodb/aerodb.toml</code>, with HTTPS as on the other machines.
+          This runs the node in the foreground. To use the packaged service, add the same settings
+          to <code>/etc/aerodb/aerodb.toml</code>, with HTTPS as on the other machines.
         </Text>
       )}
     </Stack>,
@@ -164,15 +164,15 @@ function certificate(wanted: NewNode): ReactNode {
       <Text size="sm">
         Put <code>ca.crt</code>, <code>node.crt</code> and <code>node.key</code> for {wanted.host}{' '}
         into <code>/etc/aerodb/certs</code> there, and the members’ join token into{' '}
-        <code>/etc/aerodb/join-token</code>. The members’ <code>peer_names</code> must have the name
-        of the certificate.
+        <code>/etc/aerodb/join-token</code>. The members’ <code>peer_names</code> must include the
+        certificate’s name.
       </Text>
     );
   return (
     <>
       <Text size="sm">
         Install AeroDB on {wanted.host}. Then run this on the machine that has your{' '}
-        <code>ca.key</code>, in the folder with <code>aerodb-certs</code>:
+        <code>ca.key</code>, in the directory that contains <code>aerodb-certs</code>:
       </Text>
       <Code text={certificateCommands(wanted)} label="Commands for the certificate" />
     </>

@@ -8,7 +8,7 @@ import { PageLink } from '../ui/PageLink';
 /** The last good backup. */
 export function Backups() {
   const { data, error } = useQuery(backups);
-  if (!data) return <Failure error={error} title="Backups are not known" />;
+  if (!data) return <Failure error={error} title="Failed to load the backup status" />;
   return (
     <Stack className="card" p="sm" gap="xs" component="section">
       <Group justify="space-between">
@@ -19,7 +19,7 @@ export function Backups() {
       </Group>
       <Text size="sm">
         {data.last
-          ? `The last one is ${duration(Date.now() - data.last.time_ms)} old and has ${bytes(data.last.bytes)}.`
+          ? `The last backup is ${duration(Date.now() - data.last.time_ms)} old (${bytes(data.last.bytes)}).`
           : 'There is no backup of this cluster yet.'}
       </Text>
     </Stack>

@@ -12,7 +12,7 @@ export function Commands({ topology }: { topology: Topology }) {
     <Stack className="card" p="sm" gap="xs" component="section">
       <Title order={2}>From the command line</Title>
       <Text size="sm" c="dimmed">
-        The key belongs in <code>AERODB_TOKEN</code>.
+        Set the service key in <code>AERODB_TOKEN</code>.
       </Text>
       <Code text={`export AERODB_URL=${quoted(urls)}\naerodb cluster status`} label="Commands" />
     </Stack>

@@ -23,16 +23,16 @@ export function Diagram({ topology }: { topology: Topology }) {
       p="sm"
       gap="xs"
       component="section"
-      aria-label="Who follows whom"
+      aria-label="Replication"
       style={{ overflowX: 'auto' }}
     >
-      <Title order={2}>Who follows whom</Title>
+      <Title order={2}>Replication</Title>
       <div style={{ minWidth: columns * COLUMN_PX, width: '100%', maxWidth: 720, margin: 'auto' }}>
         <div style={{ display: 'flex', justifyContent: 'center' }}>
           {leader ? (
-            <Box title={`Node ${leader.id}`} text="leads" color={COLORS.level} />
+            <Box title={`Node ${leader.id}`} text="leader" color={COLORS.level} />
           ) : (
-            <Box title="No leader" text="the nodes elect one" color={COLORS.away} />
+            <Box title="No leader" text="waiting for an election" color={COLORS.away} />
           )}
         </div>
         <svg
@@ -49,7 +49,7 @@ export function Diagram({ topology }: { topology: Topology }) {
         <div style={{ display: 'grid', gridTemplateColumns: `repeat(${columns}, 1fr)` }}>
           {followers.map((node) => {
             const { pace, text } = following(node);
-            const name = `Node ${node.id}${node.role === 'learner' ? ', reads only' : ''}`;
+            const name = `Node ${node.id}${node.role === 'learner' ? ', read replica' : ''}`;
             return (
               <div
                 key={node.id}

@@ -21,7 +21,7 @@ export function History({ nodes }: { nodes: number }) {
       </Group>
       <SimpleGrid cols={{ base: 1, md: 2 }} spacing="sm">
         <MetricChart
-          title="Processor"
+          title="CPU"
           unit="%"
           scale={100}
           lines={byNode({ metric: 'aerodb_processor_seconds_total', function: 'rate' })}

@@ -62,9 +62,9 @@ function rows(node: Node, cpu: number | undefined): [string, string][] {
   if (node.state === 'unreachable')
     return [
       ['Address', node.http_addr || '–'],
-      ['Last heard', heard == null ? 'never' : `${duration(heard)} ago`],
+      ['Last contact', heard == null ? 'never' : `${duration(heard)} ago`],
     ];
-  const room = `${bytes(node.disk_used_bytes)}, ${bytes(node.disk_free_bytes)} free on the disk`;
+  const room = `${bytes(node.disk_used_bytes)}, ${bytes(node.disk_free_bytes)} free`;
   const { snapshot_transfer: transfer, certificate_expires_ms: expires } = node;
   const found: [string, string | undefined][] = [
     ['Address', node.http_addr],
@@ -72,7 +72,7 @@ function rows(node: Node, cpu: number | undefined): [string, string][] {
     ['CPU', cpu === undefined ? '–' : `${Math.round(cpu * 100)} % of a core`],
     ['Memory', node.memory_bytes ? bytes(node.memory_bytes) : '–'],
     ['Data', node.disk_used_bytes == null ? '–' : room],
-    ['Up for', duration(node.uptime_ms || undefined)],
+    ['Uptime', duration(node.uptime_ms || undefined)],
     ['Version', node.version],
     ['Certificate', expires == null ? undefined : `until ${time(expires)}`],
     [

@@ -32,17 +32,17 @@ export function NodeMenu({ node }: { node: Node }) {
       isUp &&
       !isPaused && {
         action: 'Pause',
-        message: `Node ${node.id} serves no apps until you resume it`,
+        message: `Node ${node.id} is paused`,
         about:
-          'It serves no apps until you resume it. It goes on copying what the leader writes, and nothing is lost.',
+          'The node rejects application requests until you resume it. It continues to replicate and vote.',
         method: 'POST',
         path: `${path}/pause`,
       },
     pauses &&
       isPaused && {
         action: 'Resume',
-        message: `Node ${node.id} serves apps again`,
-        about: 'It serves apps again.',
+        message: `Node ${node.id} has resumed`,
+        about: 'The node serves application requests again.',
         method: 'POST',
         path: `${path}/resume`,
       },
@@ -51,23 +51,22 @@ export function NodeMenu({ node }: { node: Node }) {
         action: 'Drain',
         message: `Node ${node.id} is being drained`,
         about:
-          'It hands over the leadership and closes its connections. It takes no requests until it is started again.',
+          'The node transfers leadership and closes its connections. It serves no requests until it is restarted.',
         method: 'POST',
         path: `${path}/drain`,
       },
     restarts &&
       isUp && {
         action: 'Restart',
-        message: `Node ${node.id} restarts`,
-        about: 'It is drained first, and begins anew with the program that is installed now.',
+        message: `Node ${node.id} is restarting`,
+        about: 'The node is drained and then restarts with the currently installed binary.',
         method: 'POST',
         path: `${path}/restart`,
       },
     removes && {
       action: 'Remove',
       message: `Node ${node.id} is being removed`,
-      about:
-        'The cluster goes on without it. Its number is never used again, and its data folder is of no more use.',
+      about: 'The node is removed permanently. Its ID and its data directory cannot be reused.',
       method: 'DELETE',
       path,
     },
@@ -91,7 +90,12 @@ export function NodeMenu({ node }: { node: Node }) {
   return (
     <Menu position="bottom-end">
       <Menu.Target>
-        <ActionIcon variant="subtle" color="gray" size="sm" aria-label={`Work on node ${node.id}`}>
+        <ActionIcon
+          variant="subtle"
+          color="gray"
+          size="sm"
+          aria-label={`Actions for node ${node.id}`}
+        >
           <IconDots size={16} />
         </ActionIcon>
       </Menu.Target>

@@ -14,12 +14,12 @@ export function Promote({ node }: { node: Node }) {
   return (
     <>
       <Button size="xs" variant="default" onClick={modal.open}>
-        Make it the leader …
+        Promote to leader …
       </Button>
       <Modal
         opened={opened}
         onClose={modal.close}
-        title={`Make node ${node.id} the leader`}
+        title={`Promote node ${node.id} to leader`}
         closeButtonProps={{ 'aria-label': 'Close' }}
       >
         <Wizard node={node} onDone={modal.close} />
@@ -40,15 +40,15 @@ function Wizard({ node, onDone }: { node: Node; onDone: () => void }) {
     mutationFn: () => write<Schemas['Promoted']>('POST', `/cluster/nodes/${node.id}/promote`),
     onSuccess: async ({ value }) => {
       await client.invalidateQueries({ queryKey: cluster.queryKey });
-      done(`Node ${value.leader} leads, after ${duration(value.took_ms)}`);
+      done(`Node ${value.leader} is now the leader (took ${duration(value.took_ms)})`);
       onDone();
     },
   });
   return (
     <Stack>
       <Text size="sm">
-        Requests go on meanwhile, and nothing that was acknowledged is lost. Writes wait for some
-        tenths of a second.
+        In-flight requests succeed, and no acknowledged write is lost. Writes pause for a few
+        hundred milliseconds.
       </Text>
       {!data && !error && <Loader size="sm" />}
       {error && <Failure error={error} />}
@@ -59,9 +59,9 @@ function Wizard({ node, onDone }: { node: Node; onDone: () => void }) {
             icon={
               <ThemeIcon size={20} radius="xl" color={check.ok ? 'green.8' : 'red.8'}>
                 {check.ok ? (
-                  <IconCheck size={14} aria-label="Fulfilled:" />
+                  <IconCheck size={14} aria-label="Passed:" />
                 ) : (
-                  <IconX size={14} aria-label="Not fulfilled:" />
+                  <IconX size={14} aria-label="Failed:" />
                 )}
               </ThemeIcon>
             }
@@ -78,7 +78,7 @@ function Wizard({ node, onDone }: { node: Node; onDone: () => void }) {
           onClick={() => promote.mutate()}
           data-autofocus
         >
-          Make it the leader
+          Promote to leader
         </Button>
         <Button variant="default" onClick={onDone}>
           Cancel

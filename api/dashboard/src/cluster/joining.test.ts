@@ -80,11 +80,11 @@ test('an address that is none is refused in one sentence', () => {
   const say = (typed: string, nodes = machines) => refusal(typed, nodes) ?? 'accepted';
   for (const typed of ['', ' ', 'a b', 'db4;id', '$(id)', 'db4/x', 'a@b', '10.0.0.400', '0.0.0.0'])
     expect(say(typed), typed).toBe(
-      'Type the name or address of a machine, such as db4 or 10.0.0.4.',
+      'Enter a host name or IP address, such as db4 or 10.0.0.4.',
     );
-  expect(say('db4:7500')).toMatch(/^Leave out the port/);
-  expect(say('db2')).toBe('Node 2 runs on db2: type the address of another machine.');
-  expect(say('db4', local)).toMatch(/type 127\.0\.0\.1\.$/);
+  expect(say('db4:7500')).toMatch(/without a port/);
+  expect(say('db2')).toBe('Node 2 already runs on db2. Enter the address of another machine.');
+  expect(say('db4', local)).toMatch(/Enter 127\.0\.0\.1\.$/);
   for (const typed of ['db4', 'db4.example', '10.0.0.4', 'fd00::4', '[fd00::4]'])
     expect(say(typed), typed).toBe('accepted');
   const gone = [node(1), node(2, { state: 'unreachable' }), node(3)];
@@ -107,9 +107,9 @@ test('the new node is followed until it votes', () => {
   const transfer = { sent_bytes: 1e6, total_bytes: 4e6 };
   expect(at({ role: 'learner', snapshot_transfer: transfer }).text).toMatch(/1 MB of 4 MB/);
   const behind = { role: 'learner', lag: { ...NO_LAG, entries: 7 } };
-  expect(at(behind).text).toBe('Node 4 catches up: 7 entries to go.');
+  expect(at(behind).text).toBe('Node 4 is catching up: 7 entries to go.');
   expect(at({ role: 'learner' }).done).toBe(false);
   expect(at({ role: 'learner' }, { ...db4, learner: true }).done).toBe(true);
-  expect(at({ state: 'unreachable' }).text).toMatch(/does not answer/);
-  expect(at({})).toEqual({ done: true, text: 'Node 4 has joined, and votes.' });
+  expect(at({ state: 'unreachable' }).text).toMatch(/is unreachable/);
+  expect(at({})).toEqual({ done: true, text: 'Node 4 has joined as a voter.' });
 });

@@ -58,16 +58,16 @@ export function refusal(typed: string, nodes: Node[]): string | undefined {
   if (!host) {
     const hasPort = /^[^:]+:\d+$/.test(typed.trim()) && hostOf(typed.trim().replace(/:\d+$/, ''));
     return hasPort
-      ? 'Leave out the port: the name or address alone is enough.'
-      : 'Type the name or address of a machine, such as db4 or 10.0.0.4.';
+      ? 'Enter the host name or IP address without a port.'
+      : 'Enter a host name or IP address, such as db4 or 10.0.0.4.';
   }
   if (isLoopback(host)) return undefined;
   if (!isSecure(nodes))
-    return 'The nodes of this cluster have no certificates and reach each other on one machine only: type 127.0.0.1.';
+    return 'This cluster has no peer certificates, so all nodes must run on one machine. Enter 127.0.0.1.';
   const there = nodes.find(
     ({ peer_addr, state }) => split(peer_addr)[0] === host && state !== 'unreachable',
   );
-  return there && `Node ${there.id} runs on ${host}: type the address of another machine.`;
+  return there && `Node ${there.id} already runs on ${host}. Enter the address of another machine.`;
 }
 
 /** The new node at the address that was typed, with ports that no node there uses. */
@@ -163,17 +163,17 @@ export function progress(wanted: NewNode, nodes: Node[]): Progress {
   if (!node) return { done: false, text: `No node has joined at ${address} yet.` };
   const name = `Node ${node.id}`;
   if (node.state === 'unreachable')
-    return { done: false, text: `${name} does not answer: look at what it prints.` };
-  if (node.role !== 'learner') return { done: true, text: `${name} has joined, and votes.` };
+    return { done: false, text: `${name} is unreachable. Check its log.` };
+  if (node.role !== 'learner') return { done: true, text: `${name} has joined as a voter.` };
   const { snapshot_transfer: transfer, lag, state } = node;
   if (transfer) {
     const sent = `${bytes(transfer.sent_bytes)} of ${bytes(transfer.total_bytes)}`;
-    return { done: false, text: `${name} copies the data: ${sent}.` };
+    return { done: false, text: `${name} is receiving a snapshot: ${sent}.` };
   }
   if (wanted.learner && state === 'healthy')
-    return { done: true, text: `${name} has joined, and serves reads.` };
+    return { done: true, text: `${name} has joined as a read replica.` };
   const left = lag.entries
-    ? `catches up: ${plural(lag.entries, 'entry', 'entries')} to go`
-    : 'has the data, and votes once all voters reach it';
+    ? `is catching up: ${plural(lag.entries, 'entry', 'entries')} to go`
+    : 'has caught up, and becomes a voter when all voters can reach it';
   return { done: false, text: `${name} ${left}.` };
 }

@@ -34,9 +34,7 @@ test('problems come worst first, each with its nodes', () => {
   const [lost] = problems(topology([up, down, down]));
   expect(lost?.title).toBe('Quorum lost: 1 of 3 nodes can vote');
   expect(lost?.advice).toContain('node 2 (n2:7400), node 3 (n3:7400)');
-  expect(titles(topology([up, up, up], { leader: null }))).toEqual([
-    'critical: No leader',
-  ]);
+  expect(titles(topology([up, up, up], { leader: null }))).toEqual(['critical: No leader']);
   const slow = {
     lag: { entries: 9, bytes: 9, seconds: 60 },
     disk_free_bytes: 1e6,

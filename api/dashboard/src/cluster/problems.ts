@@ -56,8 +56,8 @@ export function problems(topology: Topology): Problem[] {
   if (topology.upgrade) {
     found.push({
       severity: 'notice',
-      title: 'An upgrade is unfinished',
-      advice: `Upgrade node ${topology.upgrade.waits_for.join(', ')} too; new features wait for it.`,
+      title: 'An upgrade is incomplete',
+      advice: `Upgrade node ${topology.upgrade.waits_for.join(', ')} to enable the new features.`,
     });
   }
   const order = ['critical', 'warning', 'notice'];
@@ -81,7 +81,7 @@ function ofNode(node: Node): Problem[] {
     found.push({
       severity: 'notice',
       title: `Node ${node.id} is paused`,
-      advice: 'It serves no apps. Resume it in its menu on the page “Cluster”.',
+      advice: 'It rejects application requests. Resume it from its menu on the Cluster page.',
     });
   }
   // A node that has just started has yet to read what it had applied before.
@@ -89,14 +89,14 @@ function ofNode(node: Node): Problem[] {
     found.push({
       severity: 'warning',
       title: `Node ${node.id} is ${duration(node.lag.seconds * 1000)} behind`,
-      advice: 'It catches up by itself. If the lag grows, its disk or network is too slow.',
+      advice: 'It catches up automatically. If the lag grows, its disk or network is too slow.',
     });
   }
   if (node.disk_free_bytes != null && node.disk_free_bytes < DISK_FREE_BYTES) {
     found.push({
       severity: 'critical',
       title: `The disk of node ${node.id} is nearly full: ${bytes(node.disk_free_bytes)} left`,
-      advice: 'Free space or enlarge the disk. A node without space stops taking writes.',
+      advice: 'Free space or enlarge the disk. A node stops serving when its disk is full.',
     });
   }
   const left = (node.certificate_expires_ms ?? Number.POSITIVE_INFINITY) - Date.now();
@@ -108,14 +108,15 @@ function ofNode(node: Node): Problem[] {
           ? `The certificate of node ${node.id} has expired`
           : `The certificate of node ${node.id} expires in ${duration(left)}`,
       advice:
-        'Run `aerodb cert node` as before, and the command that it prints for this node. Without a valid certificate the other nodes refuse it.',
+        'Renew it with `aerodb cert node` and copy it to the node. The other nodes reject an expired certificate.',
     });
   }
   if (Math.abs(node.clock_ahead_ms ?? 0) > CLOCK_MS) {
     found.push({
       severity: 'warning',
       title: `The clock of node ${node.id} is off by ${duration(Math.abs(node.clock_ahead_ms ?? 0))}`,
-      advice: 'Correct it, best with NTP. Until then the time of the majority counts.',
+      advice:
+        'Fix time synchronization (NTP). Until then, the cluster uses the time of the majority.',
     });
   }
   return found;

@@ -11,5 +11,5 @@ test('a node says how closely it follows, and nothing that is not known', () => 
   expect(text('paused', 3, 2)).toBe('paused, 3 entries, 2 s behind');
   expect(text('recovering', 900, 1_140)).toBe('catching up, 900 entries left');
   expect(text('recovering')).toBe('starting');
-  expect(text('unreachable', 900, 1_140)).toBe('does not answer');
+  expect(text('unreachable', 900, 1_140)).toBe('unreachable');
 });

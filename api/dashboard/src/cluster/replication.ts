@@ -15,7 +15,7 @@ const LAG_SHOWN_S = 1;
 
 /** How closely a node follows the leader. */
 export function following(node: Node): Following {
-  if (node.state === 'unreachable') return { pace: 'away', text: 'does not answer' };
+  if (node.state === 'unreachable') return { pace: 'away', text: 'unreachable' };
   const { entries, seconds } = node.lag;
   const missing = plural(entries, 'entry', 'entries');
   // What it had on its disk may be old: that says nothing of how long it will take.

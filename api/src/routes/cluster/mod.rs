@@ -435,22 +435,22 @@ mod shapes {
         let raft::Topology { cluster_id, term, leader, revision, feature_level, quorum, nodes } =
             topology;
         let upgrade = upgrade(feature_level, &nodes);
-        let quorum = quorum_status(quorum, leader, &nodes);
+        let quorum = quorum_status(quorum.size, leader, &nodes);
         let nodes = nodes.into_iter().map(member).collect();
         Topology { cluster_id, node, term, leader, revision, feature_level, upgrade, quorum, nodes }
     }
 
     /// A recovering voter cannot elect a leader, but it acknowledges entries from an existing one.
     pub(super) fn quorum_status(
-        reachable: raft::Quorum,
+        size: usize,
         leader: Option<u64>,
         nodes: &[raft::NodeStatus],
     ) -> QuorumStatus {
-        let can_vote = |node: &&raft::NodeStatus| {
-            node.role != "learner" && !matches!(node.state, "unreachable" | "recovering")
-        };
-        let (size, healthy) = (reachable.size, nodes.iter().filter(can_vote).count());
-        QuorumStatus { size, healthy, ok: reachable.ok && (leader.is_some() || healthy > size / 2) }
+        let reachable =
+            nodes.iter().filter(|node| node.role != "learner" && node.state != "unreachable");
+        let healthy = reachable.clone().filter(|node| node.state != "recovering").count();
+        let available = if leader.is_some() { reachable.count() } else { healthy };
+        QuorumStatus { size, healthy, ok: available > size / 2 }
     }
 
     fn upgrade(in_force: u32, nodes: &[raft::NodeStatus]) -> Option<UpgradeProgress> {
@@ -532,9 +532,7 @@ mod tests {
             let node = |role, state| raft::NodeStatus { role, state, ..Default::default() };
             let mut nodes = states.map(|state| node("follower", state)).to_vec();
             nodes.push(node("learner", "healthy"));
-            let healthy = states.iter().filter(|state| **state != "unreachable").count();
-            let reachable = raft::Quorum { size: 3, healthy, ok: healthy > 1 };
-            let quorum = shapes::quorum_status(reachable, leader, &nodes);
+            let quorum = shapes::quorum_status(3, leader, &nodes);
             assert_eq!((quorum.healthy, quorum.ok), expected, "{leader:?} {states:?}");
         };
         check(Some(1), ["healthy", "lagging", "paused"], (3, true));

@@ -52,9 +52,9 @@ test('by keyboard: sign in, filter, edit while the leader dies, undo', async ({ 
 
 test('a replica becomes the leader', async ({ signedIn: page }) => {
   await page.goto(`${pages()}/cluster`);
-  await page.getByRole('button', { name: 'Make it the leader …' }).first().click();
-  await page.getByRole('dialog').getByRole('button', { name: 'Make it the leader' }).click();
-  await expect(page.getByText(/Node \d leads, after/)).toBeVisible({ timeout: 20_000 });
+  await page.getByRole('button', { name: 'Promote to leader …' }).first().click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Promote to leader' }).click();
+  await expect(page.getByText(/Node \d is now the leader/)).toBeVisible({ timeout: 20_000 });
 });
 
 test('two people edit one document, and neither overwrites the other unseen', async ({
@@ -256,7 +256,7 @@ test('without a majority a new tab says what is missing', async ({ signedIn: pag
   for (const pid of stopped) process.kill(pid, 'SIGSTOP');
   try {
     await page.goto(`${pages()}/`);
-    await expect(page.getByText('No majority: 1 of 3 nodes are up')).toBeVisible({
+    await expect(page.getByText('Quorum lost: 1 of 3 nodes can vote')).toBeVisible({
       timeout: 20_000,
     });
     for (const port of others)
@@ -264,7 +264,7 @@ test('without a majority a new tab says what is missing', async ({ signedIn: pag
   } finally {
     for (const pid of stopped) process.kill(pid, 'SIGCONT');
   }
-  await expect(page.getByText('No majority: 1 of 3 nodes are up')).toBeHidden({ timeout: 20_000 });
+  await expect(page.getByText('Quorum lost: 1 of 3 nodes can vote')).toBeHidden({ timeout: 20_000 });
 });
 
 test('an admin signs in with a password', async ({ page }) => {

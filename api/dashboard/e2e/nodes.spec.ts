@@ -10,9 +10,9 @@ test('a node joins with the command that the page shows', async ({ signedIn: pag
   const section = page.getByRole('region', { name: 'Add a node' });
   await section.getByLabel('Address of the new machine').fill('db4:7500');
   await section.getByRole('button', { name: 'Show the commands' }).click();
-  await expect(section.getByText('Leave out the port')).toBeVisible();
+  await expect(section.getByText('without a port')).toBeVisible();
   await section.getByLabel('Address of the new machine').fill('127.0.0.1');
-  await section.getByLabel('Folder for its data').fill(join(folder, "it's a folder"));
+  await section.getByLabel('Data directory').fill(join(folder, "it's a folder"));
   await section.getByRole('button', { name: 'Show the commands' }).click();
   await expect(section.getByText('No node has joined at 127.0.0.1:')).toBeVisible();
 
@@ -22,11 +22,11 @@ test('a node joins with the command that the page shows', async ({ signedIn: pag
   const node = spawn('bash', ['-c', `exec ${command}`], options);
   const ended = new Promise((resolve) => node.once('exit', resolve));
   try {
-    await expect(section.getByText(/^Node \d+ has joined, and votes/)).toBeVisible({
+    await expect(section.getByText(/^Node \d+ has joined as a voter/)).toBeVisible({
       timeout: 60_000,
     });
     await page.reload();
-    await expect(section.getByText(/^Node \d+ has joined, and votes/)).toBeVisible();
+    await expect(section.getByText(/^Node \d+ has joined as a voter/)).toBeVisible();
     await section.getByRole('button', { name: 'Add another' }).click();
     await expect(section.getByLabel('Address of the new machine')).toBeVisible();
     const id = Math.max(...(await cluster()).nodes.map((one) => one.id));

@@ -67,7 +67,7 @@ test('a backup from the browser is whole, and damage is found', async ({ signedI
   const saved = page.waitForEvent('download');
   await page.getByRole('button', { name: 'Download a backup' }).click();
   const file = await (await saved).path();
-  await expect(page.getByText('The backup is whole')).toBeVisible();
+  await expect(page.getByText('The backup is valid')).toBeVisible();
   execFileSync(process.env.AERODB_BIN ?? '', ['backup', 'verify', file, '--checksums']);
   const { last } = await (await ask('GET', '/admin/backups')).json();
   expect(last.revision).toBeGreaterThan(0);

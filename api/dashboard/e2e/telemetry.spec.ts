@@ -86,17 +86,17 @@ test('an alert is set, and its mail arrives', async ({ signedIn: page }) => {
   await page.getByRole('button', { name: 'Add a receiver' }).click();
   const receiver = page.getByRole('dialog', { name: 'New receiver' });
   await receiver.getByLabel('Name').fill('ops');
-  await receiver.getByLabel('Mail address, or URL of a webhook').fill('ops@example.com');
+  await receiver.getByLabel('Email address or webhook URL').fill('ops@example.com');
   await receiver.getByRole('button', { name: 'Add' }).click();
   await expect(page.getByRole('cell', { name: 'ops@example.com' })).toBeVisible();
-  expect(await mails()).toContain('Alerts arrive here.');
+  expect(await mails()).toContain('This is a test notification.');
 
   await page.getByRole('button', { name: 'New rule' }).click();
   const rule = page.getByRole('dialog', { name: 'New rule' });
   await rule.getByLabel('Name').fill('failed_orders');
   await rule.getByRole('combobox', { name: 'Metric' }).fill('app_failed');
   await page.getByRole('option', { name: 'app_failed_orders' }).click();
-  await rule.getByLabel('Limit').fill('5');
+  await rule.getByLabel('Threshold').fill('5');
   await rule.getByLabel('for', { exact: true }).fill('0');
   await rule.getByLabel('Message').fill('{value} orders have failed.');
   await rule.getByRole('button', { name: 'Save' }).click();

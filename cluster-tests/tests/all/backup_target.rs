@@ -194,7 +194,7 @@ async fn has_a_place_of_its_own(other: &Cluster, folder: &Path) {
     check(other, &["cluster", "release"], 0, &["released"]).await;
     whole_backup(other, 1, "").await;
     assert_eq!(clusters(), 2);
-    check(other, &["backup", "schedule", "--stop"], 0, &["no more backups"]).await;
+    check(other, &["backup", "schedule", "--stop"], 0, &["backups are disabled"]).await;
     // A list shows both; for all else one of the two has to be named from now on.
     let id = other.status(1).await.unwrap()["cluster_id"].as_str().unwrap().to_owned();
     let target = folder.to_str().unwrap();
@@ -312,7 +312,7 @@ async fn new_target_and_new_keys_begin_with_a_backup() {
     let schedule = |target| ["backup", "schedule", "--to", target, "--cron", NEW_YEAR];
     check(&cluster, &schedule(one), 0, &[one]).await;
     whole_backup(&cluster, 1, "done").await;
-    check(&cluster, &["backup", "schedule", "--stop"], 0, &["no more backups"]).await;
+    check(&cluster, &["backup", "schedule", "--stop"], 0, &["backups are disabled"]).await;
     check(&cluster, &schedule(other), 0, &[other]).await;
     has_backups(&cluster, other, 1).await;
     check(&cluster, &[&schedule(other)[..], &["--recipient", &public]].concat(), 0, &[]).await;

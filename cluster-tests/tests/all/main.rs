@@ -52,6 +52,7 @@ mod searches;
 mod sessions;
 mod snapshot;
 mod snapshots;
+mod status;
 mod supabase;
 mod telemetry;
 mod tls;

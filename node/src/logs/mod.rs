@@ -1,18 +1,23 @@
 //! Logs: for people on a terminal, JSON otherwise, always on standard error. Those of a node are
 //! kept as records, too.
 
+mod peer_errors;
 mod record_layer;
 
 use std::io::{self, IsTerminal};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use aerodb_api::telemetry::LogLevelControl;
 use aerodb_api::telemetry::records::RecordLog;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use tracing::level_filters::LevelFilter;
+use tracing_subscriber::filter::FilterExt;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
+use peer_errors::PeerErrorLimit;
 use record_layer::RecordLayer;
 
 use crate::exit::UserError;
@@ -64,17 +69,19 @@ pub(crate) fn start_with_records(
     } else {
         lines.json().flatten_event(true).with_writer(json_log_output).boxed()
     };
+    let is_unlimited = Arc::new(AtomicBool::new(is_verbose(&parse(filter)?)));
+    let limit = || PeerErrorLimit::new(is_unlimited.clone());
     let (shown, shown_level) = reload::Layer::new(parse(filter)?);
     let records = match records {
         Some(records) => {
             let (kept, kept_level) = reload::Layer::new(parse(KEPT)?);
-            Some((RecordLayer(records).with_filter(kept), kept_level))
+            Some((RecordLayer(records).with_filter(kept.and(limit())), kept_level))
         }
         None => None,
     };
     let (records, kept_level) = records.unzip();
     Registry::default()
-        .with(lines.with_filter(shown))
+        .with(lines.with_filter(shown.and(limit())))
         .with(records)
         .try_init()
         .map_err(|error| UserError::failed("cannot start logging").why(error.to_string()))?;
@@ -84,6 +91,7 @@ pub(crate) fn start_with_records(
         // The records follow a level that was raised, and keep `info` otherwise.
         let kept = if filter == usual || !is_verbose(&shown) { KEPT } else { filter };
         let kept = parse(kept).map_err(|error| error.to_string())?;
+        is_unlimited.store(is_verbose(&shown), Ordering::Relaxed);
         if let Some(kept_level) = &kept_level {
             kept_level.reload(kept).map_err(|error| error.to_string())?;
         }

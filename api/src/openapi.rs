@@ -215,6 +215,7 @@ mod tests {
             ("/cluster/nodes/{node}/restart", &["post"]),
             ("/cluster/nodes/{node}/pause", &["post"]),
             ("/cluster/nodes/{node}/resume", &["post"]),
+            ("/cluster/nodes/{node}/scrub", &["post"]),
             ("/cluster/nodes/{node}/promotion", &["get"]),
             ("/cluster/nodes/{node}/promote", &["post"]),
             ("/health/live", &["get"]),

@@ -151,6 +151,44 @@ tests:
           - exp_labels: {severity: warning, peer: "2"}
             exp_annotations: {summary: Node 2 is 5m 0s behind the leader.}
 
+  - name: corruption is repaired on one node and not on the others
+    interval: 1m
+    input_series:
+      - {series: 'aerodb_last_repair_timestamp_seconds{instance="a"}', values: '0x9 600x30'}
+      - {series: 'aerodb_storage_damaged{instance="a"}', values: '0x8 1 0x30'}
+      - {series: 'aerodb_storage_damaged{instance="b"}', values: '0x9 1x30'}
+      - {series: 'aerodb_repair_suspended{instance="c"}', values: '0x9 1x30'}
+      - {series: 'aerodb_peer_recovering{instance="a", peer="1"}', values: '0x9 1 0x30'}
+      - {series: 'aerodb_peer_recovering{instance="a", peer="3"}', values: '0x9 1x30'}
+      - {series: 'aerodb_state_diverged{instance="a"}', values: '0x19 1x20'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: AerodbStorageRepaired}
+      - {eval_time: 11m, alertname: AerodbStorageDamaged}
+      - {eval_time: 19m, alertname: AerodbStateDiverged}
+      - {eval_time: 19m, alertname: AerodbNodeRecovering}
+      - eval_time: 30m
+        alertname: AerodbStorageRepaired
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: a repaired corrupted data in the last 24 hours.}
+      - eval_time: 30m
+        alertname: AerodbStorageDamaged
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b}
+            exp_annotations: {summary: b has corrupted data that is not repaired.}
+          - exp_labels: {severity: critical, instance: c}
+            exp_annotations: {summary: c has corrupted data that is not repaired.}
+      - eval_time: 30m
+        alertname: AerodbNodeRecovering
+        exp_alerts:
+          - exp_labels: {severity: warning, peer: "3"}
+            exp_annotations: {summary: Node 3 is still recovering and cannot vote.}
+      - eval_time: 30m
+        alertname: AerodbStateDiverged
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: The replicas have different data at the same revision.}
+
   - name: a disk fills and is slow
     interval: 15s
     input_series:

@@ -33,6 +33,32 @@ groups:
         annotations:
           summary: "Node {{ $labels.peer }} is {{ $value | humanizeDuration }} behind the leader."
 
+      - alert: AerodbNodeRecovering
+        expr: max by (peer) (aerodb_peer_recovering) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.peer }} is still recovering and cannot vote."
+
+      - alert: AerodbStorageRepaired
+        expr: time() - (aerodb_last_repair_timestamp_seconds > 0) < 24 * 60 * 60
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} repaired corrupted data in the last 24 hours."
+
+      - alert: AerodbStorageDamaged
+        expr: aerodb_storage_damaged == 1 or aerodb_repair_suspended == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has corrupted data that is not repaired."
+
+      - alert: AerodbStateDiverged
+        expr: max(aerodb_state_diverged) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The replicas have different data at the same revision.
+
       - alert: AerodbDiskAlmostFull
         expr: aerodb_disk_free_bytes / (aerodb_disk_size_bytes > 0) < 0.15
         for: 5m

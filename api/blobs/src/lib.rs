@@ -25,6 +25,7 @@ mod names;
 mod peers;
 mod read;
 mod remote;
+mod scrub;
 mod snapshot;
 mod store;
 mod write;
@@ -131,6 +132,7 @@ impl ContentService {
             handle,
         });
         shared.note(FileStatus { fetching: true, missing: 0 });
+        scrub::register(&shared);
         // Opened before anything can be asked of it.
         let inbox = peers::open(&shared.messages);
         let work = [

@@ -134,6 +134,17 @@ impl ChunkStore {
         }
     }
 
+    /// Reads a chunk from the disk, and returns its size and whether it matches its hash.
+    pub(super) fn verify(&self, upload: UploadId, hash: &ChunkHash) -> io::Result<(u64, bool)> {
+        let file = File::open(self.path(upload, hash))?;
+        // A cached copy would hide corruption on the disk. Eviction is best-effort.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+        let mut hasher = blake3::Hasher::new();
+        hasher.update_reader(file)?;
+        Ok((hasher.count(), hasher.finalize().as_bytes() == hash))
+    }
+
     /// Whether there is a file of the right length. Readers verify its bytes.
     pub(super) fn has(&self, upload: UploadId, chunk: &Chunk) -> bool {
         fs::metadata(self.path(upload, &chunk.hash))
@@ -258,7 +269,9 @@ mod tests {
         }
         store.list(0xff).unwrap();
         assert!(own.exists() && !former.exists());
+        assert_eq!(store.verify(upload, &chunk.hash).unwrap(), (5, true));
         fs::write(&listed[0].path, "hellO").unwrap();
+        assert_eq!(store.verify(upload, &chunk.hash).unwrap(), (5, false));
         assert_eq!(store.get(upload, &chunk.hash).unwrap(), ChunkRead::Damaged);
         fs::write(&listed[0].path, "hell").unwrap();
         assert!(!store.has(upload, &chunk));

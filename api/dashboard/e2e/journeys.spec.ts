@@ -264,7 +264,9 @@ test('without a majority a new tab says what is missing', async ({ signedIn: pag
   } finally {
     for (const pid of stopped) process.kill(pid, 'SIGCONT');
   }
-  await expect(page.getByText('Quorum lost: 1 of 3 nodes can vote')).toBeHidden({ timeout: 20_000 });
+  await expect(page.getByText('Quorum lost: 1 of 3 nodes can vote')).toBeHidden({
+    timeout: 20_000,
+  });
 });
 
 test('an admin signs in with a password', async ({ page }) => {

@@ -142,7 +142,9 @@ test('a newcomer builds a shared list without JSON, in few clicks', async ({ sig
   await page.getByRole('button', { name: 'Import 2 documents' }).click();
   await expect(page.getByText('2 inserted, 0 replaced, 2 rejected')).toBeVisible();
   await expect(page.getByText('line 3: due: "31.02.2026" is not a date')).toBeVisible();
-  await expect(page.getByText('line 4: the row has 4 values, but there are 2 columns')).toBeVisible();
+  await expect(
+    page.getByText('line 4: the row has 4 values, but there are 2 columns'),
+  ).toBeVisible();
 
   await menu('Functions');
   await page.getByRole('button', { name: 'Deliveries for shop' }).click();

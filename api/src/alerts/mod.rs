@@ -15,6 +15,7 @@ pub(crate) mod manage;
 mod message;
 mod project;
 mod records;
+mod recovering_peers;
 mod rule;
 mod unreachable_peers;
 mod watch;

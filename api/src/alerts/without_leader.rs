@@ -10,6 +10,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use super::evaluate::AlertLabels;
 use super::message::{AlertEvent, AlertMessage};
 use super::records::{self, AlertReceiver, AlertRecord, RECEIVERS};
+use super::recovering_peers::RecoveringPeers;
 use super::rule::{AlertRule, AlertSeverity};
 use super::unreachable_peers::UnreachablePeers;
 use aerodb_api_core::outbox::JobOutcome;
@@ -37,9 +38,14 @@ pub(super) async fn run(state: ApiState) {
     // The last term in which there was a leader: all nodes have known it.
     let (mut led_in, mut outage) = (0, None::<LeaderOutage>);
     let mut peers = UnreachablePeers::new(Instant::now());
+    let recovering = RecoveringPeers::register(state.front().registry())
+        .inspect_err(|error| tracing::error!(%error, "failed to register a metric"));
     while stopped.run_until_cancelled(looks.tick()).await.is_some() {
         let topology = of_cluster(state.handle().topology()).await;
         peers.log_changes(&topology.nodes, Instant::now());
+        if let Ok(recovering) = &recovering {
+            recovering.update(&topology.nodes);
+        }
         if topology.leader.is_some() && topology.quorum.ok {
             if let Some(LeaderOutage { alert, told, .. }) = outage.take() {
                 let ended = alert.end(state.now_ms());

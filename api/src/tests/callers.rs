@@ -157,6 +157,7 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("POST", "/cluster/nodes/{node}/drain", [401, 403, 403, IN, IN]),
     ("POST", "/cluster/nodes/{node}/restart", [401, 403, 403, IN, IN]),
     ("POST", "/cluster/nodes/{node}/pause", [401, 403, 403, IN, IN]),
+    ("POST", "/cluster/nodes/{node}/scrub", [401, 403, 403, IN, IN]),
     ("POST", "/cluster/nodes/{node}/resume", [401, 403, 403, IN, IN]),
     ("GET", "/cluster/nodes/{node}/promotion", [401, 403, 403, IN, IN]),
     ("POST", "/cluster/nodes/{node}/promote", [401, 403, 403, IN, IN]),

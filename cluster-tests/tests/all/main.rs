@@ -48,6 +48,7 @@ mod relearn;
 mod revocation;
 mod round_trip;
 mod schema;
+mod scrub;
 mod searches;
 mod sessions;
 mod snapshot;

@@ -1,12 +1,12 @@
 //! `aerodb cluster …`: status, lag, settings, promote, remove, drain, pause, resume, restart,
-//! recover, release, wait-ready.
+//! scrub, recover, release, wait-ready.
 
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use serde_json::Value;
 
-use super::{items, members, node_settings, status, wait_ready};
+use super::{items, members, node_settings, scrub, status, wait_ready};
 use crate::backup::{self, RecoverCommand};
 use crate::client::{ApiRequest, ConnectArgs, Problem};
 use crate::exit::UserError;
@@ -47,6 +47,8 @@ pub(crate) enum ClusterClientCommand {
     Resume(members::NodeCommand),
     /// Perform a rolling restart with the installed binary, restarting the leader last
     Restart(members::RestartCommand),
+    /// Verify the checksums of all stored data, and repair corruption from the other nodes
+    Scrub(scrub::ScrubCommand),
     /// Recover from permanent quorum loss: create a single-node cluster from the data directory of
     /// a surviving node
     Recover(RecoverCommand),
@@ -96,6 +98,7 @@ pub(crate) async fn run(
         ClusterClientCommand::Pause(command) => members::pause(command, output).await,
         ClusterClientCommand::Resume(command) => members::resume(command, output).await,
         ClusterClientCommand::Restart(command) => members::restart(command, output).await,
+        ClusterClientCommand::Scrub(command) => scrub::run(command, output).await,
         ClusterClientCommand::Recover(command) => backup::recover(&command, output),
         ClusterClientCommand::Release { connect } => backup::release(&connect, output).await,
         ClusterClientCommand::WaitReady(command) => wait_ready::run(command, output).await,

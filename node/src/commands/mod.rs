@@ -20,6 +20,7 @@ pub(crate) mod query;
 pub(crate) mod query_args;
 pub(crate) mod quickstart;
 pub(crate) mod rate_limit;
+mod scrub;
 pub(crate) mod service_key;
 pub(crate) mod snapshot;
 mod stats;

@@ -12,7 +12,8 @@ use crate::units;
 
 /// A clock that is further from the majority's counts for nothing.
 const CLOCK_AHEAD_MS_MAX: i64 = 2_000;
-const DAY_MS: u64 = 86_400_000;
+const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
 /// Columns for certificates, and their fields in `/cluster`: for the other nodes, and for clients.
 const CERTIFICATES: [(&str, &str); 2] =
     [("certificate", "certificate_expires_ms"), ("https", "https_certificate_expires_ms")];
@@ -35,7 +36,10 @@ pub(crate) fn render(cluster: &Value) -> String {
         ("last contact", Align::Right),
     ];
     let renewed = certificates.iter().map(|(title, _)| (*title, Align::Right));
-    let mut table = TextTable::new(columns.into_iter().chain(renewed));
+    // Nodes of earlier versions do not report scrubs.
+    let has_scrubs = nodes.iter().any(|node| node["integrity"].is_object());
+    let scrub = has_scrubs.then_some(("last scrub", Align::Right));
+    let mut table = TextTable::new(columns.into_iter().chain(renewed).chain(scrub));
     for node in nodes {
         let cells = [
             cell(node.get("id")),
@@ -48,7 +52,9 @@ pub(crate) fn render(cluster: &Value) -> String {
             last_contact(node),
         ];
         let left = certificates.iter().map(|(_, field)| certificate_left(&node[*field]));
-        table.row(cells.into_iter().chain(left));
+        table.row(
+            cells.into_iter().chain(left).chain(has_scrubs.then(|| describe_last_scrub(node))),
+        );
     }
     format!("{}\n{}\n{table}", summary(cluster), notes(cluster, nodes))
 }
@@ -62,8 +68,8 @@ fn notes(cluster: &Value, nodes: &[Value]) -> String {
             &format!("upgrade incomplete: install the newer version on {}\n", waits_for.join(", "));
     }
     for node in nodes {
-        if let Some(missing) = describe_missing_chunks(node) {
-            notes += &format!("{missing}\n");
+        for line in describe_data_problems(node).into_iter().chain(describe_repairs(node)) {
+            notes += &format!("{line}\n");
         }
         let ahead_ms = node["clock_ahead_ms"].as_i64().unwrap_or(0);
         if ahead_ms.abs() > CLOCK_AHEAD_MS_MAX {
@@ -151,7 +157,7 @@ pub(crate) fn check_health(cluster: &Value) -> Result<(), UserError> {
         if node_state(node) != "healthy" {
             problems.push(format!("node {} is {}", node["id"], node_state(node)));
         }
-        problems.extend(describe_missing_chunks(node));
+        problems.extend(describe_data_problems(node));
     }
     if problems.is_empty() {
         return Ok(());
@@ -164,9 +170,60 @@ pub(crate) fn check_health(cluster: &Value) -> Result<(), UserError> {
     Err(error.why(problems.join("; ")))
 }
 
-fn describe_missing_chunks(node: &Value) -> Option<String> {
-    let missing = node["chunks_missing"].as_u64().filter(|missing| *missing > 0)?;
-    Some(format!("node {} is missing {}", node["id"], units::plural(missing, "file chunk")))
+/// Lists what is wrong with a node's data.
+pub(crate) fn describe_data_problems(node: &Value) -> Vec<String> {
+    let (id, mut problems) = (&node["id"], Vec::new());
+    if let Some(damage) = node["integrity"]["damage"].as_str() {
+        problems.push(format!("node {id} has corrupted data: {damage}"));
+    }
+    if node["diverged"] == true {
+        problems.push(format!("the state of node {id} differs from the other replicas"));
+    }
+    if let Some(missing) = node["chunks_missing"].as_u64().filter(|missing| *missing > 0) {
+        problems.push(format!("node {id} is missing {}", units::plural(missing, "file chunk")));
+    }
+    problems
+}
+
+/// Explains a node's recovery, and describes its last repair.
+fn describe_repairs(node: &Value) -> Vec<String> {
+    let (id, integrity, mut lines) = (&node["id"], &node["integrity"], Vec::new());
+    if let Some(reason) = node["recovery"].as_str().filter(|_| node["state"] == "recovering") {
+        lines.push(format!("node {id} is recovering: {reason}"));
+    }
+    if let Some(repair_ms) = integrity["last_repair_ms"].as_u64() {
+        let repairs = units::plural(integrity["repairs"].as_u64().unwrap_or(0), "repair");
+        let (age, what) = (format_age(repair_ms), cell(integrity.get("last_repair")));
+        lines.push(format!("node {id} has had {repairs}, most recently {age}: {what}"));
+    }
+    lines
+}
+
+fn describe_last_scrub(node: &Value) -> String {
+    let integrity = &node["integrity"];
+    if integrity["is_scrubbing"] == true && node["state"] != "unreachable" {
+        return "running".to_owned();
+    }
+    match integrity["last_scrub_ms"].as_u64() {
+        Some(scrub_ms) => format_age(scrub_ms),
+        // A node that is down or starting may not have reported its scrubs.
+        None if matches!(node_state(node), "unreachable" | "recovering") => String::new(),
+        None => "never".to_owned(),
+    }
+}
+
+fn format_age(time_ms: u64) -> String {
+    let age_ms = now_ms().saturating_sub(time_ms);
+    let age = match age_ms / HOUR_MS {
+        0 => units::millis(age_ms as f64),
+        hours @ 1..48 => units::plural(hours, "hour"),
+        _ => units::plural(age_ms / DAY_MS, "day"),
+    };
+    format!("{age} ago")
+}
+
+fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
 fn number(value: &Value) -> String {
@@ -180,9 +237,7 @@ fn lag_entries(lag: &Value) -> String {
 /// How long a certificate is still valid.
 fn certificate_left(expires_ms: &Value) -> String {
     let Some(expires_ms) = expires_ms.as_u64() else { return String::new() };
-    let now_ms =
-        SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
-    match expires_ms.checked_sub(now_ms) {
+    match expires_ms.checked_sub(now_ms()) {
         Some(left_ms) => units::plural(left_ms / DAY_MS, "day"),
         None => "EXPIRED".to_owned(),
     }
@@ -275,5 +330,31 @@ ID  ROLE      STATE        HTTP            APPLIED    LAG  VERSION  LAST CONTACT
     fn cluster_status_leaves_missing_values_blank() {
         let text = render(&serde_json::json!({"leader":null,"nodes":[{"id":1}]}));
         assert!(text.starts_with("cluster : no leader"), "{text}");
+    }
+
+    #[test]
+    fn cluster_status_shows_scrubs_repairs_and_damage() {
+        let at_ms = now_ms() - 3 * DAY_MS;
+        let cluster = serde_json::json!({"leader":1,"quorum":{"ok":true},"nodes":[
+            {"id":1,"state":"healthy","integrity":
+                {"repairs":2,"last_repair_ms":at_ms,"last_repair":"log","last_scrub_ms":at_ms}},
+            {"id":2,"state":"healthy","integrity":{"damage":"bad block","is_scrubbing":true}},
+            {"id":3,"state":"healthy","diverged":true,"integrity":{}},
+            {"id":4,"state":"recovering","recovery":"waiting for node 5","integrity":{}}]});
+        let text = render(&cluster);
+        let lines: Vec<_> = text.lines().skip(1).collect();
+        let notes = [
+            "node 1 has had 2 repairs, most recently 3 days ago: log",
+            "node 2 has corrupted data: bad block",
+            "the state of node 3 differs from the other replicas",
+            "node 4 is recovering: waiting for node 5",
+        ];
+        assert_eq!(lines[..4], notes);
+        for (line, end) in lines[5..].iter().zip(["LAST SCRUB", "3 days ago", "running", "never"]) {
+            assert!(line.ends_with(end), "{text}");
+        }
+        let error = check_health(&cluster).unwrap_err().to_string();
+        assert!(error.contains(notes[1]) && error.contains(notes[2]), "{error}");
+        assert!(!error.contains("node 1"), "a completed repair is not a problem: {error}");
     }
 }

@@ -64,6 +64,12 @@ pub(crate) struct Limits {
     pub(crate) log_keep_entries: u64,
     /// Maximum total size of the Raft log entries retained after a snapshot, in bytes.
     pub(crate) log_keep_bytes: u64,
+    /// The time between automatic scrubs, which verify the checksums of all data on the node.
+    pub(crate) scrub_interval_seconds: u64,
+    /// The rate at which a scrub reads data.
+    pub(crate) scrub_bytes_per_second: u64,
+    /// The maximum number of automatic repairs per hour. At the limit, the node waits at startup.
+    pub(crate) repairs_per_hour_max: u64,
 }
 
 /// Valid range of `cache_bytes_max`: RocksDB ends the process if it cannot create the cache.
@@ -92,6 +98,9 @@ impl Default for Limits {
             snapshot_log_entries: 200_000,
             log_keep_entries: 20_000,
             log_keep_bytes: 256 << 20,
+            scrub_interval_seconds: 7 * 86_400,
+            scrub_bytes_per_second: 32 << 20,
+            repairs_per_hour_max: 3,
         }
     }
 }

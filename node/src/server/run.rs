@@ -308,6 +308,9 @@ fn replication(config: &ServerConfig, key: &str) -> Options {
         snapshot_log_entries: config.limits.snapshot_log_entries,
         log_keep_entries: config.limits.log_keep_entries,
         log_keep_bytes: config.limits.log_keep_bytes,
+        scrub_interval: Duration::from_secs(config.limits.scrub_interval_seconds),
+        scrub_bytes_per_second: config.limits.scrub_bytes_per_second,
+        repairs_per_hour_max: u32::try_from(config.limits.repairs_per_hour_max).unwrap_or(u32::MAX),
         ..Options::new(config.node_id, &config.data_dir)
     }
 }

@@ -31,6 +31,8 @@ const BODY_BYTES_MAX: u64 = 256 << 20;
 const QUERY_MS_MAX: u64 = 86_400_000;
 /// The most that a query may be allowed to keep in memory: 32 run at one time.
 const QUERY_BYTES_MAX: u64 = 64 << 30;
+/// The longest time between scrubs: ten years.
+const SCRUB_INTERVAL_SECONDS_MAX: u64 = 3_650 * 86_400;
 /// The shortest heartbeat that makes sense beside the time that a fsync takes.
 const HEARTBEAT_MS_MIN: u64 = 5;
 /// How many heartbeats in a row must be missed before an election may begin.
@@ -331,6 +333,12 @@ pub(super) fn check_limits(limits: &Limits) -> Result<(), UserError> {
         limits.query_bytes_max,
         QUERY_BYTES_MAX,
         "many queries can run concurrently",
+    )?;
+    beyond(
+        "scrub_interval_seconds",
+        limits.scrub_interval_seconds,
+        SCRUB_INTERVAL_SECONDS_MAX,
+        "the interval is limited to ten years",
     )?;
     beyond(
         "body_bytes_max",

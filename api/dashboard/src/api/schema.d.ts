@@ -2647,6 +2647,9 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/cluster/nodes/{node}/scrub": {
+        post: operations["restartNode"];
+    };
     "/cluster/nodes/{node}/resume": {
         parameters: {
             query?: never;
@@ -5318,7 +5321,21 @@ export interface components {
             url: string;
         };
         /** @description A node. Unknown values are null. */
+        NodeIntegrity: {
+            damage?: string | null;
+            is_scrubbing: boolean;
+            last_repair?: string | null;
+            last_repair_ms?: number | null;
+            last_scrub_bytes: number;
+            last_scrub_duration_ms: number;
+            last_scrub_ms?: number | null;
+            repairs: number;
+            scrubs: number;
+        };
         Node: {
+            diverged: boolean;
+            integrity: components["schemas"]["NodeIntegrity"];
+            recovery?: string | null;
             /**
              * Format: int64
              * @description The last log entry that it has applied: reads there see it.

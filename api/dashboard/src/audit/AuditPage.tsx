@@ -48,6 +48,7 @@ const ACTIONS = [
   'node_restarted',
   'node_removed',
   'node_replaced',
+  'scrub_started',
   'backup_downloaded',
   'alert_rule_changed',
   'alert_receiver_changed',

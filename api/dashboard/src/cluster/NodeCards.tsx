@@ -2,6 +2,7 @@ import { Badge, Group, SimpleGrid, Stack, Table, Title } from '@mantine/core';
 import type { Node, Topology } from '../api/queries';
 import { useEditable } from '../frame/settings';
 import { bytes, duration, time } from '../ui/format';
+import { describeRepairs, describeScrub } from './integrity';
 import { NodeMenu } from './NodeMenu';
 import { Promote } from './Promote';
 import { following } from './replication';
@@ -73,6 +74,8 @@ function rows(node: Node, cpu: number | undefined): [string, string][] {
     ['Memory', node.memory_bytes ? bytes(node.memory_bytes) : '–'],
     ['Data', node.disk_used_bytes == null ? '–' : room],
     ['Uptime', duration(node.uptime_ms || undefined)],
+    ['Last scrub', describeScrub(node, Date.now())],
+    ['Repairs', describeRepairs(node, Date.now())],
     ['Version', node.version],
     ['Certificate', expires == null ? undefined : `until ${time(expires)}`],
     [

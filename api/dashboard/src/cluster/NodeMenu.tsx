@@ -23,6 +23,7 @@ export function NodeMenu({ node }: { node: Node }) {
   const pauses = useOperation('post', '/cluster/nodes/{node}/pause');
   const drains = useOperation('post', '/cluster/nodes/{node}/drain');
   const restarts = useOperation('post', '/cluster/nodes/{node}/restart');
+  const scrubs = useOperation('post', '/cluster/nodes/{node}/scrub');
   const removes = useOperation('delete', '/cluster/nodes/{node}');
   const isUp = node.state !== 'unreachable';
   const isPaused = node.state === 'paused';
@@ -62,6 +63,15 @@ export function NodeMenu({ node }: { node: Node }) {
         about: 'The node is drained and then restarts with the currently installed binary.',
         method: 'POST',
         path: `${path}/restart`,
+      },
+    scrubs &&
+      isUp && {
+        action: 'Scrub',
+        message: `Scrub of node ${node.id} started`,
+        about:
+          'The node verifies all its data in the background, and repairs any corruption from the other nodes. A repair may restart it.',
+        method: 'POST',
+        path: `${path}/scrub`,
       },
     removes && {
       action: 'Remove',

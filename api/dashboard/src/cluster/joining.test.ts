@@ -79,9 +79,7 @@ test('what was typed stays text in commands', () => {
 test('an address that is none is refused in one sentence', () => {
   const say = (typed: string, nodes = machines) => refusal(typed, nodes) ?? 'accepted';
   for (const typed of ['', ' ', 'a b', 'db4;id', '$(id)', 'db4/x', 'a@b', '10.0.0.400', '0.0.0.0'])
-    expect(say(typed), typed).toBe(
-      'Enter a host name or IP address, such as db4 or 10.0.0.4.',
-    );
+    expect(say(typed), typed).toBe('Enter a host name or IP address, such as db4 or 10.0.0.4.');
   expect(say('db4:7500')).toMatch(/without a port/);
   expect(say('db2')).toBe('Node 2 already runs on db2. Enter the address of another machine.');
   expect(say('db4', local)).toMatch(/Enter 127\.0\.0\.1\.$/);

@@ -58,3 +58,11 @@ test('problems come worst first, each with its nodes', () => {
   const restarted = { uptime_ms: 0, lag: { entries: 9, bytes: 9, seconds: 1_140 } };
   expect(titles(topology([up, up, up], {}, restarted))).toEqual([]);
 });
+
+test('corruption and divergence are critical', () => {
+  const node = { diverged: true, integrity: { damage: 'bad block' } } as Partial<Node>;
+  expect(titles(topology(['healthy'], {}, node))).toEqual([
+    'critical: Node 1 has corrupted data: bad block',
+    'critical: The state of node 1 differs from the other replicas',
+  ]);
+});

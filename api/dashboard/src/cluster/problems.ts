@@ -74,7 +74,22 @@ function ofNode(node: Node): Problem[] {
     found.push({
       severity: 'warning',
       title: `Node ${node.id} is recovering`,
-      advice: 'It does not vote until it has started and caught up with the cluster.',
+      advice: `It does not vote until it has caught up${node.recovery ? `: ${node.recovery}` : ''}.`,
+    });
+  }
+  if (node.integrity?.damage) {
+    found.push({
+      severity: 'critical',
+      title: `Node ${node.id} has corrupted data: ${node.integrity.damage}`,
+      advice:
+        'Bring all other nodes back online, then scrub the node. If no node has an intact copy, restore from a backup.',
+    });
+  }
+  if (node.diverged) {
+    found.push({
+      severity: 'critical',
+      title: `The state of node ${node.id} differs from the other replicas`,
+      advice: 'Keep a copy of its data directory, and restart the node with an empty one.',
     });
   }
   if (node.state === 'paused') {

@@ -1,6 +1,7 @@
 //! `/cluster`: its nodes, their leader and their lag; and making a replica the leader. Answers come
 //! from this node's current knowledge, also without a leader.
 
+mod integrity;
 mod members;
 
 use std::time::Duration;
@@ -47,6 +48,7 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(members::restart))
         .routes(routes!(members::pause))
         .routes(routes!(members::resume))
+        .routes(routes!(integrity::scrub))
         .routes(routes!(promotion))
         .routes(routes!(promote))
 }
@@ -142,6 +144,11 @@ pub(crate) struct ClusterNode {
     chunks_missing: u64,
     /// The Raft snapshot that is being sent to the node. Reported by the leader and the receiver.
     snapshot_transfer: Option<SnapshotProgress>,
+    /// Why the node is recovering, and which node it is waiting for.
+    recovery: Option<String>,
+    /// Whether the node's state digest differs from the majority's at the same log index.
+    diverged: bool,
+    integrity: integrity::NodeIntegrity,
 }
 
 /// The progress of a Raft snapshot transfer.
@@ -497,6 +504,9 @@ mod shapes {
             snapshot_transfer: node
                 .snapshot_transfer
                 .map(|(sent_bytes, total_bytes)| SnapshotProgress { sent_bytes, total_bytes }),
+            recovery: Some(node.recovery).filter(|reason| !reason.is_empty()),
+            diverged: node.is_diverged,
+            integrity: node.integrity.into(),
             http_addr: node.http_addr,
             peer_addr: node.peer_addr,
             version: version.number,

@@ -46,7 +46,8 @@ pub(super) async fn run(state: ApiState) {
         if let Ok(recovering) = &recovering {
             recovering.update(&topology.nodes);
         }
-        if topology.leader.is_some() && topology.quorum.ok {
+        // The topology names a leader only while it has a quorum.
+        if topology.leader.is_some() {
             if let Some(LeaderOutage { alert, told, .. }) = outage.take() {
                 let ended = alert.end(state.now_ms());
                 tell(&state, AlertEvent::Ended, &ended, led_in, |name| told.contains(name)).await;
@@ -75,7 +76,7 @@ fn alert(state: &ApiState, (up, all): (usize, usize)) -> AlertRecord {
     let rule = AlertRule {
         summary: "The cluster has no leader and cannot accept writes.".to_owned(),
         advice: format!(
-            "Node {} can reach {up} of {all} voters. Start the stopped nodes and check connectivity on the peer port. `aerodb cluster status` shows the state of each node.",
+            "Node {} reports that {up} of {all} nodes can vote. Start the stopped nodes and check connectivity on the peer port. `aerodb cluster status` shows the state of each node.",
             state.node_id()
         ),
         severity: AlertSeverity::Critical,

@@ -37,6 +37,7 @@
 
 mod client;
 mod cluster;
+mod damage;
 mod dice;
 mod figures;
 mod network;
@@ -47,6 +48,7 @@ mod process;
 mod prometheus;
 mod s3_server;
 mod same_value;
+mod scrub;
 mod stalls;
 mod supabase_project;
 mod wait;
@@ -57,6 +59,7 @@ pub use cluster::{
     CERTIFICATES, Cluster, ClusterTestLeader, ConvergedState, Options, SERVICE_KEY, binary,
     make_certificates,
 };
+pub use damage::{DataFileClass, FileDamage};
 pub use dice::SeededDice;
 pub use figures::{figure, longest, median, rounds};
 pub use network::{BlockedTraffic, TestNetwork, TrafficSource};
@@ -66,6 +69,7 @@ pub use process::spawn;
 pub use prometheus::Exposition;
 pub use s3_server::{S3Server, url_path};
 pub use same_value::{different_members, is_same_value};
+pub use scrub::{ScrubStep, ScrubWatch, find_member};
 pub use stalls::StallRecorder;
 pub use supabase_project::{SupabaseProject, credentials, file_content};
 pub use wait::{give_up, wait_until};

@@ -16,6 +16,7 @@ mod changes;
 mod channels;
 mod commands;
 mod connections;
+mod corruption;
 mod data;
 mod disk_full;
 mod expiry;

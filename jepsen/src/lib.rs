@@ -1,9 +1,10 @@
-//! Tries to prove a cluster of the real binary wrong: workloads against real processes, faults
-//! under them, and checkers of what the clients saw. It knows the binary and its public HTTP API,
-//! never the insides of the crates.
+//! Fault injection for real AeroDB clusters. Workloads run against real processes while faults are
+//! injected, and checkers verify the history that the clients recorded. The crate uses only the
+//! binary, its data files and its HTTP API, and does not link the server's crates.
 //!
-//! A run is `runner.rs`: `world` starts the machines, `workload` drives them through `client` while
-//! `nemesis` breaks them, `history` keeps what happened, `checker` judges it and `report` shows it.
+//! `runner` coordinates a run: `world` starts the nodes, `workload` sends requests through `client`,
+//! and `nemesis` injects faults. `history` records the events, `checker` verifies them, and `report`
+//! presents the result.
 
 // A test tool stands outside of what is decided alike on every node: it may read clocks.
 #![allow(clippy::disallowed_methods)]

@@ -2,9 +2,9 @@
 
 use super::{Checker, Finding, RecordedRun};
 
-/// A panic, which may have taken a task and left the process; and an entry that was void with
-/// nothing that explains it.
-const NEVER: [&str; 2] = ["panicked at", "was void without a refusal"];
+/// A panic, which may have ended a task but not the process; an unexplained void entry; and a state
+/// digest that differs between replicas.
+const NEVER: [&str; 3] = ["panicked at", "was void without a refusal", "state_diverged"];
 
 /// Whether this line of a log is one that no node may write.
 pub(crate) fn is_complaint(line: &str) -> bool {

@@ -15,6 +15,13 @@ const LOOK: Duration = Duration::from_millis(150);
 /// Log line of an installed snapshot.
 const INSTALLED: &str = "a snapshot was installed";
 
+/// Counters, each with the log event that it counts.
+const REPAIR_EVENTS: [(&str, &str); 3] = [
+    ("repairs_started", "repair_started"),
+    ("repairs_finished", "repair_finished"),
+    ("log_tails_dropped", "log_tail_dropped"),
+];
+
 /// The figures at the beginning, and what was seen since.
 pub(super) struct Observer {
     toll: NetworkToll,
@@ -72,6 +79,9 @@ impl Observer {
             coverage.add(name, now - before);
         }
         coverage.add("snapshots_installed", installed(world).saturating_sub(self.installed));
+        for (counter, event) in REPAIR_EVENTS {
+            coverage.add(counter, world.nodes().iter().map(|node| node.log_count(event)).sum());
+        }
         {
             let leaders = self.leaders.borrow();
             let terms: Vec<u64> = leaders.iter().map(|(term, _)| *term).collect();

@@ -2,17 +2,17 @@
 //! about.
 
 use anyhow::{Context, Result};
+use cluster_tests::DataFileClass;
 
 use super::clock::{self, ClockFault};
 use super::disk::{self, NemesisDiskFault};
 use super::kill::{self, KillMethod};
 use super::link::{self, LinkFault};
 use super::partition::{self, PartitionShape};
-use super::snapshot::{self, SnapshotTransferFault};
+use super::recovery::RecoveryFault;
 use super::stage::{StrikeContext, StrikeTarget};
-use super::{corrupt, full, overload, pause, promote, replace};
+use super::{corrupt, false_tail, full, overload, pause, promote, replace, snapshot};
 use crate::world::FaultRequirements;
-use crate::world::files::DataFileClass;
 
 /// One kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,12 +22,13 @@ pub(super) enum NemesisFault {
     Partition(PartitionShape),
     Link(LinkFault),
     Promotions,
-    Snapshot(SnapshotTransferFault),
+    Snapshot(RecoveryFault),
     Clock(ClockFault),
     DiskFull,
     Disk(NemesisDiskFault),
-    /// Of one class, or of any.
-    Corrupt(Option<DataFileClass>),
+    /// Damage to a file of one class, or of any class.
+    Corrupt(Option<DataFileClass>, RecoveryFault),
+    FalseTail,
     Overload,
     Replace,
 }
@@ -73,6 +74,10 @@ const fn mix(
     NemesisPlan { name, about, faults, beside, must }
 }
 
+const fn corrupt_class(class: DataFileClass) -> NemesisFault {
+    Corrupt(Some(class), RecoveryFault::Nothing)
+}
+
 /// Process faults that work on any machine.
 const PROCESSES: &[NemesisFault] = &[
     End(Kill, StrikeTarget::One),
@@ -110,8 +115,8 @@ const NETWORKS: &[NemesisFault] = &[
 
 use KillMethod::{Kill, PowerCut};
 use NemesisFault::{
-    Clock, Corrupt, Disk, DiskFull, End, Link, Overload, Partition, Pause, Promotions, Replace,
-    Snapshot,
+    Clock, Corrupt, Disk, DiskFull, End, FalseTail, Link, Overload, Partition, Pause, Promotions,
+    Replace, Snapshot,
 };
 
 const PLANS: &[NemesisPlan] = &[
@@ -270,19 +275,19 @@ const PLANS: &[NemesisPlan] = &[
     plan(
         "snapshot",
         "nodes that come back by snapshot: wiped, or away while the log was purged",
-        &[Snapshot(SnapshotTransferFault::Nothing)],
+        &[Snapshot(RecoveryFault::Nothing)],
         &["snapshots_installed"],
     ),
     plan(
         "snapshot-partition",
         "the same, cut off again and again while it is on its way",
-        &[Snapshot(SnapshotTransferFault::Partitions)],
+        &[Snapshot(RecoveryFault::Partitions)],
         &["snapshots_installed", "transfers_disturbed"],
     ),
     plan(
         "snapshot-kill",
         "the same, with who sends or who receives killed meanwhile",
-        &[Snapshot(SnapshotTransferFault::Kills)],
+        &[Snapshot(RecoveryFault::Kills)],
         &["snapshots_installed", "transfers_disturbed"],
     ),
     plan(
@@ -353,63 +358,119 @@ const PLANS: &[NemesisPlan] = &[
     ),
     plan(
         "corrupt",
-        "a flipped bit or a lost end in any file of a minority",
-        &[Corrupt(None)],
-        &["files_damaged"],
+        "a flipped bit, zeroed block, truncation or deletion in any file of a minority",
+        &[Corrupt(None, RecoveryFault::Nothing)],
+        &["files_damaged", "scrubbed_intact"],
+    ),
+    plan(
+        "corrupt-kill",
+        "the same, with the node or the leader killed during the repair",
+        &[Corrupt(None, RecoveryFault::Kills)],
+        &["files_damaged", "repairs_disturbed", "scrubbed_intact"],
+    ),
+    plan(
+        "corrupt-partition",
+        "the same, with the node partitioned during the repair",
+        &[Corrupt(None, RecoveryFault::Partitions)],
+        &["files_damaged", "repairs_disturbed", "scrubbed_intact"],
+    ),
+    plan(
+        "corrupt-false-tail",
+        "a flipped bit hides acknowledged entries while the intact copies are offline",
+        &[FalseTail],
+        &["record_lengths_damaged", "scrubbed_intact"],
     ),
     plan(
         "corrupt-log-table",
-        "in a table of the log",
-        &[Corrupt(Some(DataFileClass::LogTable))],
-        &["files_damaged"],
+        "damage to a table of the log",
+        &[corrupt_class(DataFileClass::LogTable)],
+        &["files_damaged", "scrubbed_intact"],
     ),
     plan(
         "corrupt-log-wal",
-        "in the log's write-ahead log",
-        &[Corrupt(Some(DataFileClass::LogWal))],
-        &["files_damaged"],
+        "damage to the log's WAL",
+        &[corrupt_class(DataFileClass::LogWal)],
+        &["files_damaged", "scrubbed_intact", "repairs_finished"],
     ),
     plan(
         "corrupt-log-manifest",
-        "in the log's MANIFEST",
-        &[Corrupt(Some(DataFileClass::LogManifest))],
-        &["files_damaged"],
+        "damage to the log's MANIFEST",
+        &[corrupt_class(DataFileClass::LogManifest)],
+        &["files_damaged", "scrubbed_intact"],
     ),
     plan(
         "corrupt-log-current",
-        "in the log's CURRENT",
-        &[Corrupt(Some(DataFileClass::LogCurrent))],
-        &["files_damaged"],
+        "damage to the log's CURRENT",
+        &[corrupt_class(DataFileClass::LogCurrent)],
+        &["files_damaged", "scrubbed_intact", "repairs_finished"],
+    ),
+    plan(
+        "corrupt-log-synced",
+        "damage to the log's SYNCED",
+        &[corrupt_class(DataFileClass::LogSynced)],
+        &["files_damaged", "scrubbed_intact"],
     ),
     plan(
         "corrupt-state-table",
-        "in a table of the state",
-        &[Corrupt(Some(DataFileClass::StateTable))],
-        &["files_damaged"],
+        "damage to a table of the state",
+        &[corrupt_class(DataFileClass::StateTable)],
+        &["files_damaged", "scrubbed_intact", "repairs_finished"],
     ),
     plan(
         "corrupt-state-manifest",
-        "in its MANIFEST",
-        &[Corrupt(Some(DataFileClass::StateManifest))],
-        &["files_damaged"],
+        "damage to the state's MANIFEST",
+        &[corrupt_class(DataFileClass::StateManifest)],
+        &["files_damaged", "scrubbed_intact"],
     ),
     plan(
         "corrupt-state-current",
-        "in its CURRENT",
-        &[Corrupt(Some(DataFileClass::StateCurrent))],
-        &["files_damaged"],
+        "damage to the state's CURRENT",
+        &[corrupt_class(DataFileClass::StateCurrent)],
+        &["files_damaged", "scrubbed_intact", "repairs_finished"],
     ),
     plan(
         "corrupt-pointer",
-        "in the pointer to the state in force",
-        &[Corrupt(Some(DataFileClass::Pointer))],
-        &["files_damaged"],
+        "damage to the pointer to the active state",
+        &[corrupt_class(DataFileClass::Pointer)],
+        &["files_damaged", "scrubbed_intact"],
     ),
     plan(
         "corrupt-snapshot",
-        "in a file of a snapshot",
-        &[Corrupt(Some(DataFileClass::Snapshot))],
-        &["files_damaged"],
+        "damage to a file of a snapshot",
+        &[corrupt_class(DataFileClass::Snapshot)],
+        &["files_damaged", "scrubbed_intact"],
+    ),
+    plan(
+        "corrupt-snapshot-manifest",
+        "damage to the manifest of a snapshot",
+        &[corrupt_class(DataFileClass::SnapshotManifest)],
+        &["files_damaged", "scrubbed_intact"],
+    ),
+    plan(
+        "corrupt-integrity",
+        "damage to the integrity file",
+        &[corrupt_class(DataFileClass::Integrity)],
+        &["files_damaged", "scrubbed_intact"],
+    ),
+    plan(
+        "corrupt-chunk",
+        "damage to a chunk of an uploaded file (needs the files workload)",
+        &[corrupt_class(DataFileClass::Chunk)],
+        &["files_damaged", "scrubbed_intact"],
+    ),
+    mix(
+        "mix-corrupt",
+        "damaged files, kills and partitions, at random and at once",
+        &[
+            Corrupt(None, RecoveryFault::Nothing),
+            Corrupt(None, RecoveryFault::Kills),
+            Corrupt(None, RecoveryFault::Partitions),
+            FalseTail,
+            End(Kill, StrikeTarget::Leader),
+            End(Kill, StrikeTarget::All),
+        ],
+        NETWORKS,
+        &["files_damaged", "repairs_finished", "packets_cut"],
     ),
     mix(
         "mix",
@@ -432,13 +493,13 @@ const PLANS: &[NemesisPlan] = &[
             Pause(StrikeTarget::One),
             Pause(StrikeTarget::Leader),
             Promotions,
-            Snapshot(SnapshotTransferFault::Nothing),
-            Snapshot(SnapshotTransferFault::Partitions),
-            Snapshot(SnapshotTransferFault::Kills),
+            Snapshot(RecoveryFault::Nothing),
+            Snapshot(RecoveryFault::Partitions),
+            Snapshot(RecoveryFault::Kills),
             Clock(ClockFault::Jump),
             Clock(ClockFault::Strobe),
             DiskFull,
-            Corrupt(None),
+            Corrupt(None, RecoveryFault::Nothing),
             Overload,
         ],
         &[
@@ -525,7 +586,7 @@ impl NemesisFault {
     /// Whether nothing else may go on: a node that lost its data learns from all the others, and
     /// while it does, no other node may lose its data.
     pub(super) fn is_exclusive(self) -> bool {
-        matches!(self, Snapshot(_) | Corrupt(_) | Disk(_) | DiskFull | Replace)
+        matches!(self, Snapshot(_) | Corrupt(..) | FalseTail | Disk(_) | DiskFull | Replace)
     }
 }
 
@@ -543,8 +604,10 @@ fn needs_of(fault: NemesisFault) -> FaultRequirements {
         Disk(_) => FaultRequirements { fuse: true, ..none },
         DiskFull => FaultRequirements { power_cut: true, ..none },
         Clock(_) => FaultRequirements { clock: true, ..none },
-        // Else there is no snapshot to damage, and no table of the state.
-        Snapshot(_) | Corrupt(_) => FaultRequirements { snapshots: true, ..none },
+        Snapshot(_) => FaultRequirements { snapshots: true, ..none },
+        // Without frequent snapshots there is no snapshot to damage, and no table of the state.
+        Corrupt(..) => FaultRequirements { snapshots: true, repairs: true, ..none },
+        FalseTail => FaultRequirements { repairs: true, ..none },
         End(Kill, _) | Pause(_) | Partition(_) | Promotions | Overload | Replace => none,
     }
 }
@@ -560,7 +623,8 @@ pub(super) async fn strike(fault: NemesisFault, stage: &mut StrikeContext<'_>) -
         Clock(wrong) => clock::strike(wrong, stage).await,
         Disk(failure) => disk::strike(failure, stage).await,
         DiskFull => full::strike(stage).await,
-        Corrupt(class) => corrupt::strike(class, stage).await,
+        Corrupt(class, meanwhile) => corrupt::strike(class, meanwhile, stage).await,
+        FalseTail => false_tail::strike(stage).await,
         Overload => overload::strike(stage).await,
         Replace => replace::strike(stage).await,
     }

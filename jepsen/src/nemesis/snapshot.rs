@@ -7,8 +7,8 @@ use anyhow::Result;
 use serde_json::json;
 use tokio::time::Instant;
 
+use super::recovery::{self, RecoveryFault};
 use super::stage::StrikeContext;
-use crate::world::LinkParty;
 
 /// How long the log may take to be purged beyond what an absent node has.
 const PURGED_WITHIN: Duration = Duration::from_secs(20);
@@ -17,18 +17,7 @@ const WELL_WITHIN: Duration = Duration::from_secs(90);
 /// The pause between two looks.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Fault during the transfer of a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SnapshotTransferFault {
-    Nothing,
-    Partitions,
-    Kills,
-}
-
-pub(super) async fn strike(
-    meanwhile: SnapshotTransferFault,
-    stage: &mut StrikeContext<'_>,
-) -> Result<()> {
+pub(super) async fn strike(meanwhile: RecoveryFault, stage: &mut StrikeContext<'_>) -> Result<()> {
     let Some(victim) = stage.expendable().await? else {
         stage.count("nobody_expendable", 1);
         return Ok(());
@@ -52,57 +41,12 @@ pub(super) async fn strike(
         }
     }
     stage.world.start_node(victim).await?;
-    disturb(meanwhile, victim, stage).await?;
+    let disturbed = recovery::disturb(meanwhile, victim, stage).await?;
+    stage.count("transfers_disturbed", disturbed);
     if stage.wait_recovered(WELL_WITHIN).await && wiped {
         stage.world.node(victim)?.set_sound();
     }
     stage.record_fault_end("snapshot", json!({ "node": victim }));
-    Ok(())
-}
-
-async fn disturb(
-    meanwhile: SnapshotTransferFault,
-    victim: u64,
-    stage: &mut StrikeContext<'_>,
-) -> Result<()> {
-    let times = if meanwhile == SnapshotTransferFault::Nothing { 0 } else { stage.draw(2..6) };
-    for _ in 0..times {
-        let before = stage.draw_ms(20..600);
-        stage.hold(before).await;
-        match meanwhile {
-            SnapshotTransferFault::Nothing => {}
-            SnapshotTransferFault::Partitions => {
-                let others: Vec<u64> =
-                    stage.world.ids().into_iter().filter(|id| *id != victim).collect();
-                let ways: Vec<_> = others
-                    .iter()
-                    .flat_map(|other| {
-                        [
-                            (LinkParty::Node(victim), LinkParty::Node(*other)),
-                            (LinkParty::Node(*other), LinkParty::Node(victim)),
-                        ]
-                    })
-                    .collect();
-                let cut = ways.clone();
-                stage.world.change_network(move |faults| faults.cut.extend(cut)).await?;
-                let lasts = stage.draw_ms(100..2_000);
-                stage.hold(lasts).await;
-                let healed = move |faults: &mut crate::world::NetworkFaults| {
-                    faults.cut.retain(|way| !ways.contains(way))
-                };
-                stage.world.change_network(healed).await?;
-            }
-            SnapshotTransferFault::Kills => {
-                // The receiver or the sender.
-                let node = if stage.once_in(2) { victim } else { stage.leader().await? };
-                stage.world.kill(&[node]).await?;
-                let away = stage.draw_ms(20..800);
-                stage.hold(away).await;
-                stage.world.start_stopped(&[node]).await?;
-            }
-        }
-        stage.count("transfers_disturbed", 1);
-    }
     Ok(())
 }
 

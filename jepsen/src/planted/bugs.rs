@@ -107,6 +107,17 @@ pub const BUGS: &[PlantedBug] = &[
         "a node that lost its disk votes as if it had forgotten nothing",
         300,
     ),
+    simulated(
+        "torn-log-votes",
+        "a node that dropped the tail of its log votes as if it had lost nothing",
+        300,
+    ),
+    simulated(
+        "damaged-log-votes",
+        "a node whose damaged log was quarantined votes before it has caught up",
+        300,
+    ),
+    simulated("snapshot-not-verified", "a snapshot is used without verifying its blocks", 300),
     simulated("checksum-ignored", "checksums of snapshots are looked at by nobody", 300),
     run(
         "feed-splits-a-revision",

@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use cluster_tests::{give_up, wait_until};
+use anyhow::{Context, Result, bail, ensure};
+use cluster_tests::{ScrubStep, ScrubWatch, give_up, wait_until};
+use reqwest::Method;
 
 use super::JepsenCluster;
 use super::clock::Skew;
 use super::fuse::DiskFaults;
 use super::look::JepsenLeader;
 use super::network::NetworkFaults;
+use super::sync::UnpoisonedMutex;
 
 impl JepsenCluster {
     /// Ends every fault and starts every node that does not run.
@@ -35,9 +37,8 @@ impl JepsenCluster {
     /// Waits until all nodes are ready, one leads, and all hold the same state. Nothing may write
     /// meanwhile.
     ///
-    /// A node that ends by itself is the end of this wait, unless its data was damaged by us: that
-    /// one is wiped and started again, as an operator does, and must come back with what the others
-    /// have.
+    /// The wait fails if a node exits, unless an injected fault explains the exit. Such a node is
+    /// restarted with its data, as a supervisor would do.
     pub async fn wait_healthy(&self, deadline: Duration) -> Result<()> {
         let started = std::time::Instant::now();
         self.wait_ready(deadline).await?;
@@ -47,7 +48,7 @@ impl JepsenCluster {
     /// Waits until all nodes are ready and name the same leader.
     pub async fn wait_ready(&self, deadline: Duration) -> Result<JepsenLeader> {
         wait_until(deadline, "all nodes to be ready, with one leader", || async {
-            self.replace_damaged().await?;
+            self.restart_exited().await?;
             let states = self.states().await;
             let mut leaders = BTreeMap::new();
             for (id, state) in &states {
@@ -67,7 +68,7 @@ impl JepsenCluster {
     /// Waits until all nodes have applied the same and hold the same state; gives its digest.
     pub async fn wait_converged(&self, deadline: Duration) -> Result<String> {
         wait_until(deadline, "all nodes to hold the same state", || async {
-            self.replace_damaged().await?;
+            self.restart_exited().await?;
             let digests =
                 futures::future::try_join_all(self.ids().into_iter().map(|id| self.digest(id)))
                     .await?;
@@ -78,15 +79,35 @@ impl JepsenCluster {
         .await
     }
 
-    /// Wipes and starts nodes that ended because of what we did to their data.
-    async fn replace_damaged(&self) -> Result<()> {
+    /// Scrubs a node until a scrub finds it intact and it is ready. The node may exit and repair
+    /// itself in between.
+    pub async fn wait_scrubbed(&self, id: u64, deadline: Duration) -> Result<()> {
+        let saved = UnpoisonedMutex::<ScrubWatch>::default();
+        wait_until(deadline, "a scrub that finds no damage", || async {
+            self.restart_exited().await?;
+            let pid = self.node(id)?.pid().context("the node has exited")?;
+            let (_, cluster) = self.ask(id, Method::GET, "/cluster", None).await?;
+            let mut watch = *saved.lock();
+            if watch.observe(id, pid, &cluster)? == ScrubStep::Request {
+                let path = format!("/cluster/nodes/{id}/scrub");
+                let (status, body) = self.ask(id, Method::POST, &path, None).await?;
+                ensure!(status < 300, "POST {path}: {status} {body}");
+                watch.set_requested();
+                *saved.lock() = watch;
+                bail!("a scrub was requested");
+            }
+            let (status, body) = self.ask(id, Method::GET, "/health/ready", None).await?;
+            ensure!(status == 200, "node {id} is not ready: {body}");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Restarts nodes that exited because of an injected fault.
+    async fn restart_exited(&self) -> Result<()> {
         for node in &self.nodes {
             let Some(ending) = node.unexpected_exit() else { continue };
-            if node.damaged().is_none() && ending.excuse.is_some() {
-                self.start_node(node.id()).await?;
-                continue;
-            }
-            if ending.excuse.is_none() || !ending.orderly {
+            if ending.excuse.is_none() || (node.damaged().is_some() && !ending.orderly) {
                 let words =
                     if ending.reason.is_empty() { "without a word" } else { &ending.reason };
                 return Err(give_up(format!(
@@ -96,7 +117,6 @@ impl JepsenCluster {
                     node.log_tail(20)
                 )));
             }
-            self.wipe(node.id()).await?;
             self.start_node(node.id()).await?;
         }
         Ok(())

@@ -13,7 +13,6 @@
 pub mod clock;
 mod disk;
 mod faults;
-pub mod files;
 mod fuse;
 mod heal;
 mod kernel;

@@ -15,7 +15,7 @@ use super::{clock, process};
 const TAIL_BYTES_MAX: u64 = 64 * 1024;
 
 /// Words of a node that ends because of what it found in its data.
-const OF_DAMAGE: [&str; 4] = ["orruption", "vouch", "cannot be opened", "did not start"];
+const OF_DAMAGE: [&str; 5] = ["orrupt", "damage", "vouch", "cannot be opened", "did not start"];
 
 /// Settings of a node for all its starts.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ struct JepsenNodeState {
     ended: Option<UnexpectedExit>,
     /// All such endings, until a caller takes them.
     endings: Vec<UnexpectedExit>,
-    /// Why its data may be damaged: then it may refuse to start, and an operator may wipe it.
+    /// Why its data may be damaged: the node may then exit, and must repair itself.
     damaged: Option<String>,
     /// Current fault of its disk: the node may end, and must start again afterwards.
     excuse: Option<String>,
@@ -134,7 +134,7 @@ impl JepsenNode {
         std::mem::take(&mut self.look().endings)
     }
 
-    /// Notes that its data was damaged, so that it may refuse to start.
+    /// Notes that its data was damaged, so that it may exit to repair itself.
     pub fn set_damaged(&self, why: impl Into<String>) {
         self.look().damaged = Some(why.into());
     }
@@ -251,8 +251,7 @@ impl JepsenNode {
         Ok(())
     }
 
-    /// Empties its data folder, as an operator does with a node whose data is damaged. It is an
-    /// error if it runs.
+    /// Empties its data directory, as if the disk had been replaced. The node must be stopped.
     pub fn wipe(&self) -> Result<()> {
         let mut state = self.look();
         ensure!(state.child.is_none(), "node {} runs: stop it before wiping its data", self.id());

@@ -21,6 +21,9 @@ use crate::planted;
 /// Bounds that let a log be purged within seconds.
 const SMALL_LIMITS: [&str; 2] = ["snapshot_log_entries=200", "log_keep_entries=50"];
 
+/// A rate limit for repairs that no run reaches.
+const REPAIR_LIMIT: &str = "repairs_per_hour_max=10000";
+
 /// Specification of a run.
 #[derive(Clone, Debug)]
 pub struct JepsenClusterSpec {
@@ -56,6 +59,8 @@ pub struct FaultRequirements {
     pub proxy: bool,
     /// Nodes that make snapshots and purge their log after a few hundred entries.
     pub snapshots: bool,
+    /// Nodes that may repair themselves far more often than by default.
+    pub repairs: bool,
 }
 
 impl FaultRequirements {
@@ -68,6 +73,7 @@ impl FaultRequirements {
             clock: self.clock || other.clock,
             proxy: self.proxy || other.proxy,
             snapshots: self.snapshots || other.snapshots,
+            repairs: self.repairs || other.repairs,
         }
     }
 }
@@ -215,6 +221,9 @@ fn setup(
         let limits =
             SMALL_LIMITS.iter().flat_map(|limit| ["--limit".to_owned(), (*limit).to_owned()]);
         shared.extend(limits);
+    }
+    if spec.needs.repairs {
+        shared.extend(["--limit".to_owned(), REPAIR_LIMIT.to_owned()]);
     }
     shared.extend(spec.args.iter().cloned());
     let with = |own: &[String]| [&["server".to_owned()], own, &shared].concat();

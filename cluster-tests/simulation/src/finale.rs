@@ -15,6 +15,7 @@ use crate::client::{COLLECTIONS, ObservedAnswer, SimClient};
 use crate::clocks;
 use crate::plan::SimWorkload;
 use crate::run::DEADLINE;
+use crate::store::SimStoreRole;
 use crate::world::SimWorld;
 
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -43,6 +44,13 @@ pub(crate) async fn check_recovery(world: &Arc<SimWorld>) {
 pub(crate) async fn check_final_state(world: &Arc<SimWorld>) {
     let deadline = Instant::now() + DEADLINE;
     let mut client = SimClient::new(world.clone());
+    while let Some((node, role)) = find_damage(world).filter(|_| world.plan.has_scrubs()) {
+        if Instant::now() >= deadline {
+            let problem = format!("n{node}: no scrub led to a repair of its damaged {role:?}");
+            return world.checker.lock().violate(problem);
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
     loop {
         let owed = match serves(world, &mut client).await {
             Ok(()) => match agrees(world, &mut client).await {
@@ -57,6 +65,14 @@ pub(crate) async fn check_final_state(world: &Arc<SimWorld>) {
         }
         sleep(Duration::from_millis(100)).await;
     }
+}
+
+/// Finds a store that is still damaged.
+fn find_damage(world: &SimWorld) -> Option<(u64, SimStoreRole)> {
+    world.places.iter().find_map(|(node, place)| {
+        let mut roles = [SimStoreRole::Log, SimStoreRole::State].into_iter();
+        Some((*node, roles.find(|role| place.disk.is_damaged(*role))?))
+    })
 }
 
 /// Every node takes a write and answers a linearizable read of everything.

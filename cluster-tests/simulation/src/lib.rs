@@ -1,9 +1,9 @@
-//! Deterministic simulation of the real `raft` and `engine`: a whole cluster in one thread, over a
-//! simulated network, on simulated disks, with everything that may go wrong going wrong, all of it
-//! drawn from one seed.
+//! Deterministic simulation of the `raft` and `engine` crates. A whole cluster runs in one thread,
+//! with a simulated network and simulated disks. One seed determines the schedule, the clients and
+//! the faults, which include crashes, partitions and disk corruption.
 //!
-//! [`run::seed`] runs one seed; [`soak`] runs many, each in a process of its own. README.md says
-//! what is modelled and what is not.
+//! [`run::seed`] runs one seed, and [`soak`] runs many, each in its own process. README.md describes
+//! the model and its limits.
 
 // The simulation stands outside of what it simulates: it measures real time too.
 #![allow(clippy::disallowed_methods)]

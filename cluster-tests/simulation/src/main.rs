@@ -80,6 +80,9 @@ struct SimulationArgs {
     /// Disks acknowledge before anything is durable: shows that the checkers bite.
     #[arg(long)]
     lying_disks: bool,
+    /// Adds corruption and power cuts to the faults of every seed.
+    #[arg(long, conflicts_with = "calm")]
+    corruption: bool,
     /// Workload of half of the clients, instead of the seed's choice.
     #[arg(long)]
     workload: Option<SimWorkload>,
@@ -91,6 +94,7 @@ impl SimulationArgs {
             nodes: self.nodes,
             calm: self.calm,
             lying_disks: self.lying_disks,
+            corruption: self.corruption,
             workload: self.workload,
             folder: None,
         }
@@ -102,7 +106,8 @@ impl SimulationArgs {
         let lying = self.lying_disks.then(|| "--lying-disks".to_owned());
         let workload = self.workload.and_then(|workload| workload.to_possible_value());
         let workload = workload.map(|workload| format!("--workload={}", workload.get_name()));
-        [nodes, calm, lying, workload].into_iter().flatten().collect()
+        let corruption = self.corruption.then(|| "--corruption".to_owned());
+        [nodes, calm, lying, corruption, workload].into_iter().flatten().collect()
     }
 }
 

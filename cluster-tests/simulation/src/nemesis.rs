@@ -1,8 +1,9 @@
-//! Fault injection: crashes, power cuts, partitions, bad disks, turned clocks, lost data, transfers
-//! of leadership.
+//! Fault injection: crashes, power cuts, partitions, failing disks, corruption, clock jumps, lost
+//! disks and leadership transfers.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+mod corruption;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use crate::clocks;
 use crate::network::SimNetwork;
 use crate::plan::name;
 use crate::seams::Slowness;
-use crate::store::{DiskFaultRates, SimStoreRole};
+use crate::store::{DiskFaultRates, SimStoreDamage, SimStoreRole};
 use crate::trace;
 use crate::world::{SimWorld, healthy};
 
@@ -44,8 +45,8 @@ pub enum SimFaultKind {
     FullDisk,
     /// Storage is slow for a while.
     SlowDisk,
-    /// Bits flip on a minority.
-    Flip,
+    /// A log, state, snapshot or metadata file is damaged.
+    Corruption,
     /// A node loses its data.
     Wipe,
     /// A node is gone for good, and another one joins in its place. Not drawn with the others.
@@ -65,7 +66,7 @@ impl SimFaultKind {
         Self::BadDisk,
         Self::FullDisk,
         Self::SlowDisk,
-        Self::Flip,
+        Self::Corruption,
         Self::Wipe,
     ];
 }
@@ -76,8 +77,6 @@ enum SimNodeState {
     Runs,
     /// Comes back at this time.
     Down(Duration),
-    /// Its disk is damaged: it comes back once its data may be wiped.
-    Damaged,
 }
 
 /// The nemesis of one run.
@@ -86,22 +85,23 @@ pub(crate) struct Nemesis {
     rng: SmallRng,
     network: SimNetwork,
     lives: BTreeMap<u64, SimNodeState>,
-    /// Nodes whose disks a bit flip has hit.
-    flipped: BTreeMap<u64, bool>,
-    /// Nodes that lost their data and have not learned it again.
-    amnesiac: BTreeMap<u64, bool>,
+    /// Nodes whose current disk has ever been damaged. They may exit to repair themselves.
+    damaged_hosts: BTreeSet<u64>,
+    /// Nodes whose log or state is damaged or wiped, and not complete again yet.
+    spoiled: BTreeSet<u64>,
     next: Duration,
     /// Passing troubles and when each passes.
     passing: Vec<(Duration, TemporaryFault)>,
     over: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 enum TemporaryFault {
     Disk(u64),
     Slow(u64),
     Flapping { until: Duration, from: u64, to: u64, cut: bool },
     Links,
+    LostEntries { victim: u64, holders: Vec<u64> },
 }
 
 impl Nemesis {
@@ -113,8 +113,8 @@ impl Nemesis {
             rng,
             lives,
             network: SimNetwork::default(),
-            flipped: BTreeMap::new(),
-            amnesiac: BTreeMap::new(),
+            damaged_hosts: BTreeSet::new(),
+            spoiled: BTreeSet::new(),
             next: Duration::from_millis(1_500),
             passing: Vec::new(),
             over: false,
@@ -209,11 +209,7 @@ impl Nemesis {
                     self.crash(sim, now, id, false);
                 }
             }
-            SimFaultKind::PowerCut => {
-                for id in self.victims() {
-                    self.crash(sim, now, id, true);
-                }
-            }
+            SimFaultKind::PowerCut => self.cut_power(sim, now),
             SimFaultKind::Partition => self.partition(sim),
             SimFaultKind::Flap => self.flap(now),
             SimFaultKind::SlowLinks => self.slow_links(sim, now),
@@ -221,10 +217,31 @@ impl Nemesis {
             SimFaultKind::Clocks => self.turn_clocks(),
             SimFaultKind::BadDisk | SimFaultKind::FullDisk => self.spoil_disk(now, kind),
             SimFaultKind::SlowDisk => self.slow_disk(now),
-            SimFaultKind::Flip => self.flip(sim, now),
+            SimFaultKind::Corruption => self.corrupt(sim, now),
             SimFaultKind::Wipe => self.wipe_one(sim, now, false),
             SimFaultKind::Replace => self.wipe_one(sim, now, true),
         }
+    }
+
+    /// Cuts the power of some nodes. In half of the cuts, most of them are writing to their log.
+    fn cut_power(&mut self, sim: &mut Sim<'_>, now: Duration) {
+        // A node with a torn tail waits for all voters, so none may be gone for good.
+        let tears = self.rng.random_bool(0.5) && !self.is_replacing();
+        let mut torn = 0;
+        for id in self.victims() {
+            self.crash(sim, now, id, true);
+            let disk = &self.world.places[&id].disk;
+            if tears
+                && self.rng.random_bool(0.9)
+                && let Some(what) = disk.damage(SimStoreRole::Log, SimStoreDamage::TornTail)
+            {
+                trace::note(format!("n{id}: {what}"));
+                torn += 1;
+            }
+        }
+        let coverage = &mut self.world.checker.lock().coverage;
+        coverage.torn_tails += torn;
+        coverage.all_torn_at_once += u64::from(torn == self.world.plan.nodes);
     }
 
     fn crash(&mut self, sim: &mut Sim<'_>, now: Duration, id: u64, power: bool) {
@@ -394,51 +411,29 @@ impl Nemesis {
         self.passing.push((until, TemporaryFault::Slow(id)));
     }
 
-    /// So many nodes may be damaged or without memory at once.
-    fn may_spoil_another(&self) -> bool {
-        let spoiled = self.flipped.values().filter(|flipped| **flipped).count()
-            + self.amnesiac.values().filter(|amnesiac| **amnesiac).count();
-        spoiled < (self.world.plan.nodes as usize - 1) / 2
+    /// Whether a majority keeps its data if `id` loses some. A node that has lost its log waits for
+    /// all voters, so none may be gone for good.
+    fn may_spoil(&self, id: u64) -> bool {
+        let others = self.spoiled.iter().filter(|other| **other != id).count();
+        others < (self.world.plan.nodes as usize - 1) / 2 && !self.is_replacing()
     }
 
-    fn flip(&mut self, sim: &mut Sim<'_>, now: Duration) {
-        let Some(id) = self.running().choose(&mut self.rng).copied() else { return };
-        if !self.may_spoil_another() {
-            return;
-        }
-        // Nothing needs to stop for that; and what a leader has, it sends.
-        let at_rest = self.leader().unwrap_or(id);
-        if self.rng.random_bool(0.4) && self.flip_in_a_snapshot(at_rest) {
-            return;
-        }
-        self.crash(sim, now, id, true);
-        let role = if self.rng.random_bool(0.5) { SimStoreRole::Log } else { SimStoreRole::State };
-        if let Some(hit) = self.world.places[&id].disk.flip(role) {
-            trace::note(format!("a bit flips on n{id}, {role:?}: {hit}"));
-            self.flipped.insert(id, true);
-        }
-    }
-
-    /// A bit of a snapshot, finished or on its way into this node. Whether there is one.
-    fn flip_in_a_snapshot(&mut self, id: u64) -> bool {
-        let files = tables(&self.world.places[&id].dir);
-        let Some(path) = files.choose(&mut self.rng) else { return false };
-        let Ok(mut bytes) = std::fs::read(path) else { return false };
-        if bytes.is_empty() {
-            return false;
-        }
-        let at = self.rng.random_range(0..bytes.len());
-        bytes[at] ^= 1 << self.rng.random_range(0..8);
-        trace::note(format!("a bit flips in a snapshot on n{id}, in byte {at} of {}", bytes.len()));
-        self.world.checker.lock().coverage.snapshots_damaged += 1;
-        self.flipped.insert(id, true);
-        std::fs::write(path, bytes).is_ok()
+    /// Whether a node that is gone for good may still be a voter.
+    fn is_replacing(&self) -> bool {
+        self.world.places.iter().any(|(id, place)| {
+            place.joins.load(Ordering::Relaxed) && !self.world.checker.lock().has_joined(*id)
+        })
     }
 
     fn wipe_one(&mut self, sim: &mut Sim<'_>, now: Duration, replace: bool) {
         let Some(id) = self.running().choose(&mut self.rng).copied() else { return };
         // A member that lost its data before anything was written is like one that was never there.
-        if self.may_spoil_another() && self.world.checker.lock().canon.revision() > 0 {
+        let has_data = self.world.checker.lock().canon.revision() > 0;
+        // A node that joined has no id in its options, so it returns as a new member.
+        let replace = replace || self.world.places[&id].joins.load(Ordering::Relaxed);
+        let is_needed =
+            replace && self.others(id).into_iter().any(|other| self.is_recovering(other));
+        if has_data && self.may_spoil(id) && !is_needed {
             self.crash(sim, now, id, true);
             if replace {
                 self.world.places[&id].joins.store(true, Ordering::Relaxed);
@@ -461,8 +456,8 @@ impl Nemesis {
             checker.replaced(id);
         }
         drop(checker);
-        self.flipped.insert(id, false);
-        self.amnesiac.insert(id, true);
+        self.damaged_hosts.remove(&id);
+        self.spoiled.insert(id);
     }
 
     /// Clears away nodes that ended by themselves, as their supervisor does.
@@ -476,12 +471,9 @@ impl Nemesis {
             let failed = self.world.places[&id].disk.has_failed();
             self.crash(sim, now, id, false);
             let reason = ended.unwrap_or_default();
-            let flipped = self.flipped.get(&id).copied().unwrap_or(false);
-            if flipped {
-                self.lives.insert(id, SimNodeState::Damaged);
-            }
-            if !is_excused(&reason, failed, flipped) {
-                let disk = match (failed, flipped) {
+            let damaged = self.damaged_hosts.contains(&id);
+            if !is_excused(&reason, failed, damaged) {
+                let disk = match (failed, damaged) {
                     (false, false) => "whole",
                     (true, false) => "failing",
                     (false, true) => "damaged",
@@ -493,36 +485,40 @@ impl Nemesis {
         }
     }
 
-    /// Starts nodes whose time has come, and wipes those that the operator must wipe.
+    /// Starts the nodes that are due, and notes which nodes have all their data again.
     fn revive(&mut self, sim: &mut Sim<'_>, now: Duration) {
-        for id in self.all() {
-            let learned = self.amnesiac.get(&id).copied().unwrap_or(false) && self.has_learned(id);
-            if learned {
-                trace::note(format!("n{id} has learned everything again"));
-                self.amnesiac.insert(id, false);
+        for id in self.spoiled.clone() {
+            if self.is_complete(id) {
+                trace::note(format!("n{id} has all its data again"));
+                self.spoiled.remove(&id);
+                self.world.checker.lock().note_repair(id);
             }
         }
         for (id, life) in self.lives.clone() {
-            match life {
-                SimNodeState::Down(at) if at <= now => {
-                    sim.bounce(name(id));
-                    self.lives.insert(id, SimNodeState::Runs);
-                }
-                SimNodeState::Damaged => {
-                    self.wipe(id);
-                    self.lives.insert(id, SimNodeState::Down(now));
-                }
-                _ => {}
+            if matches!(life, SimNodeState::Down(at) if at <= now) {
+                sim.bounce(name(id));
+                self.lives.insert(id, SimNodeState::Runs);
             }
         }
     }
 
-    fn has_learned(&self, id: u64) -> bool {
+    /// Whether the node runs on intact stores and votes.
+    fn is_complete(&self, id: u64) -> bool {
         let place = &self.world.places[&id];
-        match place.joins.load(Ordering::Relaxed) {
-            true => self.world.checker.lock().has_joined(id),
-            false => place.disk.has_learned(),
-        }
+        let has_joined =
+            !place.joins.load(Ordering::Relaxed) || self.world.checker.lock().has_joined(id);
+        has_joined
+            && place.handle.lock().is_some()
+            && place.ended.lock().is_none()
+            && place.disk.has_learned()
+            && !place.disk.is_damaged(SimStoreRole::Log)
+            && !place.disk.is_damaged(SimStoreRole::State)
+    }
+
+    /// Whether the node needs a response from every voter, now or at its next start.
+    fn is_recovering(&self, id: u64) -> bool {
+        let disk = &self.world.places[&id].disk;
+        self.spoiled.contains(&id) || disk.is_damaged(SimStoreRole::Log) || !disk.has_learned()
     }
 
     fn pass(&mut self, sim: &mut Sim<'_>, now: Duration) {
@@ -538,6 +534,9 @@ impl Nemesis {
                     *self.world.places[&id].slowness.lock() = self.world.plan.slowness
                 }
                 TemporaryFault::Links => self.links_work(sim),
+                TemporaryFault::LostEntries { victim, holders } => {
+                    self.lose_latest_entries(sim, now, victim, &holders)
+                }
                 TemporaryFault::Flapping { until, from, to, cut } => {
                     if cut || now >= until {
                         self.network.mend(sim, from, to);
@@ -556,28 +555,13 @@ impl Nemesis {
 }
 
 /// Whether a node may end for that reason: its disk gave it cause, and it says so. `failed`: its
-/// disk did in this life; `flipped`: a bit flip has hit it.
-fn is_excused(reason: &str, failed: bool, flipped: bool) -> bool {
+/// disk did in this life; `damaged`: its disk was damaged.
+fn is_excused(reason: &str, failed: bool, damaged: bool) -> bool {
     let says = |words: &[&str]| words.iter().any(|word| reason.contains(word));
     (failed && says(&["input/output error", "no space left on device", "an earlier write has failed"]))
-        || (flipped && says(&["checksum"]))
+        || (damaged && says(&["checksum", "damaged", "missing"]))
         // The first task that notices a stop of replication says this; the disk may be the cause.
-        || ((failed || flipped) && says(&["replication has stopped by itself"]))
-}
-
-/// The tables of all snapshots below `dir`, in an order that is the same in each run.
-fn tables(dir: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        let path = entry.path();
-        if path.is_dir() {
-            found.extend(tables(&path));
-        } else if path.extension().is_some_and(|extension| extension == "sst") {
-            found.push(path);
-        }
-    }
-    found.sort();
-    found
+        || ((failed || damaged) && says(&["replication has stopped by itself"]))
 }
 
 #[cfg(test)]
@@ -592,11 +576,11 @@ mod tests {
         assert!(is_excused(damage, false, true));
         assert!(!is_excused(full, false, true), "the disk was not full");
         assert!(!is_excused(damage, true, false), "damage that came from elsewhere");
-        for (failed, flipped) in [(false, false), (true, false), (false, true), (true, true)] {
+        for (failed, damaged) in [(false, false), (true, false), (false, true), (true, true)] {
             assert!(!is_excused(
                 "the log does not fit the state: the log has a hole",
                 failed,
-                flipped
+                damaged
             ));
         }
         assert!(!is_excused("replication has stopped by itself", false, false));

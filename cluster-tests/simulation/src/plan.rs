@@ -30,6 +30,11 @@ pub const INDEXED: &str = "indexed";
 /// The seconds of history that these keep.
 const RETENTION_SECONDS: u64 = 3_600;
 
+/// The interval between scrubs, in most runs with corruption.
+const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
+/// A rate limit for repairs that no run reaches.
+const REPAIRS_PER_HOUR_MAX: u32 = 10_000;
+
 /// Additional workload of half of the clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum SimWorkload {
@@ -110,6 +115,8 @@ pub struct SimOptions {
     pub calm: bool,
     /// The disks acknowledge before anything is durable: the run must fail.
     pub lying_disks: bool,
+    /// Adds corruption and power cuts to the faults of the seed.
+    pub corruption: bool,
     /// This workload, instead of one that is dealt by the seed.
     pub workload: Option<SimWorkload>,
     /// Where real files lie, instead of in a folder of this run's own.
@@ -208,6 +215,18 @@ impl SimPlan {
         if !asked.calm && seed.is_multiple_of(7) {
             drawn.kinds.push(SimFaultKind::Replace);
         }
+        if asked.corruption {
+            drawn.kinds.extend([
+                SimFaultKind::Corruption,
+                SimFaultKind::Corruption,
+                SimFaultKind::PowerCut,
+            ]);
+        }
+        drawn.options.repairs_per_hour_max = REPAIRS_PER_HOUR_MAX;
+        // Without scrubs, damage stays until something reads it.
+        if drawn.kinds.contains(&SimFaultKind::Corruption) && !seed.is_multiple_of(5) {
+            drawn.options.scrub_interval = SCRUB_INTERVAL;
+        }
         drawn.deal(asked)
     }
 
@@ -250,6 +269,11 @@ impl SimPlan {
     /// Whether wall clocks jump.
     pub fn turns_clocks(&self) -> bool {
         self.kinds.contains(&SimFaultKind::Clocks)
+    }
+
+    /// Whether nodes are scrubbed during the run.
+    pub fn has_scrubs(&self) -> bool {
+        self.options.scrub_interval == SCRUB_INTERVAL
     }
 
     /// The names of all nodes.

@@ -226,6 +226,7 @@ fn judge(world: &SimWorld, simulated: Duration) -> SeedReport {
         (checker.coverage.indexes_ready, checker.coverage.indexes_failed) = (built, failed);
         wrong.into_iter().take(10).for_each(|wrong| checker.violate(wrong));
     }
+    (checker.coverage.repairs, checker.coverage.scrubs) = trace::count_repairs_and_scrubs();
     checker.coverage.voids = checker.canon.voids;
     let violations = checker.violations().to_vec();
     let (hash, events) = trace::hash();

@@ -25,6 +25,10 @@ struct Trace {
     aloud: bool,
     /// Log lines of the nodes that none of them may ever write.
     alarms: Vec<String>,
+    /// Repairs that the nodes have logged as finished.
+    repairs: u64,
+    /// Scrubs that the nodes have logged as finished.
+    scrubs: u64,
 }
 
 thread_local! {
@@ -40,6 +44,8 @@ impl Trace {
             last: VecDeque::new(),
             aloud: false,
             alarms: Vec::new(),
+            repairs: 0,
+            scrubs: 0,
         }
     }
 }
@@ -103,6 +109,11 @@ pub fn alarms() -> Vec<String> {
     TRACE.with_borrow(|trace| trace.alarms.clone())
 }
 
+/// The numbers of finished repairs and scrubs.
+pub fn count_repairs_and_scrubs() -> (u64, u64) {
+    TRACE.with_borrow(|trace| (trace.repairs, trace.scrubs))
+}
+
 impl Trace {
     fn keep(&mut self, event: String) {
         let line = format!("{:>10.3} ms  {event}", self.now.as_secs_f64() * 1_000.0);
@@ -117,7 +128,7 @@ impl Trace {
 }
 
 /// Lines by which the product says that it found itself in the wrong.
-const ALARMS: [&str; 1] = ["an entry was void without a refusal before it"];
+const ALARMS: [&str; 2] = ["an entry was void without a refusal before it", "state_diverged"];
 
 /// Keeps the nodes' log lines among the last events. They are no part of the hash: words may
 /// change, behaviour not.
@@ -156,6 +167,8 @@ impl<S: Subscriber + for<'a> tracing_subscriber::registry::LookupSpan<'a>> Layer
                 if ALARMS.iter().any(|alarm| line.contains(alarm)) {
                     trace.alarms.push(line.clone());
                 }
+                trace.repairs += u64::from(line.contains("repair_finished"));
+                trace.scrubs += u64::from(line.contains("scrub_finished"));
                 trace.keep(line);
             }
         });

@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::records::{self, CheckedRecordKey, ENTRY, META};
 use super::{CheckedEntry, InvariantChecker, SimLogId};
-use crate::store::SimStoreContent;
+use crate::store::{SimStoreContent, SimStoreRole};
 use crate::trace;
 
 impl InvariantChecker {
@@ -254,12 +254,15 @@ impl InvariantChecker {
     pub(super) fn opened_log(&mut self, id: u64, content: &SimStoreContent) {
         let (vote, purged) =
             (records::vote_of(content), records::purged_of(content).map(SimLogId::from));
+        let kept: BTreeMap<u64, u64> = records::terms(content).collect();
+        if self.node(id).damaged.contains(&SimStoreRole::Log) {
+            self.forget_damaged_log(id, vote, &kept, purged);
+        }
         if let Some(former) = self.node(id).vote
             && vote.is_none_or(|vote| vote.term < former.term)
         {
             self.violate(format!("n{id} forgot its vote {former:?} and has {vote:?}"));
         }
-        let kept: BTreeMap<u64, u64> = records::terms(content).collect();
         trace::detail(|| {
             format!("n{id} opens a log with {vote:?}, {:?}, {purged:?}", kept.last_key_value())
         });
@@ -274,6 +277,21 @@ impl InvariantChecker {
         let node = self.node(id);
         (node.vote, node.purged, node.log) = (vote.or(node.vote), purged, kept);
         node.in_doubt.clear();
+    }
+
+    /// A damaged log may have lost entries and its vote. The node's acknowledgements still count, so
+    /// election safety and leader completeness must hold without them.
+    fn forget_damaged_log(
+        &mut self,
+        id: u64,
+        vote: Option<proto::Vote>,
+        kept: &BTreeMap<u64, u64>,
+        purged: Option<SimLogId>,
+    ) {
+        self.coverage.durable_entries_lost += self.lost(id, kept, purged).len() as u64;
+        let former = std::mem::replace(&mut self.node(id).vote, vote);
+        self.coverage.votes_lost += u64::from(former != vote);
+        self.node(id).held.clear();
     }
 
     /// Everything left after a crash is durable, including failed writes, which may have reached

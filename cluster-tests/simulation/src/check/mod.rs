@@ -78,6 +78,17 @@ pub struct SimCoverage {
     pub purges: u64,
     pub snapshots_installed: u64,
     pub snapshots_damaged: u64,
+    pub logs_damaged: u64,
+    pub states_damaged: u64,
+    pub metadata_damaged: u64,
+    pub torn_tails: u64,
+    pub false_tails: u64,
+    pub all_torn_at_once: u64,
+    pub durable_entries_lost: u64,
+    pub votes_lost: u64,
+    pub states_lost: u64,
+    pub repairs: u64,
+    pub scrubs: u64,
     pub voids: u64,
     pub crashes: u64,
     pub fences: u64,
@@ -153,6 +164,8 @@ struct CheckedNode {
     /// The durable applied index of the state before a snapshot, until the snapshot is written to.
     /// A node that ends while it installs one begins again with the state that it had.
     durable_before: Option<u64>,
+    /// Stores that are damaged and not repaired yet. Only these may lose durable data.
+    damaged: BTreeSet<SimStoreRole>,
 }
 
 impl InvariantChecker {
@@ -206,6 +219,22 @@ impl InvariantChecker {
         let node = self.node_on(host);
         self.nodes.insert(node, CheckedNode::default());
         self.coverage.wipes += 1;
+    }
+
+    /// The store `role` on `host` is damaged, and may lose durable data until it is repaired.
+    pub fn note_damage(&mut self, host: u64, role: SimStoreRole) {
+        let node = self.node_on(host);
+        self.node(node).damaged.insert(role);
+        match role {
+            SimStoreRole::Log => self.coverage.logs_damaged += 1,
+            SimStoreRole::State => self.coverage.states_damaged += 1,
+        }
+    }
+
+    /// The stores on `host` are intact again.
+    pub fn note_repair(&mut self, host: u64) {
+        let node = self.node_on(host);
+        self.node(node).damaged.clear();
     }
 
     /// The node on `host` lost what was not durable.
@@ -277,5 +306,9 @@ impl DiskObserver for DiskChecker {
             SimStoreRole::Log => checker.opened_log(node, content),
             SimStoreRole::State => checker.opened_state(node, content),
         }
+    }
+
+    fn adopted_damage(&self) {
+        self.checker.lock().violate(format!("n{} installed a damaged snapshot", self.host));
     }
 }

@@ -5,7 +5,7 @@ use aerodb_engine::kv::WriteBatch;
 use aerodb_proto as proto;
 
 use super::{CheckedState, InvariantChecker, records};
-use crate::store::SimStoreContent;
+use crate::store::{SimStoreContent, SimStoreRole};
 use crate::trace;
 
 impl InvariantChecker {
@@ -93,6 +93,12 @@ impl InvariantChecker {
     pub(super) fn opened_state(&mut self, id: u64, content: &SimStoreContent) {
         let meta = records::state_of(content);
         let index = meta.and_then(|meta| meta.applied).map_or(0, |id| id.index);
+        let node = self.node(id);
+        if node.damaged.contains(&SimStoreRole::State) && index < node.durable {
+            // The state is rebuilt from a snapshot, or from the whole log.
+            (node.durable, node.durable_before) = (0, None);
+            self.coverage.states_lost += 1;
+        }
         let node = self.node(id);
         let former = node.applied.and_then(|meta| meta.applied).map_or(0, |id| id.index);
         if former < index {

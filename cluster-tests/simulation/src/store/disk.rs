@@ -1,7 +1,7 @@
 //! A node's disk. It outlives the node: a crash leaves what is durable, and of the rest what chance
 //! leaves.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use aerodb_engine::kv::{Cf, Error, Result, StoreErrorKind, WalMode, WriteBatch};
@@ -11,7 +11,14 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::content::{SimDigestFilter, SimStoreContent};
+use super::damage::SimWalTail;
 use super::faults::DiskFaultRates;
+
+/// Synced writes at the end of a WAL that damage can hide, at most.
+const WAL_SYNCS_MAX: usize = 12;
+
+/// Records whose block is damaged.
+pub(super) type SimDamagedRecords = BTreeSet<(Cf, Bytes)>;
 
 /// Told of what happens on disks, as it happens.
 pub trait DiskObserver: Send + Sync + 'static {
@@ -33,6 +40,9 @@ pub trait DiskObserver: Send + Sync + 'static {
 
     /// The store `role` was opened and holds `content`.
     fn opened(&self, role: SimStoreRole, content: &SimStoreContent);
+
+    /// A checkpoint with damaged blocks was opened as a live store.
+    fn adopted_damage(&self);
 }
 
 /// An observer that ignores every event.
@@ -44,6 +54,7 @@ impl DiskObserver for NoDiskObserver {
     fn failed(&self, _: SimStoreRole, _: &WriteBatch) {}
     fn durable(&self, _: SimStoreRole, _: &SimStoreContent) {}
     fn opened(&self, _: SimStoreRole, _: &SimStoreContent) {}
+    fn adopted_damage(&self) {}
 }
 
 /// Role of a store.
@@ -105,10 +116,14 @@ pub(super) struct SimVolume {
     pending: Vec<WriteBatch>,
     /// A background flush under way.
     flushing: Option<SimStoreContent>,
-    /// Records that a bit flip has hit.
-    pub(super) damaged: BTreeSet<(Cf, Bytes)>,
-    /// The write-ahead log is damaged: the store does not open.
+    /// The durable content before each of the last syncs of the current WAL, oldest first.
+    before_syncs: VecDeque<SimStoreContent>,
+    /// Records that cannot be read.
+    pub(super) damaged: SimDamagedRecords,
+    /// The store is too damaged to open.
     pub(super) unreadable: bool,
+    /// The state of the end of the WAL.
+    pub(super) tail: SimWalTail,
     /// A write has failed: the store takes no more until it is opened again, as RocksDB does.
     failed: bool,
 }
@@ -123,13 +138,37 @@ impl SimVolume {
             pending: Vec::new(),
             flushing: None,
             damaged: BTreeSet::new(),
+            before_syncs: VecDeque::new(),
             unreadable: false,
+            tail: SimWalTail::Intact,
             failed: false,
         }
     }
 
+    pub(super) fn role(&self) -> SimStoreRole {
+        SimStoreRole::of(self.logging)
+    }
+
     pub(super) fn digested(&self) -> SimDigestFilter {
-        SimStoreRole::of(self.logging).digested()
+        self.role().digested()
+    }
+
+    /// The number of synced writes that [`Self::undo_syncs`] can undo.
+    pub(super) fn syncs_in_wal(&self) -> usize {
+        self.before_syncs.len()
+    }
+
+    /// Loses the last `syncs` synced writes and everything after them.
+    pub(super) fn undo_syncs(&mut self, syncs: usize) {
+        let first = self.before_syncs.len() - syncs;
+        self.durable = self.before_syncs[first].clone();
+        self.now = self.durable.clone();
+        self.before_syncs.truncate(first);
+    }
+
+    /// RocksDB moves the WAL into tables when it flushes or opens a store.
+    pub(super) fn start_new_wal(&mut self) {
+        self.before_syncs.clear();
     }
 
     /// Data that would survive a power cut now.
@@ -138,7 +177,10 @@ impl SimVolume {
     }
 
     fn sync(&mut self) {
-        self.durable = self.now.clone();
+        if self.before_syncs.len() == WAL_SYNCS_MAX {
+            self.before_syncs.pop_front();
+        }
+        self.before_syncs.push_back(std::mem::replace(&mut self.durable, self.now.clone()));
         self.pending.clear();
         self.flushing = None;
     }
@@ -211,31 +253,6 @@ impl SimDisk {
         let mut inner = self.inner.lock();
         inner.life += 1;
         inner.volumes.clear();
-    }
-
-    /// Flips a bit in the newest store of `role`: in a block of a few neighbouring records, or in
-    /// the write-ahead log. Says what was hit. The node must not be running.
-    pub fn flip(&self, role: SimStoreRole) -> Option<String> {
-        let inner = &mut *self.inner.lock();
-        let found = inner
-            .volumes
-            .iter_mut()
-            .rev()
-            .find(|(_, volume)| SimStoreRole::of(volume.logging) == role);
-        let (_, volume) = found?;
-        if role == SimStoreRole::Log && inner.rng.random_bool(0.5) {
-            volume.unreadable = true;
-            return Some("the write-ahead log".to_owned());
-        }
-        let families: Vec<usize> = (0..volume.durable.families().len())
-            .filter(|&n| !volume.durable.families()[n].is_empty())
-            .collect();
-        let family = *families.get(inner.rng.random_range(0..families.len().max(1)))?;
-        let (cf, records) = (Cf(family as u8), volume.durable.families()[family].size());
-        let (at, block) = (inner.rng.random_range(0..records), inner.rng.random_range(1..=8));
-        let hit = volume.durable.families()[family].iter().skip(at).take(block);
-        volume.damaged.extend(hit.map(|(key, _)| (cf, key.clone())));
-        Some(format!("{block} records of family {family} from the {at}th of {records}"))
     }
 
     /// True when the node's log holds a vote, and not the note that it is still learning what it
@@ -381,6 +398,7 @@ impl SimDiskState {
             return Err(Error::new(StoreErrorKind::Io, "flushing", "input/output error"));
         }
         volume.sync();
+        volume.start_new_wal();
         Ok(volume.now.clone())
     }
 }
@@ -404,7 +422,7 @@ impl SimVolume {
     }
 }
 
-pub(super) fn check_damage(damaged: &BTreeSet<(Cf, Bytes)>, cf: Cf, key: &[u8]) -> Result<()> {
+pub(super) fn check_damage(damaged: &SimDamagedRecords, cf: Cf, key: &[u8]) -> Result<()> {
     if !damaged.is_empty() && damaged.contains(&(cf, Bytes::copy_from_slice(key))) {
         return Err(Error::corruption("reading", "block checksum mismatch"));
     }

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! CURRENT       `checkpoint`, or `live N` where the store lives on the simulated disk under that number
-//! 000001.sst    the families, behind a checksum
+//! 000001.sst    a checksum, the families, and the keys of records in damaged blocks
 //! ```
 
 use std::fs;
@@ -14,6 +14,7 @@ use aerodb_engine::kv::{Cf, Error, Result, StoreErrorKind};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::content::{SimDigestFilter, SimStoreContent};
+use super::disk::SimDamagedRecords;
 
 const CURRENT: &str = "CURRENT";
 const DATA: &str = "000001.sst";
@@ -47,7 +48,13 @@ pub(super) fn mark_live(dir: &Path, id: u64) -> Result<()> {
     written.map_err(|e| failed("creating the store", &e))
 }
 
-pub(super) fn write(dir: &Path, content: &SimStoreContent) -> Result<()> {
+/// Writes a checkpoint. RocksDB links its tables without reading them, so damaged blocks are copied
+/// too, and the checksum of the file does not reveal them.
+pub(super) fn write(
+    dir: &Path,
+    content: &SimStoreContent,
+    damaged: &SimDamagedRecords,
+) -> Result<()> {
     let mut body = BytesMut::new();
     body.put_u64(content.families().len() as u64);
     for family in content.families() {
@@ -59,6 +66,11 @@ pub(super) fn write(dir: &Path, content: &SimStoreContent) -> Result<()> {
             body.put_slice(value);
         }
     }
+    for (cf, key) in damaged {
+        body.put_u8(cf.0);
+        body.put_u64(key.len() as u64);
+        body.put_slice(key);
+    }
     let mut file = crc32c::crc32c(&body).to_le_bytes().to_vec();
     file.extend_from_slice(&body);
     let written = fs::create_dir(dir)
@@ -67,11 +79,17 @@ pub(super) fn write(dir: &Path, content: &SimStoreContent) -> Result<()> {
     written.map_err(|e| failed("writing a checkpoint", &e))
 }
 
-pub(super) fn read(dir: &Path, digested: SimDigestFilter) -> Result<SimStoreContent> {
-    let file = fs::read(dir.join(DATA)).map_err(|e| failed("opening a checkpoint", &e))?;
-    let damaged = || Error::corruption("opening a checkpoint", "its checksum does not hold");
+pub(super) fn read(
+    dir: &Path,
+    digested: SimDigestFilter,
+) -> Result<(SimStoreContent, SimDamagedRecords)> {
+    let file = fs::read(dir.join(DATA)).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => Error::corruption("opening a checkpoint", "a table is missing"),
+        _ => failed("opening a checkpoint", &error),
+    })?;
+    let damaged = || Error::corruption("opening a checkpoint", "checksum mismatch");
     let (crc, body) = file.split_first_chunk::<4>().ok_or_else(damaged)?;
-    if crc32c::crc32c(body) != u32::from_le_bytes(*crc) {
+    if body.is_empty() || crc32c::crc32c(body) != u32::from_le_bytes(*crc) {
         return Err(damaged());
     }
     let mut body = Bytes::copy_from_slice(body);
@@ -83,7 +101,11 @@ pub(super) fn read(dir: &Path, digested: SimDigestFilter) -> Result<SimStoreCont
             content.put(Cf(family as u8), key, value, digested);
         }
     }
-    Ok(content)
+    let mut damaged = SimDamagedRecords::new();
+    while body.has_remaining() {
+        damaged.insert((Cf(body.get_u8()), take(&mut body)));
+    }
+    Ok((content, damaged))
 }
 
 fn take(body: &mut Bytes) -> Bytes {

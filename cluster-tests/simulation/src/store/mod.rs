@@ -7,11 +7,11 @@
 //! they are written; that is a limit of this model.
 
 mod content;
+mod damage;
 mod disk;
 mod faults;
 mod file;
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -23,11 +23,13 @@ use bytes::Bytes;
 use rand::RngExt;
 
 pub use content::SimStoreContent;
+pub use damage::SimStoreDamage;
 pub use disk::{DiskObserver, NoDiskObserver, SimDisk, SimStoreRole};
 pub use faults::DiskFaultRates;
 
 use content::range;
-use disk::{SimVolume, check_damage, unknown};
+use damage::SimWalTail;
+use disk::{SimDamagedRecords, SimVolume, check_damage, unknown};
 use file::SimFolderContent;
 
 /// Opens stores on one node's disk, for one life of the node.
@@ -49,14 +51,19 @@ impl StoreEnv for SimEnv {
         let id = match file::look(dir)? {
             SimFolderContent::Live(id) => id,
             found => {
-                let content = match found {
+                let (content, damaged) = match found {
                     SimFolderContent::Checkpoint => file::read(
                         dir,
                         SimVolume::new(spec.logging, SimStoreContent::default()).digested(),
                     )?,
-                    _ => SimStoreContent::new(spec.families.len()),
+                    _ => (SimStoreContent::new(spec.families.len()), SimDamagedRecords::new()),
                 };
-                let id = self.disk.add(SimVolume::new(spec.logging, content));
+                if !damaged.is_empty() {
+                    self.disk.watch.adopted_damage();
+                }
+                let mut volume = SimVolume::new(spec.logging, content);
+                volume.damaged = damaged;
+                let id = self.disk.add(volume);
                 file::mark_live(dir, id)?;
                 id
             }
@@ -71,12 +78,11 @@ impl StoreEnv for SimEnv {
                     "it is open already",
                 ));
             }
-            if volume.unreadable {
-                return Err(Error::corruption(
-                    "opening the store",
-                    "checksum mismatch in the write-ahead log",
-                ));
+            check_readable(volume)?;
+            if volume.tail != SimWalTail::Intact {
+                return Err(Error::corruption("opening the store", "the WAL has a damaged tail"));
             }
+            volume.start_new_wal();
             volume.open = true;
             volume.now.clone()
         };
@@ -94,12 +100,13 @@ impl StoreEnv for SimEnv {
     fn open_read_only(&self, dir: &Path, spec: &StoreOptions) -> Result<Arc<dyn KvStore>> {
         match file::look(dir)? {
             SimFolderContent::Checkpoint => {
-                let content = file::read(dir, |_, _| false)?;
-                Ok(Arc::new(ReadOnlySimStore(SimSnapshot { content, damaged: BTreeSet::new() })))
+                let (content, damaged) = file::read(dir, |_, _| false)?;
+                Ok(Arc::new(ReadOnlySimStore(SimSnapshot { content, damaged })))
             }
             SimFolderContent::Live(id) => {
                 let mut inner = self.disk.inner.lock();
                 let (volume, ..) = inner.volume(id, self.life)?;
+                check_readable(volume)?;
                 let view =
                     SimSnapshot { content: volume.now.clone(), damaged: volume.damaged.clone() };
                 Ok(Arc::new(ReadOnlySimStore(view)))
@@ -111,6 +118,31 @@ impl StoreEnv for SimEnv {
             }
         }
     }
+
+    fn has_torn_tail(&self, dir: &Path, _spec: &StoreOptions) -> Result<bool> {
+        let SimFolderContent::Live(id) = file::look(dir)? else { return Ok(false) };
+        match self.disk.inner.lock().volume(id, self.life)?.0.tail {
+            SimWalTail::Intact => Ok(false),
+            SimWalTail::Torn => Ok(true),
+            SimWalTail::Lost => {
+                Err(Error::corruption("checking the WAL", "synced writes are missing"))
+            }
+        }
+    }
+
+    fn drop_torn_tail(&self, dir: &Path, _copy_prefix: &Path) -> Result<()> {
+        if let SimFolderContent::Live(id) = file::look(dir)? {
+            self.disk.inner.lock().volume(id, self.life)?.0.tail = SimWalTail::Intact;
+        }
+        Ok(())
+    }
+}
+
+fn check_readable(volume: &SimVolume) -> Result<()> {
+    if volume.unreadable {
+        return Err(Error::corruption("opening the store", "checksum mismatch"));
+    }
+    Ok(())
 }
 
 /// An open store.
@@ -197,12 +229,7 @@ impl KvStore for SimStore {
         self.disk.watch.durable(self.role(), &content);
         let mut inner = self.disk.inner.lock();
         let (volume, ..) = inner.volume(self.id, self.life)?;
-        // A checkpoint copies files as they are: damage travels with them and is found where they
-        // are read.
-        if let Some((cf, key)) = volume.damaged.first() {
-            return check_damage(&volume.damaged, *cf, key);
-        }
-        file::write(dir, &content)
+        file::write(dir, &content, &volume.damaged)
     }
 
     fn is_stalled(&self) -> bool {
@@ -233,7 +260,7 @@ impl Drop for SimStore {
 #[derive(Clone)]
 struct SimSnapshot {
     content: SimStoreContent,
-    damaged: BTreeSet<(Cf, Bytes)>,
+    damaged: SimDamagedRecords,
 }
 
 impl KvSnapshot for SimSnapshot {

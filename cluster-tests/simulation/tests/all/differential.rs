@@ -9,7 +9,9 @@ use aerodb_engine::kv::rocks::RocksEnv;
 use aerodb_engine::kv::{Cf, KvSnapshot, KvStore, StoreEnv, StoreOptions, WalMode, WriteBatch};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use simulation::store::{DiskFaultRates, NoDiskObserver, SimDisk, SimEnv};
+use simulation::store::{
+    DiskFaultRates, NoDiskObserver, SimDisk, SimEnv, SimStoreDamage, SimStoreRole,
+};
 use tempfile::TempDir;
 
 /// Families of the state's names, so that nothing depends on what a family is called.
@@ -252,8 +254,10 @@ fn bit_flips_are_found_where_they_are_read() {
     }
     pair.simulated.write(batch, false).unwrap();
     pair.simulated.flush().unwrap();
-    let hit =
-        pair.disk.flip(simulation::store::SimStoreRole::State).expect("there is something to hit");
+    let hit = pair
+        .disk
+        .damage(SimStoreRole::State, SimStoreDamage::Block)
+        .expect("there is something to hit");
     let found = (0..KEYS)
         .filter(|n| pair.simulated.get(Cf(0), format!("k{n:02}").as_bytes()).is_err())
         .count();

@@ -51,7 +51,22 @@ fn a_range_of_seeds_holds() {
         "wipes",
         "fences",
     ];
-    for what in places.into_iter().chain(["ages", "echoes", "denied", "reused", "compared"]) {
+    let repairs = [
+        "logs_damaged",
+        "states_damaged",
+        "snapshots_damaged",
+        "metadata_damaged",
+        "torn_tails",
+        "all_torn_at_once",
+        "false_tails",
+        "durable_entries_lost",
+        "votes_lost",
+        "states_lost",
+        "repairs",
+        "scrubs",
+    ];
+    let clients = ["ages", "echoes", "denied", "reused", "compared"];
+    for what in places.into_iter().chain(repairs).chain(clients) {
         assert!(summary.seen[what] > 0, "no {what}: {}", summary.text());
     }
     assert!(summary.seen["acknowledged"] > 60 * 20, "too little was written: {}", summary.text());

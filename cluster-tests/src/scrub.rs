@@ -33,7 +33,7 @@ impl ScrubWatch {
         let scrubs = integrity["scrubs"].as_u64().with_context(|| format!("no scrubs: {node}"))?;
         let is_blank = |value: &Value| value.as_str().is_none_or(str::is_empty);
         ensure!(is_blank(&node["recovery"]), "node {id} is recovering: {}", node["recovery"]);
-        ensure!(integrity["scrubbing"] == false, "node {id} is scrubbing: {integrity}");
+        ensure!(integrity["is_scrubbing"] == false, "node {id} is scrubbing: {integrity}");
         match self.seen {
             Some((seen_pid, before)) if seen_pid == pid && self.is_requested => {
                 ensure!(scrubs > before, "node {id} has not finished its scrub: {integrity}");
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn only_a_scrub_of_the_current_process_counts() {
         let status = |scrubs: u64, damage: &str| {
-            let integrity = json!({"scrubs": scrubs, "scrubbing": false, "damage": damage});
+            let integrity = json!({"scrubs": scrubs, "is_scrubbing": false, "damage": damage});
             json!({"nodes": [{"id": 2, "integrity": integrity}]})
         };
         let mut watch = ScrubWatch::default();

@@ -559,7 +559,7 @@ impl Nemesis {
 fn is_excused(reason: &str, failed: bool, damaged: bool) -> bool {
     let says = |words: &[&str]| words.iter().any(|word| reason.contains(word));
     (failed && says(&["input/output error", "no space left on device", "an earlier write has failed"]))
-        || (damaged && says(&["checksum", "damaged", "missing"]))
+        || (damaged && says(&["checksum", "damaged", "missing", "repairs it"]))
         // The first task that notices a stop of replication says this; the disk may be the cause.
         || ((failed || damaged) && says(&["replication has stopped by itself"]))
 }

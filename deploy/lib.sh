@@ -177,8 +177,8 @@ built_rocksdb() {
         sort -n | tail -n 1 | cut -d ' ' -f 2-
 }
 
-# shellcheck source=deploy/rocksdb.sh
-source "$ROOT/deploy/rocksdb.sh"
+# shellcheck source=deploy/build-steps/rocksdb.sh
+source "$ROOT/deploy/build-steps/rocksdb.sh"
 
 build_aerodb() {
     use_rocksdb

@@ -1,5 +1,5 @@
-//! One stage of a write or of a read, for `deploy/counts`, which counts its instructions under
-//! valgrind: they do not depend on what else the machine does, so a few percent show.
+//! One stage of a write or of a read, for `deploy/checks/counts`, which counts its instructions
+//! under valgrind: they do not depend on what else the machine does, so a few percent show.
 //!
 //! Each stage does its work [`COMMANDS`] times, on documents of 256 bytes, with RocksDB beneath it.
 //! Only instructions within [`measured`] are counted. (Not by `gungraun`: among the workspace's

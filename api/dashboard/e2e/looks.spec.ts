@@ -1,7 +1,7 @@
 /**
  * Looks at every page: pictures of both themes and two widths go to the folder AERODB_PICTURES, and
  * all faults that can be measured are listed in `faults.txt`, and the times in `times.txt`.
- * `deploy/dashboard pages FOLDER` runs it.
+ * `deploy/build-steps/dashboard pages FOLDER` runs it.
  */
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

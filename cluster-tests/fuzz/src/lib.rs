@@ -1,5 +1,5 @@
 //! Fuzz targets for parsers of external input. Each target takes a byte slice and panics if an
-//! invariant is violated. `deploy/fuzz` runs the targets with libFuzzer. On every test run,
+//! invariant is violated. `deploy/checks/fuzz` runs the targets with libFuzzer. On every test run,
 //! `tests/corpus.rs` replays the examples and earlier findings in `corpus/TARGET/`.
 //!
 //! Targets check properties (such as round trips) or compare results with a simple reference

@@ -1,4 +1,5 @@
-//! The targets with libFuzzer: `AERODB_FUZZ_TARGET` names one. `deploy/fuzz` builds and runs this.
+//! The targets with libFuzzer: `AERODB_FUZZ_TARGET` names one. `deploy/checks/fuzz` builds and runs
+//! this.
 
 // libFuzzer brings `main`, and calls a function of ours by its name.
 #![no_main]

@@ -1,5 +1,5 @@
 # Runs the commands of the three-machine guide in order and unchanged, on the operator's machine.
-# Sourced by deploy/manual.
+# Sourced by deploy/checks/manual.
 # shellcheck shell=bash disable=SC2154
 
 GUIDE=$ROOT/docs/operations/three-machines.md

@@ -55,7 +55,7 @@ END
     wait_for 30 curl -sf --noproxy '*' --cacert "$FOLDER/ca/ca.crt" -o "$trusted" "https://$CA:15000/roots/0" ||
         die 1 "pebble failed to start" "$(cat "$FOLDER/pebble.log")"
 else
-    note "pebble is not installed: using certificate files instead of ACME"
+    skip_check "the guide's ACME steps" "pebble is not installed; using certificate files instead"
 fi
 cat "$trusted" >>"$FOLDER/desk/root/etc/ssl/certs/ca-certificates.crt"
 cp "$trusted" "$FOLDER/desk/root/srv/ca.crt"

@@ -12,7 +12,7 @@ use aerodb_backup_target::{
     segment_name,
 };
 use anyhow::{Result, ensure};
-use cluster_tests::{Cluster, Options, PortLease, TestClient, rounds, spawn};
+use cluster_tests::{Cluster, Options, PortLease, TestClient, rounds, skip_test, spawn};
 use rand::RngExt;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -340,7 +340,7 @@ async fn s3_target_keeps_encrypted_backups() {
         .stderr(Stdio::null())
         .status();
     if !has_moto.is_ok_and(|status| status.success()) {
-        return eprintln!("moto is not here, so no backup was kept in S3: AERODB_PYTHON has none");
+        return skip_test("moto is not installed for AERODB_PYTHON");
     }
     let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
     let port = PortLease::take().unwrap();

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::ensure;
-use cluster_tests::{Cluster, Options};
+use cluster_tests::{Cluster, Options, skip_test};
 use serde_json::json;
 
 const SOON: Duration = Duration::from_secs(10);
@@ -17,7 +17,7 @@ const DISK_BYTES: u64 = 34 << 20;
 pub struct TmpfsDisk(PathBuf);
 
 impl TmpfsDisk {
-    /// `None` where none can be had: that takes root.
+    /// Mounting requires root. If it fails, reports the test as skipped and returns `None`.
     pub fn mount(dir: &Path, bytes: u64) -> Option<Self> {
         std::fs::create_dir_all(dir).unwrap();
         let mut mount = Command::new("mount");
@@ -25,7 +25,11 @@ impl TmpfsDisk {
             .args(["-t", "tmpfs", "-o", &format!("size={bytes}"), "tmpfs"])
             .arg(dir)
             .stderr(Stdio::null());
-        mount.status().is_ok_and(|status| status.success()).then(|| Self(dir.to_owned()))
+        if mount.status().is_ok_and(|status| status.success()) {
+            return Some(Self(dir.to_owned()));
+        }
+        skip_test("cannot mount a tmpfs to simulate a full disk (requires root)");
+        None
     }
 
     /// Takes all the room that is left.
@@ -55,10 +59,7 @@ async fn full_disk_makes_a_node_wait_for_room() {
     client.post("/admin/collections", &json!({"name": "c"})).await.unwrap().ok().unwrap();
     node.kill().unwrap();
     node.wipe().unwrap();
-    let Some(disk) = TmpfsDisk::mount(node.data_dir(), DISK_BYTES) else {
-        eprintln!("left out: a small disk cannot be mounted here");
-        return;
-    };
+    let Some(disk) = TmpfsDisk::mount(node.data_dir(), DISK_BYTES) else { return };
     node.start().unwrap();
     cluster.wait_converged(LATER).await.unwrap();
     let pid = node.pid();

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use cluster_tests::{Cluster, Options, SERVICE_KEY};
+use cluster_tests::{Cluster, Options, SERVICE_KEY, skip_test};
 use serde_json::json;
 use tokio::process::Command;
 
@@ -54,9 +54,7 @@ impl StorageClientRunner {
 #[tokio::test(flavor = "multi_thread")]
 async fn s3_and_tus_clients_share_files() {
     let Some(packages) = packages() else {
-        return eprintln!(
-            "tus-js-client and the AWS SDK are not here, so they were not asked: AERODB_NPM has none"
-        );
+        return skip_test("tus-js-client and the AWS SDK are not installed in AERODB_NPM");
     };
     let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
     let new = json!({ "name": "tools" });
@@ -94,16 +92,18 @@ async fn s3_and_tus_clients_share_files() {
 
     clients.run("node", &[&script("s3.cjs")]).await;
     let python = std::env::var("AERODB_PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    match is_here(&python, &["-c", "import boto3"]).await {
-        true => clients.run(&python, &[&script("s3.py")]).await,
-        false => eprintln!("boto3 is not here, so it was not asked"),
+    if is_here(&python, &["-c", "import boto3"]).await {
+        clients.run(&python, &[&script("s3.py")]).await;
+    } else {
+        skip_test("boto3 is not installed for AERODB_PYTHON");
     }
-    match is_here(&python, &["-c", "import supabase"]).await {
-        true => clients.run(&python, &[&script("files.py")]).await,
-        false => eprintln!("supabase-py is not here, so it was not asked"),
+    if is_here(&python, &["-c", "import supabase"]).await {
+        clients.run(&python, &[&script("files.py")]).await;
+    } else {
+        skip_test("supabase-py is not installed for AERODB_PYTHON");
     }
     if !is_here("rclone", &["version"]).await {
-        return eprintln!("rclone is not here, so it was not asked");
+        return skip_test("rclone is not installed");
     }
     let folder = scripts.to_string_lossy().into_owned();
     clients.run("rclone", &["sync", &folder, ":s3:shared/rclone"]).await;

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{PortLease, SERVICE_KEY, binary, http, make_certificates, wait_until};
+use cluster_tests::{
+    PortLease, SERVICE_KEY, binary, http, make_certificates, skip_test, wait_until,
+};
 use reqwest::tls::TlsInfo;
 use reqwest::{Certificate, Client};
 use serde_json::json;
@@ -191,11 +193,11 @@ async fn write(clients: &[Client], stopped: &AtomicBool, killed: &AtomicU64) -> 
 #[test]
 fn cluster_orders_and_renews_one_certificate_while_clients_write() {
     if !is_there("pebble") || !is_there("pebble-challtestsrv") {
-        return eprintln!("left out: pebble is not here (apt-get install pebble)");
+        return skip_test("pebble is not installed (Debian package: pebble)");
     }
     let machines = match MachineNetwork::start(NODES) {
         Ok(machines) => machines,
-        Err(error) => return eprintln!("left out: no machines can be made here ({error:#})"),
+        Err(error) => return skip_test(&format!("cannot create network namespaces: {error:#}")),
     };
     // Its threads are in the machines' network, as this one is.
     tokio::runtime::Runtime::new().unwrap().block_on(async {

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Cluster, Exposition, NodeId, Options};
+use cluster_tests::{Cluster, Exposition, NodeId, Options, skip_test};
 use serde_json::json;
 
 const SOON: Duration = Duration::from_secs(10);
@@ -193,9 +193,9 @@ fn ask_promtool(args: &[&str], input: &str) {
     let mut tool = match tool {
         Ok(tool) => tool,
         Err(error) => {
-            return eprintln!(
-                "promtool is not here, so it was not asked ({error}): apt-get install prometheus"
-            );
+            return skip_test(&format!(
+                "cannot run promtool (Debian package: prometheus): {error}"
+            ));
         }
     };
     tool.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();

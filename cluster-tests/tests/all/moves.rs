@@ -6,7 +6,7 @@ mod target;
 
 use std::path::Path;
 
-use cluster_tests::{S3Server, SupabaseProject, credentials, file_content, url_path};
+use cluster_tests::{S3Server, SupabaseProject, credentials, file_content, skip_test, url_path};
 use serde_json::{Map, Value, json};
 
 use self::dump::{DumpedTable, dumped_tables};
@@ -28,7 +28,7 @@ async fn supabase_project_comes_whole_though_its_move_is_killed() {
         *content = file_content(name, bytes);
     }
     let Some(server) = S3Server::start(&["avatars", "documents"]).await.unwrap() else {
-        return eprintln!("left out: moto, which has the project's files, is not in AERODB_PYTHON");
+        return skip_test("moto is not installed for AERODB_PYTHON");
     };
     for (bucket, name, content) in &files {
         server.put(bucket, name, content.clone()).await.unwrap();

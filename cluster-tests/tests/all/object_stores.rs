@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use cluster_tests::{Cluster, Options, PortLease, spawn};
+use cluster_tests::{Cluster, Options, PortLease, skip_test, spawn};
 use reqwest::Method;
 use serde_json::json;
 
@@ -23,7 +23,7 @@ async fn s3_object_store_serves_files_at_every_node() {
     let has_moto =
         Command::new(&python).args(["-c", "import moto.server"]).stderr(Stdio::null()).status();
     if !has_moto.is_ok_and(|status| status.success()) {
-        return eprintln!("moto is not here, so no bucket was kept in S3: AERODB_PYTHON has none");
+        return skip_test("moto is not installed for AERODB_PYTHON");
     }
     let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
     let port = PortLease::take().unwrap();

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Cluster, Options, PortLease, TestClient, figure};
+use cluster_tests::{Cluster, Options, PortLease, TestClient, figure, skip_test};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -52,7 +52,7 @@ impl Prometheus {
         match started {
             Ok(child) => Some(Self(child)),
             Err(error) => {
-                eprintln!("prometheus is not here ({error}): apt-get install prometheus");
+                skip_test(&format!("cannot run prometheus (Debian package: prometheus): {error}"));
                 None
             }
         }

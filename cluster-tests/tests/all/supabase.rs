@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use cluster_tests::{Cluster, Options, SERVICE_KEY, binary};
+use cluster_tests::{Cluster, Options, SERVICE_KEY, binary, skip_test};
 use serde_json::json;
 use tokio::process::Command;
 
@@ -48,7 +48,9 @@ pub(crate) async fn client(cluster: &Cluster, script: &str) -> Option<Command> {
         false => packages().map(|packages| ("node".into(), packages)),
     };
     let Some((program, packages)) = runs else {
-        eprintln!("left out: the client library is not in AERODB_NPM or AERODB_PYTHON");
+        skip_test(&format!(
+            "the client library for {script} is not in AERODB_NPM or AERODB_PYTHON"
+        ));
         return None;
     };
     let new = json!({ "name": "web", "kind": "publishable" });

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Cluster, Options, SERVICE_KEY};
+use cluster_tests::{Cluster, Options, SERVICE_KEY, skip_test};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -103,7 +103,7 @@ async fn read(folder: &Path, requests: &[(String, Vec<u8>)]) -> Option<Vec<Value
     let module = "import opentelemetry.proto.collector.trace.v1.trace_service_pb2";
     let is_here = Command::new(&python).args(["-c", module]).output().await;
     if !is_here.is_ok_and(|output| output.status.success()) {
-        eprintln!("opentelemetry-proto is not here, so it was not asked");
+        skip_test("opentelemetry-proto is not installed for AERODB_PYTHON");
         return None;
     }
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/all/clients/traces.py");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use cluster_tests::workload::{BackgroundLoad, Options as Work};
-use cluster_tests::{Cluster, NodeId, Options, binary};
+use cluster_tests::{Cluster, NodeId, Options, binary, skip_test};
 use reqwest::Method;
 use serde_json::json;
 use tokio::process::Command;
@@ -87,7 +87,7 @@ async fn rolling_upgrade_replaces_released_nodes_one_by_one() {
     let released: Vec<PathBuf> =
         std::env::split_paths(&released).filter(|path| !path.as_os_str().is_empty()).collect();
     if released.is_empty() {
-        eprintln!("LEFT OUT: {RELEASED} names no released program, so no upgrade was tried");
+        skip_test(&format!("{RELEASED} lists no released binary to upgrade from"));
     }
     for program in released {
         eprintln!("upgrading from {}", program.display());

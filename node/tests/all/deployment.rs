@@ -8,6 +8,8 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
+use crate::skip::skip_test;
+
 /// The most exposure that `systemd-analyze security` may find, of 10.
 const EXPOSURE_MAX: f32 = 1.5;
 
@@ -44,12 +46,18 @@ fn manifests(folder: &Path) -> Option<Value> {
     let python = std::env::var("AERODB_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let script = root().join("node/tests/all/manifests.py");
     let Ok(output) = Command::new(&python).arg(script).arg(root()).arg(folder).output() else {
-        eprintln!("left out: {python} does not run");
+        skip_test(&format!("cannot run {python}"));
         return None;
     };
     assert!(output.status.success(), "{}", text(&output));
-    eprint!("{}", String::from_utf8_lossy(&output.stderr));
-    Some(serde_json::from_slice(&output.stdout).unwrap())
+    let found: Value = serde_json::from_slice(&output.stdout).unwrap();
+    for part in ["compose", "chart"] {
+        if found[part].is_null() {
+            let errors = String::from_utf8_lossy(&output.stderr);
+            skip_test(&format!("cannot check the {part} manifest: {}", errors.trim()));
+        }
+    }
+    Some(found)
 }
 
 fn environment(value: &Value) -> BTreeMap<String, String> {
@@ -66,7 +74,7 @@ fn service_may_use_low_ports_and_little_else() {
     std::fs::write(&unit, installed).unwrap();
     let analyze = |args: &[&str]| Command::new("systemd-analyze").args(args).arg(&unit).output();
     let Ok(verified) = analyze(&["verify", "--man=no"]) else {
-        return eprintln!("left out: systemd-analyze is not here");
+        return skip_test("systemd-analyze is not installed (Debian package: systemd)");
     };
     assert!(verified.status.success(), "{}", text(&verified));
     assert!(!text(&verified).contains("aerodb.service"), "{}", text(&verified));

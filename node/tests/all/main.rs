@@ -6,6 +6,10 @@
 mod cli;
 mod deployment;
 mod quickstart;
+// Its function is public because `cluster-tests` exports it.
+#[allow(unreachable_pub)]
+#[path = "../../../cluster-tests/src/skip.rs"]
+mod skip;
 mod starting;
 mod terminal;
 mod terminology;

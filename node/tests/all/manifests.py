@@ -118,7 +118,7 @@ def unless_missing(part):
     try:
         return part()
     except ModuleNotFoundError as missing:
-        print(f"left out: {missing}", file=sys.stderr)
+        print(missing, file=sys.stderr)
         return None
 
 

@@ -90,7 +90,7 @@ let calls = 0
 
 async function main() {
   const missing = Object.keys(dependencies).filter((name) => !existsSync(join(NODE_PATH, name)))
-  if (missing.length > 0) return console.error(`left out: AERODB_NPM has no ${missing.join(", ")}`)
+  assert.deepEqual(missing, [], `AERODB_NPM lacks ${missing.join(", ")}: run deploy/test to install them`)
   const url = await listen()
   const [token, { failed, names }] = await Promise.all([prepare(), deployAll(url)])
   assert.deepEqual(failed, {}, "not all functions can be deployed")

@@ -7,35 +7,50 @@ on:
     tags: ["v[0-9]+.[0-9]+.[0-9]+*"]
 
 permissions:
-  contents: write
+  contents: read
 
 jobs:
   package:
     strategy:
       matrix:
-        # Each architecture builds on its own kind of machine. The oldest system that is still
-        # supported: its C library decides where the program runs.
-        machine: [ubuntu-22.04, ubuntu-22.04-arm]
+        # Each architecture is built natively.
+        machine: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.machine }}
-    timeout-minutes: 120
+    timeout-minutes: 300
     steps:
-      - uses: actions/checkout@v4
-      - name: Check the tag against the program's version
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Check the tag against the version in Cargo.toml
         run: test "$GITHUB_REF_NAME" = "v$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)"
-      - name: Build
-        run: rustup update stable && deploy/build
-      - name: Package
-        run: deploy/package
+      - name: Free disk space and add swap
+        run: .github/prepare-runner
+      # The build system's glibc decides where the binary runs, so the build uses the oldest
+      # supported system, whatever the runner's is.
+      - name: Build and package
+        run: |
+          docker run --rm --init --volume "$PWD:/aerodb" --workdir /aerodb \
+            --env CI=true --env DEBIAN_FRONTEND=noninteractive ubuntu:22.04 bash -euo pipefail -c '
+              apt-get update
+              apt-get install -y --no-install-recommends \
+                build-essential ca-certificates curl git python3-venv
+              git config --global --add safe.directory /aerodb
+              curl -fsSL https://sh.rustup.rs | sh -s -- -y --profile minimal
+              source ~/.cargo/env
+              deploy/build
+              deploy/package'
       - name: Install the package and start a node
         run: |
           sudo apt-get install -y ./target/packages/aerodb_*.deb
           sudo systemctl start aerodb
           sudo aerodb cluster wait-ready --timeout 60s
+      # In a Debian container, because Ubuntu's copy of Debian's archive keyring can be too old
+      # for debootstrap. The script needs privileges for its namespaces and mounts.
       - name: Run the quickstart of each package in a clean Debian
         run: |
-          sudo apt-get install -y debootstrap debian-archive-keyring
-          sudo deploy/packaging/try-quickstart
-      - uses: actions/upload-artifact@v4
+          docker run --rm --init --privileged --volume "$PWD:/aerodb" --workdir /aerodb \
+            --env CI=true debian:bookworm deploy/packaging/try-quickstart
+      - uses: actions/upload-artifact@v6
         with:
           name: packages-${{ matrix.machine }}
           path: target/packages/*
@@ -43,9 +58,11 @@ jobs:
 
   release:
     needs: package
-    runs-on: ubuntu-22.04
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           path: packages
           merge-multiple: true

@@ -1,0 +1,52 @@
+# Runs deploy/test on pushes to main and on pull requests. A missing prerequisite is a failure.
+name: test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: test-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Free disk space and add swap
+        run: .github/prepare-runner
+      - name: Download the latest release for the upgrade test
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          mkdir "$RUNNER_TEMP/released"
+          tag=$(gh release list --exclude-drafts --limit 1 --json tagName --jq '.[].tagName')
+          if [[ -z $tag ]]; then
+            echo "::warning::The upgrade test is skipped because this repository has no release."
+            echo AERODB_ALLOW_SKIP=AERODB_RELEASED_BIN >>"$GITHUB_ENV"
+          else
+            gh release download "$tag" --pattern 'aerodb-*-linux-x86_64.tar.gz' --dir "$RUNNER_TEMP"
+            tar -xzf "$RUNNER_TEMP"/aerodb-*.tar.gz --strip-components=1 -C "$RUNNER_TEMP/released"
+            echo AERODB_RELEASED_BIN=/released/aerodb >>"$GITHUB_ENV"
+          fi
+      # The tests use Debian 12's packages, and the instruction counts depend on the Rust version.
+      # Fault injection needs root, network namespaces, loop devices and FUSE.
+      - name: Test
+        run: |
+          docker run --rm --init --privileged --volume /dev:/dev --volume /tmp \
+            --volume "$PWD:/aerodb" --volume "$RUNNER_TEMP/released:/released:ro" --workdir /aerodb \
+            --env CI=true --env AERODB_ALLOW_SKIP --env AERODB_RELEASED_BIN \
+            --env DEBIAN_FRONTEND=noninteractive rust:1.95-bookworm bash -euo pipefail -c '
+              git config --global --add safe.directory /aerodb
+              apt-get update
+              apt-get install -y --no-install-recommends postgresql-15 python3-venv systemd
+              curl -fsSL https://get.nexte.st/0.9/linux | tar -xz -C /usr/local/bin
+              deploy/test'

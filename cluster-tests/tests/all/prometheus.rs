@@ -79,10 +79,22 @@ async fn past_metrics_agree_with_prometheus() {
     let client = cluster.client(1);
     client.post("/admin/collections", &json!({"name": "notes"})).await.unwrap().ok().unwrap();
     client.put("/api/notes/a", &json!({})).await.unwrap().ok().unwrap();
-    // A counter that begins within the time that is looked at has not risen for Prometheus.
     for id in cluster.ids() {
         cluster.client(id).get("/api/notes/a").await.unwrap().ok().unwrap();
     }
+    let labels = r#"{route="/api/{collection}/{id}",method="GET"}"#;
+    let seconds = "aerodb_http_request_duration_seconds";
+    let (count, buckets) = (format!("{seconds}_count"), format!("{seconds}_bucket"));
+    // Prometheus is ready several seconds before its first scrape, and would miss the requests
+    // that are sent in between.
+    let scraped_nodes = format!("count(sum by (instance) ({count}{labels}) > 0)");
+    let has_scraped_all = || async {
+        let now = jiff::Timestamp::now().as_second();
+        let scraped = ask_prometheus(&prometheus, &scraped_nodes, now).await?;
+        ensure!(scraped >= 3.0, "Prometheus has scraped {scraped} of 3 nodes");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "a scrape of every node", has_scraped_all).await.unwrap();
     let begin = next_sample().await;
 
     let load = cluster.ids().map(|id| {
@@ -114,19 +126,18 @@ async fn past_metrics_agree_with_prometheus() {
         let value = answer["series"][0]["values"][0].as_f64();
         value.ok_or_else(|| anyhow::anyhow!("no answer to {question}: {answer}"))
     };
-    let labels = r#"{route="/api/{collection}/{id}",method="GET"}"#;
-    let seconds = "aerodb_http_request_duration_seconds";
-    let (count, buckets) = (format!("{seconds}_count"), format!("{seconds}_bucket"));
     // The rate while requests come; the quantile of all of them, so that both sides see the same.
     for (what, metric, function, from, to) in [
         ("rate", &*count, "rate", begin + SAMPLE_S, begin + 3 * SAMPLE_S),
-        ("p99", seconds, "quantile", begin - 1, end),
+        ("p99", seconds, "quantile", begin, end),
     ] {
         let range = to - from;
         let query = match what {
             "rate" => format!("sum(rate({count}{labels}[{range}s]))"),
+            // Unlike `rate`, the difference includes requests before the range's first scrape.
             _ => {
-                format!("histogram_quantile(0.99, sum by (le) (rate({buckets}{labels}[{range}s])))")
+                let increase = format!("{buckets}{labels} - {buckets}{labels} offset {range}s");
+                format!("histogram_quantile(0.99, sum by (le) ({increase}))")
             }
         };
         let theirs = ask_prometheus(&prometheus, &query, to).await.unwrap();

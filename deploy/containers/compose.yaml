@@ -3,13 +3,16 @@
 #   export AERODB_SERVICE_KEY=$(openssl rand -hex 32)
 #   docker compose -f deploy/containers/compose.yaml up
 #
-# Without TLS, nodes can communicate only over loopback addresses, so all three share the
-# network of the first. Clients use ports 7401 to 7403 of this machine.
+# Without TLS, nodes can communicate only over loopback addresses, so all three share the network
+# of an idle container. Clients use ports 7401 to 7403 of this machine. To try a failover:
+#
+#   docker compose -f deploy/containers/compose.yaml stop node1
 name: aerodb
 
 x-node: &node
   image: ${AERODB_IMAGE:-aerodb}
   command: server
+  network_mode: service:network
   restart: on-failure
   stop_grace_period: 60s
   ulimits:
@@ -20,6 +23,16 @@ x-environment: &environment
   AERODB_PEERS: 1=127.0.0.1:7501,2=127.0.0.1:7502,3=127.0.0.1:7503
 
 services:
+  # A network namespace is lost when its owner stops, so no node may own it.
+  network:
+    image: ${AERODB_IMAGE:-aerodb}
+    entrypoint: [sleep, infinity]
+    # As PID 1, sleep would ignore SIGTERM.
+    init: true
+    restart: on-failure
+    ports:
+      - 127.0.0.1:7401-7403:7401-7403
+
   node1:
     <<: *node
     environment:
@@ -29,12 +42,9 @@ services:
       AERODB_ADVERTISE_HTTP: 127.0.0.1:7401
       AERODB_PEER_ADDR: 127.0.0.1:7501
     volumes: [node1:/var/lib/aerodb]
-    ports:
-      - 127.0.0.1:7401-7403:7401-7403
 
   node2:
     <<: *node
-    network_mode: service:node1
     environment:
       <<: *environment
       AERODB_NODE_ID: 2
@@ -45,7 +55,6 @@ services:
 
   node3:
     <<: *node
-    network_mode: service:node1
     environment:
       <<: *environment
       AERODB_NODE_ID: 3

@@ -1,14 +1,13 @@
-# Set these three values.
+# Only `domain` is required.
 
 # Three Kubernetes node names from `kubectl get nodes`. If empty, any three nodes are used.
 machines: []
 # The domain that resolves to the service, such as db.example.com. The cluster gets its certificate from
 # Let's Encrypt and renews it.
 domain: ""
-# The contact email address for Let's Encrypt.
+# The contact email address for the ACME account. Let's Encrypt sends no expiry warnings; the
+# `certificate_not_ordered` alert reports failed renewals.
 email: ""
-
-# The remaining values are optional.
 
 # Build the image with deploy/containers/Dockerfile and push it to your registry.
 image:
@@ -35,10 +34,17 @@ resources:
 # The client-facing service, on ports 80 and 443.
 service:
   type: LoadBalancer
+  # Local preserves client IP addresses, which rate limits depend on, but only machines that run a
+  # pod accept traffic. Cluster accepts it on every machine and hides the addresses. If empty, a new
+  # service gets Local and an existing one keeps its policy.
+  externalTrafficPolicy: ""
+  # With Local, how long a terminating pod keeps serving. It must exceed the time that the load
+  # balancer's health check takes to fail.
+  deregistrationSeconds: 30
   annotations: {}
 
 # An existing secret with tls.crt and tls.key, for example from cert-manager. If set, the cluster
-# does not request a certificate, and `email` is not required.
+# does not request a certificate, and `email` is ignored.
 httpsSecret: ""
 # An existing secret with the key `service-key`. By default, one is generated on installation.
 serviceKeySecret: ""
@@ -47,7 +53,8 @@ serviceKeySecret: ""
 # valid for ten years are generated on installation.
 certificatesSecret: ""
 
-# Additional `aerodb server` settings as environment variables, such as {AERODB_ZONE: a}
+# Additional environment variables, as strings: AERODB_* for `aerodb server` settings and OTEL_* for
+# tracing, such as {AERODB_ZONE: a, OTEL_EXPORTER_OTLP_ENDPOINT: "http://collector:4318"}
 env: {}
 
 # Run each node on a different machine, to survive the loss of one. Set to false only for testing.

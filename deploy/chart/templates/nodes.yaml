@@ -1,5 +1,10 @@
 {{- include "aerodb.check" . }}
 {{- $name := include "aerodb.name" . }}
+{{- $deregistration := 0 }}
+{{- if eq (include "aerodb.trafficPolicy" .) "Local" }}
+{{- /* The default is repeated because `helm upgrade --reuse-values` omits new values. */}}
+{{- $deregistration = dig "deregistrationSeconds" 30 .Values.service | int }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -24,8 +29,8 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # More than drain_wait_ms and drain_ms_max together.
-      terminationGracePeriodSeconds: 60
+      # More than the preStop hook, drain_wait_ms and drain_ms_max together.
+      terminationGracePeriodSeconds: {{ add 60 $deregistration }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -108,8 +113,10 @@ spec:
             {{- else }}
             - name: AERODB_HTTPS_DOMAIN
               value: {{ .Values.domain }}
+            {{- with .Values.email }}
             - name: AERODB_HTTPS_EMAIL
-              value: {{ .Values.email | quote }}
+              value: {{ . | quote }}
+            {{- end }}
             {{- end }}
             # For commands: kubectl exec {{ $name }}-0 -- aerodb cluster status
             - name: AERODB_URL
@@ -133,7 +140,16 @@ spec:
               containerPort: 80
             - name: peers
               containerPort: 7500
-          # Both respond from startup. A node that is catching up is live but not ready.
+          {{- if $deregistration }}
+          # The load balancer sends connections to this machine until its health check fails, and
+          # with the Local policy no other machine's pod can take them.
+          lifecycle:
+            preStop:
+              exec:
+                command: [sleep, {{ $deregistration | quote }}]
+          {{- end }}
+          # Both respond from startup. A node that is verifying, repairing or catching up is live
+          # but not ready. A startup probe on /health/startup would kill it during a long repair.
           livenessProbe:
             httpGet: { path: /health/live, port: https, scheme: HTTPS }
             periodSeconds: 10

@@ -10,6 +10,9 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- with include "aerodb.trafficPolicy" . }}
+  externalTrafficPolicy: {{ . }}
+  {{- end }}
   selector: {{- include "aerodb.selector" . | nindent 4 }}
   ports:
     - name: https

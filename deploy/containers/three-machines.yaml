@@ -2,7 +2,6 @@
 #
 #   AERODB_PEERS=db1,db2,db3
 #   AERODB_HTTPS_DOMAIN=db.example.com
-#   AERODB_HTTPS_EMAIL=you@example.com
 #
 # /etc/aerodb on the host must contain the node's certificate (certs) and the cluster's service key
 # (service-key). See docs/operations/three-machines.md.
@@ -12,14 +11,15 @@ services:
   node:
     image: ${AERODB_IMAGE:-aerodb}
     network_mode: host
-    # After a restart of the machine, too.
+    # Restart after any exit, which lets the node repair damaged data, and after a reboot.
     restart: unless-stopped
     # Allow time to drain in-flight requests.
     stop_grace_period: 60s
     environment:
       AERODB_PEERS: ${AERODB_PEERS:?set the host names in .env, such as AERODB_PEERS=db1,db2,db3}
       AERODB_HTTPS_DOMAIN: ${AERODB_HTTPS_DOMAIN:?set the domain of the cluster in .env, such as AERODB_HTTPS_DOMAIN=db.example.com}
-      AERODB_HTTPS_EMAIL: ${AERODB_HTTPS_EMAIL:?set your email address in .env, such as AERODB_HTTPS_EMAIL=you@example.com}
+      # Optional. Let's Encrypt sends no expiry warnings.
+      AERODB_HTTPS_EMAIL: ${AERODB_HTTPS_EMAIL:-}
       AERODB_HTTP_ADDR: 0.0.0.0:443
       AERODB_PEER_ADDR: 0.0.0.0:7500
       AERODB_CERT_DIR: /etc/aerodb/certs

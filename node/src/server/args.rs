@@ -70,7 +70,8 @@ pub(crate) struct ConfigLayer {
     /// obtains and renews a certificate through ACME and serves HTTPS on --http-addr
     #[arg(long, env = "AERODB_HTTPS_DOMAIN", value_name = "NAME")]
     pub(crate) https_domain: Option<String>,
-    /// Contact email address for notices from the ACME server
+    /// Contact email address for the ACME account (optional). Let's Encrypt sends no expiry
+    /// warnings
     #[arg(long, env = "AERODB_HTTPS_EMAIL", value_name = "ADDRESS")]
     pub(crate) https_email: Option<String>,
     /// Directory URL of the ACME server [default: Let's Encrypt]

@@ -8,6 +8,8 @@
 
 mod memoized;
 mod metered;
+mod pattern;
+mod pattern_table;
 mod reference_graph;
 #[cfg(test)]
 mod tests;
@@ -124,11 +126,9 @@ fn compile(json: &[u8], unknown: UnknownFormat) -> Result<BoundedValidator, Sche
         ));
     }
     let options = || -> ValidatorOptions {
-        let patterns =
-            PatternOptions::regex().size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX);
         jsonschema::options_for()
             .with_draft(Draft::Draft202012)
-            .with_pattern_options(patterns)
+            .with_pattern_options(pattern_options())
             .should_validate_formats(true)
             .should_ignore_unknown_formats(unknown == UnknownFormat::Ignored)
     };
@@ -136,6 +136,10 @@ fn compile(json: &[u8], unknown: UnknownFormat) -> Result<BoundedValidator, Sche
         let said = unknown_type(&error).unwrap_or_else(|| message(&error));
         at(error.instance_path().as_str(), said)
     })
+}
+
+fn pattern_options() -> PatternOptions<jsonschema::Regex> {
+    PatternOptions::regex().size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX)
 }
 
 const DIALECT: &str = "https://json-schema.org/draft/2020-12/schema";

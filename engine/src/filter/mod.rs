@@ -25,6 +25,7 @@ pub use parse::{
     FilterErrorKind,
 };
 pub(crate) use parse::{MembershipQuery, ResolvedFilter, VariableScope};
+pub(crate) use pattern::simulate_nfa;
 pub use pattern::{FilterRegex, REGEX_PATTERN_BYTES_MAX, REGEXES_PER_FILTER_MAX};
 pub(crate) use text::read_language;
 pub use text::{TextCondition, TextTest};

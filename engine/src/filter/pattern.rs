@@ -19,6 +19,7 @@ use regex_automata::{Input, MatchKind};
 use regex_syntax::hir::{Hir, HirKind, Look};
 
 use crate::work::{Metering, Unmetered};
+pub(crate) use simulation::is_match as simulate_nfa;
 
 /// The longest pattern, in bytes.
 pub const REGEX_PATTERN_BYTES_MAX: usize = 1000;

@@ -14,6 +14,7 @@ use jsonschema::json::{self, Json, NodeIdentity, SerdeJson};
 use serde_json::{Map, Number, Value};
 
 use super::memoized::{ReferenceMemo, ReferenceTargets};
+use super::pattern::SchemaPattern;
 use crate::work::{WORK_STEPS_MAX, WorkExceeded, WorkMeter};
 
 /// Steps that one access to a value costs.
@@ -25,7 +26,9 @@ const UNIQUE_STEPS: usize = 32;
 
 /// One validation of one document.
 pub(super) struct ValidationRun<'a> {
-    meter: &'a WorkMeter<'a>,
+    pub(super) meter: &'a WorkMeter<'a>,
+    /// The patterns that member names may be matched against.
+    name_patterns: &'a [SchemaPattern],
     /// The subschemas behind `$ref`, if the schema is validated with memoization.
     pub(super) targets: Option<&'a ReferenceTargets>,
     pub(super) memo: ReferenceMemo,
@@ -40,7 +43,11 @@ pub(super) struct ValidationRun<'a> {
 impl<'a> ValidationRun<'a> {
     pub(super) fn new(meter: &'a WorkMeter<'a>, targets: Option<&'a ReferenceTargets>) -> Self {
         let (memo, is_finished) = (ReferenceMemo::default(), Cell::new(false));
-        Self { meter, targets, memo, stops_at_first_error: false, is_finished }
+        Self { meter, name_patterns: &[], targets, memo, stops_at_first_error: false, is_finished }
+    }
+
+    pub(super) fn with_name_patterns(self, name_patterns: &'a [SchemaPattern]) -> Self {
+        Self { name_patterns, ..self }
     }
 
     pub(super) fn until_first_error(self) -> Self {
@@ -206,6 +213,11 @@ impl<'a> Iterator for Metered<'a, serde_json::map::Iter<'a>> {
     fn next(&mut self) -> Option<Self::Item> {
         let (name, value) = self.value.next()?;
         self.run.spend(ACCESS_STEPS + name.len());
+        for pattern in self.run.name_patterns {
+            if pattern.charge_name(name, self.run.meter).is_err() {
+                self.run.abort();
+            }
+        }
         Some((name, Metered { value, run: self.run }))
     }
 }

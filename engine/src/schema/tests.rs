@@ -2,6 +2,7 @@ use serde_json::json;
 
 use super::validator::VIOLATIONS_MAX;
 use super::*;
+use crate::testing::{SeededRandom, seeds};
 
 impl Schema {
     fn all_violations(&self, fields: &[u8]) -> Result<Vec<Violation>, ValidationFailure> {
@@ -232,4 +233,101 @@ fn validation_stops_at_its_budget() {
     let stopped = schema.violations(document.as_bytes(), &meter);
     assert_eq!(stopped, Err(ValidationFailure::TooExpensive));
     assert!(meter.spent() < 101_000, "{}", meter.spent());
+}
+
+fn random_letters(count: usize) -> String {
+    let mut random = SeededRandom::new(1);
+    (0..count).map(|_| *random.one_of(&['a', 'b'])).collect()
+}
+
+#[test]
+fn patterns_stop_at_the_budget() {
+    let (pattern, text) = ("a[ab]{900}c", random_letters(20_000));
+    for (definition, document) in [
+        (json!({ "properties": { "n": { "pattern": pattern } } }), json!({ "n": text })),
+        (json!({ "propertyNames": { "pattern": pattern } }), json!({ &text: 1 })),
+        (json!({ "patternProperties": { pattern: { "type": "null" } } }), json!({ &text: 1 })),
+        (
+            json!({ "patternProperties": { pattern: {} }, "additionalProperties": false }),
+            json!({ &text: 1 }),
+        ),
+        (
+            json!({ "patternProperties": { pattern: {} }, "unevaluatedProperties": false }),
+            json!({ &text: 1 }),
+        ),
+    ] {
+        let (schema, meter) = (schema(&definition.to_string()), WorkMeter::with_limit(1_000_000));
+        let stopped = schema.violations(document.to_string().as_bytes(), &meter);
+        assert_eq!(stopped, Err(ValidationFailure::TooExpensive), "{definition}");
+        assert!(meter.spent() < 1_010_000, "{definition}: {}", meter.spent());
+    }
+}
+
+/// At 50 steps per byte, a write of 8 MiB fits the work limit.
+#[test]
+fn ordinary_patterns_have_a_low_and_constant_cost() {
+    let text = random_letters(4_000);
+    for pattern in [
+        "^[a-z]+$",
+        "^.{1,5000}$",
+        r"^(.|\n){0,300}[ab]*$",
+        r"^\p{L}[\p{L} '-]*$",
+        "[a-z]{1,100}(x|$)",
+        "^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$",
+        r"\b[a-z]+\b",
+    ] {
+        let schema = schema(&json!({ "pattern": pattern }).to_string());
+        let [first, second] = [(); 2].map(|()| {
+            let meter = WorkMeter::with_limit(50 * text.len() as u64);
+            assert!(
+                schema.is_satisfied_by(json!(text).to_string().as_bytes(), &meter),
+                "{pattern}"
+            );
+            meter.spent()
+        });
+        assert_eq!(first, second, "{pattern}");
+    }
+}
+
+#[test]
+fn patterns_match_and_report_as_in_the_jsonschema_crate() {
+    let atoms = [
+        "a", "b", "ä", "ab", ".", r"\b", r"\B", "^", "$", r"\w", r"\W", r"\s", r"\S", r"\d",
+        "[^a]", "(a|ä )", "(|b)", r"\p{L}", "[a-c1]", r"\n",
+    ];
+    let letters =
+        ["a", "b", "ä", " ", "\n", "\r", "1", "٣", "\u{a0}", "\u{2028}", "\u{feff}", "😀"];
+    let mut verdicts = [0; 2];
+    for seed in seeds(1_000) {
+        let mut random = SeededRandom::new(seed);
+        let (start, end) = (*random.one_of(&["", "^"]), *random.one_of(&["", "$"]));
+        let parts = *random.one_of(&[1, 2, 3]);
+        let part = |_| {
+            let atom = *random.one_of(&atoms);
+            format!("{atom}{}", random.one_of(&["", "", "", "*", "+", "?", "{2}", "{1,3}"]))
+        };
+        let pattern = format!("{start}{}{end}", (0..parts).map(part).collect::<String>());
+        let definition = json!({ "type": "string", "pattern": pattern });
+        let built =
+            jsonschema::options().with_pattern_options(pattern_options()).build(&definition);
+        assert_eq!(check(definition.to_string().as_bytes()).is_ok(), built.is_ok(), "{pattern}");
+        let Ok(oracle) = built else { continue };
+        let ours = schema(&definition.to_string());
+        for length in [0, 1, 1, 2, 2, 3, 4, 6] {
+            let text = json!((0..length).map(|_| *random.one_of(&letters)).collect::<String>());
+            let expected = oracle.iter_errors(&text).map(|error| Violation {
+                path: String::new(),
+                keyword: "pattern".to_owned(),
+                message: error.to_string(),
+            });
+            let expected: Vec<_> = expected.collect();
+            verdicts[expected.len()] += 1;
+            assert_eq!(ours.all_violations(text.to_string().as_bytes()), Ok(expected), "{pattern}");
+        }
+    }
+    assert!(verdicts.iter().all(|count| *count > 100), "{verdicts:?}");
+    // A long document takes another path, which reports only the first violation.
+    let schema = schema(r#"{"properties":{"n":{"pattern":"^[ab]+c"}}}"#);
+    let document = json!({ "n": random_letters(2 * LISTED_BYTES_MAX) }).to_string();
+    assert_eq!(found(&schema, &document), [("/n".to_owned(), "pattern".to_owned())]);
 }

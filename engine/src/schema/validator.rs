@@ -9,10 +9,11 @@ use std::sync::Arc;
 use aerodb_proto::Violation;
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::{Retrieve, ValidationError, ValidationOptions, Validator};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::memoized::{self, ReferenceTargets};
 use super::metered::{MeteredJson, ValidationRun};
+use super::pattern::{PATTERN_KEYWORD, SchemaPattern};
 use super::reference_graph::ReferenceGraph;
 use super::{cut, message};
 use crate::work::{WorkExceeded, WorkMeter};
@@ -33,6 +34,7 @@ pub(super) struct BoundedValidator {
     plain: Validator<MeteredJson>,
     /// Used instead of `plain` if the schema's references branch.
     memoized: Option<ReferenceTargets>,
+    name_patterns: Vec<SchemaPattern>,
 }
 
 impl BoundedValidator {
@@ -40,10 +42,23 @@ impl BoundedValidator {
         schema: &Value,
         options: impl Fn() -> ValidatorOptions,
     ) -> Result<Self, ValidationError<'static>> {
+        // The crate's own keywords decide which schemas are accepted, and explain mistakes.
+        options().build(schema)?;
+        let options = || {
+            options().with_keyword(PATTERN_KEYWORD, |_: &Map<String, Value>, source: &Value, _| {
+                let pattern = source.as_str().and_then(SchemaPattern::compile);
+                let unsupported = || ValidationError::custom("the pattern cannot be compiled");
+                Ok(Box::new(pattern.ok_or_else(unsupported)?))
+            })
+        };
         let plain = options().build(schema)?;
         let graph = ReferenceGraph::of(schema).filter(|graph| graph.visits_max() > VISITS_MAX);
         let memoized = graph.and_then(|graph| memoized::compile(schema, &graph, options()));
-        Ok(Self { plain, memoized })
+        Ok(Self { plain, memoized, name_patterns: SchemaPattern::of_member_names(schema) })
+    }
+
+    fn begin_run<'a>(&'a self, meter: &'a WorkMeter<'a>) -> ValidationRun<'a> {
+        ValidationRun::new(meter, self.memoized.as_ref()).with_name_patterns(&self.name_patterns)
     }
 
     /// The validator of a subschema, by `#` and its JSON pointer.
@@ -56,7 +71,7 @@ impl BoundedValidator {
         document: &Value,
         meter: &WorkMeter<'_>,
     ) -> Result<bool, WorkExceeded> {
-        let run = ValidationRun::new(meter, self.memoized.as_ref());
+        let run = self.begin_run(meter);
         run.validate(document, |document| self.subschema("#").is_valid(document))
     }
 
@@ -66,7 +81,7 @@ impl BoundedValidator {
             return None;
         }
         let meter = WorkMeter::with_limit(LISTING_STEPS_MAX);
-        let run = ValidationRun::new(&meter, None);
+        let run = self.begin_run(&meter);
         let listed = run.validate(document, |document| {
             let errors = self.plain.iter_errors(document).take(VIOLATIONS_MAX);
             errors.map(|error| violation("", &error)).collect::<Vec<_>>()
@@ -76,7 +91,7 @@ impl BoundedValidator {
 
     /// The first violation of an invalid document.
     pub(super) fn first_violation(&self, document: &Value, meter: &WorkMeter<'_>) -> Violation {
-        let run = ValidationRun::new(meter, self.memoized.as_ref()).until_first_error();
+        let run = self.begin_run(meter).until_first_error();
         let (mut target, mut path) = ("#".to_owned(), String::new());
         let mut visited = HashSet::new();
         while visited.insert((target.clone(), path.clone()))
@@ -84,11 +99,13 @@ impl BoundedValidator {
             && let Ok(Err(error)) =
                 run.validate(value, |value| self.subschema(&target).validate(value))
         {
-            // Only a memoized reference reports a custom error.
-            let ValidationErrorKind::Custom { message, .. } = error.kind() else {
-                return violation(&path, &error);
-            };
-            target.clone_from(message);
+            match error.kind() {
+                // The other custom keywords are memoized references.
+                ValidationErrorKind::Custom { keyword, message } if keyword != PATTERN_KEYWORD => {
+                    target.clone_from(message);
+                }
+                _ => return violation(&path, &error),
+            }
             path.push_str(error.instance_path().as_str());
         }
         let message = "the value does not match the schema".to_owned();

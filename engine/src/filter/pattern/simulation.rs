@@ -12,7 +12,7 @@ use crate::work::Metering;
 const STATE_STEPS: usize = 32;
 
 /// Whether `nfa` matches anywhere in `text`; false if `meter` stops the search.
-pub(super) fn is_match(nfa: &NFA, text: &str, meter: impl Metering) -> bool {
+pub(crate) fn is_match(nfa: &NFA, text: &str, meter: impl Metering) -> bool {
     let bytes = text.as_bytes();
     if !meter.allows(nfa.states().len()) {
         return false;
@@ -49,6 +49,9 @@ pub(super) fn is_match(nfa: &NFA, text: &str, meter: impl Metering) -> bool {
             }
         }
         if !meter.allows(visited * STATE_STEPS) {
+            return false;
+        }
+        if next.is_empty() && nfa.is_always_start_anchored() {
             return false;
         }
         std::mem::swap(&mut current, &mut next);

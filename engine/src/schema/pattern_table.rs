@@ -1,0 +1,75 @@
+//! A pattern as a complete DFA, which searches in one table lookup per byte.
+//!
+//! Unlike a lazy DFA, it has no cache, so the cost of a search does not depend on earlier ones.
+
+use std::collections::HashMap;
+
+use regex_automata::Input;
+use regex_automata::hybrid::dfa::DFA;
+use regex_automata::nfa::thompson::NFA;
+use regex_automata::util::alphabet::ByteClasses;
+
+use super::PATTERN_BYTES_MAX;
+
+/// The state after which nothing can match.
+const DEAD: u32 = u32::MAX;
+/// The state after a match.
+const MATCHED: u32 = u32::MAX - 1;
+
+/// The transitions of a DFA. State 0 is the start.
+pub(super) struct PatternTable {
+    classes: ByteClasses,
+    /// One row per state: the next state for each byte class, and last for the end of the string.
+    transitions: Vec<u32>,
+}
+
+impl PatternTable {
+    /// `None` if the DFA takes more than [`PATTERN_BYTES_MAX`], or the pattern has a word boundary
+    /// that a DFA cannot evaluate.
+    pub(super) fn build(nfa: &NFA) -> Option<Self> {
+        // Such a pattern could match the empty string inside a UTF-8 sequence.
+        if nfa.has_empty() && nfa.look_set_any().contains_word() {
+            return None;
+        }
+        // The lazy DFA fails when its cache is full, so its state IDs stay valid.
+        let config =
+            DFA::config().cache_capacity(PATTERN_BYTES_MAX).minimum_cache_clear_count(Some(0));
+        let dfa = DFA::builder().configure(config).build_from_nfa(nfa.clone()).ok()?;
+        let (mut cache, classes) = (dfa.create_cache(), *dfa.byte_classes());
+        let start = dfa.start_state_forward(&mut cache, &Input::new("")).ok()?;
+        let (mut states, mut numbers) = (vec![start], HashMap::from([(start, 0)]));
+        let mut transitions = Vec::new();
+        while let Some(&state) = states.get(transitions.len() / classes.alphabet_len()) {
+            for unit in classes.representatives(..) {
+                let next = match unit.as_u8() {
+                    Some(byte) => dfa.next_state(&mut cache, state, byte).ok()?,
+                    None => dfa.next_eoi_state(&mut cache, state).ok()?,
+                };
+                transitions.push(if next.is_match() {
+                    MATCHED
+                } else if next.is_dead() || unit.is_eoi() {
+                    DEAD
+                } else {
+                    *numbers.entry(next).or_insert_with(|| {
+                        states.push(next);
+                        states.len() as u32 - 1
+                    })
+                });
+            }
+        }
+        Some(Self { classes, transitions })
+    }
+
+    /// Whether the pattern is found anywhere in `text`.
+    pub(super) fn is_match(&self, text: &str) -> bool {
+        let width = self.classes.alphabet_len();
+        let mut state = 0;
+        for byte in text.bytes() {
+            state = self.transitions[state as usize * width + usize::from(self.classes.get(byte))];
+            if state >= MATCHED {
+                return state == MATCHED;
+            }
+        }
+        self.transitions[state as usize * width + width - 1] == MATCHED
+    }
+}

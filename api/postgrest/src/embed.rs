@@ -166,8 +166,9 @@ impl<'a> Embedder<'a> {
                         text.clear();
                         writer.write(child, &mut text)?;
                         let first = links.partition_point(|(far, _)| *far < id);
-                        for (_, near) in links[first..].iter().take_while(|(far, _)| *far == id) {
-                            self.left.take(0, text.len())?;
+                        let copies = links[first..].partition_point(|(far, _)| *far == id);
+                        self.admit_copies(copies * text.len()).await?;
+                        for (_, near) in &links[first..first + copies] {
                             lists.of(near).into_iter().for_each(|list| list.copy(&text));
                         }
                     }
@@ -201,7 +202,14 @@ impl<'a> Embedder<'a> {
             place.map_or(Bytes::from_static(NULL_TEXT), |place| text.slice(place.clone()))
         });
         // The answer has a copy for each row that refers to it.
-        Ok(self.left.take(0, bytes.saturating_sub(text.len()))?)
+        self.admit_copies(bytes.saturating_sub(text.len())).await
+    }
+
+    /// Counts `bytes` by which repeated rows will enlarge the response.
+    async fn admit_copies(&mut self, bytes: usize) -> Result<(), RestFailure> {
+        self.left.take(0, bytes)?;
+        self.state.front().budgets().admit_read((), bytes).await?;
+        Ok(())
     }
 
     /// The rows of `target` whose `column` holds one of `ids`, in their order, with what they

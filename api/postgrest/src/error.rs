@@ -92,6 +92,10 @@ impl RestFailure {
     pub(super) fn after_write(self) -> Self {
         match self {
             Self::Refused(error) => Self::Refused(error.details("The write was committed")),
+            // A 503 would tell the client to repeat the write.
+            Self::Problem(problem) if problem.code() == Code::Overloaded => {
+                Self::Problem(Problem::new(Code::ResponseDropped, problem.detail())).after_write()
+            }
             Self::Problem(problem) => Self::Problem(problem.advising("the write was committed")),
         }
     }

@@ -14,6 +14,7 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::feed::{EventBatch, GroupEvent, GroupFollower};
 use aerodb_api_core::postgrest_query::TableSchema;
 use aerodb_api_core::state::ApiState;
+use aerodb_api_http::budget::SocketBacklog;
 use aerodb_api_http::error::Problem;
 
 /// A channel's subscription to database changes.
@@ -142,17 +143,18 @@ impl ChangeSubscription {
         shown.collect()
     }
 
-    /// Takes the next changes, if any, and reports whether more are pending.
+    /// The next changes, if any, and their batch, which counts against `backlog` until dropped.
     pub(super) fn take(
         &mut self,
         now_ms: u64,
-    ) -> Result<Option<(Vec<BindingChange>, bool)>, Problem> {
+        backlog: &SocketBacklog,
+    ) -> Result<Option<(Vec<BindingChange>, EventBatch)>, Problem> {
         let Some(follower) = &mut self.follower else { return Ok(None) };
-        match follower.take() {
+        match follower.take(backlog) {
             Ok(None) => Ok(None),
             Ok(Some(taken)) => {
                 self.since = taken.revision;
-                Ok(Some((self.render_events(&taken, now_ms), taken.more)))
+                Ok(Some((self.render_events(&taken, now_ms), taken)))
             }
             Err(problem) => {
                 self.follower = None;

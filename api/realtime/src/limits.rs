@@ -25,6 +25,8 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(90);
 /// Bytes of incoming messages that are buffered while a write is blocked, so that heartbeats are
 /// still seen. The last message can exceed it.
 pub(super) const READ_AHEAD_BYTES: usize = 64 << 10;
+/// How long a write may make no progress while the socket holds memory that others lack.
+pub(super) const STALL_MAX: Duration = Duration::from_secs(5);
 /// The maximum interval between a connection's heartbeat checks and progress reports.
 pub(super) const TICK: Duration = Duration::from_secs(30);
 /// How long to wait for the client's close frame.

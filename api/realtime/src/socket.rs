@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::{Instant, Sleep, sleep_until, timeout};
+use tokio::time::{Instant, Interval, Sleep, interval_at, sleep_until, timeout};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::frame::{CloseFrame, Frame};
@@ -18,9 +18,11 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 
 use super::limits::{
     CLOSE_TIME_MAX, MESSAGE_BYTES_MAX, PART_BYTES_MAX, READ_AHEAD_BYTES, READ_BYTES, SILENCE_MAX,
-    WRITE_BYTES,
+    STALL_MAX, WRITE_BYTES,
 };
-use aerodb_api_http::budget::{MessageReservation, MeteredSocket};
+use aerodb_api_http::budget::{
+    BacklogHold, BacklogItem, MessageReservation, MeteredSocket, SocketBacklog,
+};
 use aerodb_api_http::upgrade::UpgradedConnection;
 
 /// A client's WebSocket.
@@ -29,9 +31,10 @@ pub(super) struct RealtimeSocket<S = MeteredSocket<UpgradedConnection>> {
     /// When the client last sent something.
     last_received: Instant,
     /// Messages received while a write was blocked.
-    read_ahead: VecDeque<SocketMessage>,
+    read_ahead: VecDeque<(SocketMessage, Option<BacklogHold>)>,
     /// The memory reservation for a partially received message.
     incomplete: Option<MessageReservation>,
+    backlog: Option<SocketBacklog>,
 }
 
 /// A message from a client.
@@ -44,11 +47,16 @@ pub(super) enum SocketMessage {
 }
 
 impl SocketMessage {
-    fn bytes(&self) -> usize {
+    fn payload(&self) -> &[u8] {
         match self {
-            Self::Text(bytes) | Self::Binary(bytes) => bytes.len(),
-            Self::Ping => 0,
+            Self::Text(bytes) | Self::Binary(bytes) => bytes,
+            Self::Ping => &[],
         }
+    }
+
+    /// Its memory. The overhead bounds the number of empty messages.
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.payload().len()
     }
 }
 
@@ -64,6 +72,8 @@ pub(super) enum SocketClose {
 impl SocketClose {
     /// The heartbeat timed out.
     pub(super) const SILENT: Self = Self::Closed(1001, "heartbeat timed out");
+    /// The client does not read while the backlog budget is full.
+    const STALLED: Self = Self::Closed(1013, "the client reads too slowly: reconnect later");
 }
 
 impl From<Error> for SocketClose {
@@ -87,9 +97,10 @@ impl RealtimeSocket {
     pub(super) async fn metered(
         connection: UpgradedConnection,
         message: MessageReservation,
+        backlog: SocketBacklog,
     ) -> Self {
         let socket = Self::new(MeteredSocket::new(connection, message.clone())).await;
-        Self { incomplete: Some(message), ..socket }
+        Self { incomplete: Some(message), backlog: Some(backlog), ..socket }
     }
 }
 
@@ -106,6 +117,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RealtimeSocket<S> {
             last_received: Instant::now(),
             read_ahead: VecDeque::new(),
             incomplete: None,
+            backlog: None,
         }
     }
 
@@ -117,7 +129,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RealtimeSocket<S> {
     /// Returns the next message. Cancel-safe.
     pub(super) async fn next(&mut self) -> Result<SocketMessage, SocketClose> {
         match self.read_ahead.pop_front() {
-            Some(message) => Ok(message),
+            Some((message, _)) => Ok(message),
             None => poll_fn(|context| self.poll_read(context)).await,
         }
     }
@@ -182,17 +194,29 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RealtimeSocket<S> {
     ) -> Result<(), SocketClose> {
         // Most writes complete immediately and need no timer.
         let mut silence: Option<Pin<Box<Sleep>>> = None;
+        let mut stall: Option<Interval> = None;
         poll_fn(|context| {
             if let Poll::Ready(written) = write(&mut self.stream, context) {
                 return Poll::Ready(written.map_err(SocketClose::from));
             }
-            while self.read_ahead.iter().map(SocketMessage::bytes).sum::<usize>() < READ_AHEAD_BYTES
+            while self.read_ahead.iter().map(|(message, _)| message.bytes()).sum::<usize>()
+                < READ_AHEAD_BYTES
                 && let Poll::Ready(received) = self.poll_read(context)
             {
                 match received {
                     Ok(SocketMessage::Ping) => {}
-                    Ok(message) => self.read_ahead.push_back(message),
+                    Ok(message) => self.keep_read_ahead(message)?,
                     Err(ended) => return Poll::Ready(Err(ended)),
+                }
+            }
+            if let Some(backlog) = &self.backlog {
+                let stall =
+                    stall.get_or_insert_with(|| interval_at(Instant::now() + STALL_MAX, STALL_MAX));
+                while stall.poll_tick(context).is_ready() {
+                    if backlog.is_blocking_others() {
+                        backlog.count_cutoff();
+                        return Poll::Ready(Err(SocketClose::STALLED));
+                    }
                 }
             }
             let until = self.silent_until();
@@ -203,6 +227,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RealtimeSocket<S> {
             silence.as_mut().poll(context).map(|()| Err(SocketClose::SILENT))
         })
         .await
+    }
+
+    /// Keeps a message that arrived during a blocked write. A large one counts as backlog.
+    fn keep_read_ahead(&mut self, message: SocketMessage) -> Result<(), SocketClose> {
+        let backlog = self.backlog.as_ref().filter(|_| message.bytes() > READ_AHEAD_BYTES);
+        let item = BacklogItem::of(message.payload(), message.bytes());
+        let hold = backlog.map(|backlog| backlog.try_hold(item).ok_or(SocketClose::STALLED));
+        self.read_ahead.push_back((message, hold.transpose()?));
+        Ok(())
     }
 
     /// Sends a close frame with `code` and waits briefly for the client's.

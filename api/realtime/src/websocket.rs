@@ -18,7 +18,7 @@ use aerodb_api_core::caller::secret;
 use aerodb_api_core::request::params;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::address;
-use aerodb_api_http::budget::MessageReservation;
+use aerodb_api_http::budget::{MessageReservation, current_caller};
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::upgrade::upgrade_response;
@@ -79,11 +79,14 @@ pub(super) async fn open(
     answer.headers_mut().insert(header::SEC_WEBSOCKET_ACCEPT, accepted);
     caller.charge_request();
     let message = MessageReservation::open(state.front().budgets());
+    let backlog = state.front().budgets().sockets.open(current_caller());
     let serve = move |connection, closing| {
         async move {
             let open = connections.add(caller.clone(), address, user_agent);
-            let socket = RealtimeSocket::metered(connection, message).await;
-            WebSocketConnection::new(open, socket, version, (caller, refusal)).serve(closing).await;
+            let socket = RealtimeSocket::metered(connection, message, backlog.clone()).await;
+            WebSocketConnection::new(open, socket, backlog, version, (caller, refusal))
+                .serve(closing)
+                .await;
         }
         .boxed()
     };

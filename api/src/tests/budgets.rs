@@ -1,19 +1,20 @@
 //! The memory budgets for request bodies and responses.
 
+use std::cell::RefCell;
 use std::convert::Infallible;
 use std::sync::atomic::AtomicBool;
 use std::task::Poll;
 
 use axum::extract::State;
 use futures::channel::mpsc;
-use futures::{StreamExt, stream};
+use futures::{FutureExt, StreamExt, stream};
 use serde_json::json;
 use tokio::task::JoinHandle;
 
 use super::*;
 use aerodb_api_core::request::body::read_body;
 use aerodb_api_http::address::RemoteAddress;
-use aerodb_api_http::budget::{BudgetCaller, MemoryBudget, Reservation};
+use aerodb_api_http::budget::{self, BudgetCaller, MemoryBudget, REQUEST_ACCOUNT, Reservation};
 
 const MIB: usize = 1 << 20;
 
@@ -40,7 +41,7 @@ fn stalled_body(bytes: usize) -> (BodySender, Body) {
     (sender, Body::from_stream(parts))
 }
 
-async fn wait_until(what: &str, holds: impl Fn() -> bool) {
+pub(super) async fn wait_until(what: &str, holds: impl Fn() -> bool) {
     let waiting = async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -287,6 +288,59 @@ async fn unread_responses_are_limited_to_the_share_of_their_caller() {
         assert!(other.status == 200 && other.body.len() > 600_000, "{line}");
         drop(unread);
         assert_eq!(api.response_bytes(), 0, "{line}");
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_responses_are_built_only_with_a_slot_of_their_caller() {
+    let api = TestApi::with_budgets(256 * MIB, 256 * MIB).await;
+    let first = api.done("POST", "/offline/v1/c/pull", None, &json!({})).await;
+    let since = json!({ "since": first["revision"], "access": first["access"] }).to_string();
+    for id in ["a", "a", "b", "c", "d", "e"] {
+        api.put_text(id, 600_000).await;
+    }
+    let references = json!([{ "field": "c", "collection": "c" }]);
+    let links = json!({ "name": "links", "references": references });
+    api.done("POST", "/admin/collections", Some(KEY), &links).await;
+    let all = json!({ "name": "all", "operation": "select", "roles": ["anon"], "using": {} });
+    api.done("POST", "/admin/collections/links/policies", Some(KEY), &all).await;
+    api.done("POST", "/api/links", Some(KEY), &json!(vec![json!({ "c": "a" }); 3])).await;
+
+    // With the caller's slot taken and its queue full, a request that needs a slot fails at once.
+    let budgets = api.state.front().budgets();
+    let acquire = || {
+        Box::pin(REQUEST_ACCOUNT.scope(RefCell::default(), async {
+            budget::charge_to(BudgetCaller::at(Some([192, 0, 2, 1].into())));
+            budgets.acquire_build_slot().await.map(|()| REQUEST_ACCOUNT.with(RefCell::take))
+        }))
+    };
+    for (line, body, documents) in [
+        ("GET /api/c", "", 5),
+        ("GET /api/c?order=_revision.desc&count=exact", "", 5),
+        ("POST /api/c/query", "{}", 5),
+        ("GET /api/c/a/_history", "", 2),
+        ("GET /api/c/_changes?images=after", "", 6),
+        ("GET /rest/v1/c", "", 5),
+        ("GET /rest/v1/links?select=c(*)", "", 3),
+        ("POST /offline/v1/c/pull", "{}", 5),
+        ("POST /offline/v1/c/pull", r#"{"after":"a"}"#, 4),
+        ("POST /offline/v1/c/pull", r#"{"ids":["a","b"]}"#, 2),
+        ("POST /offline/v1/c/pull", &since, 5),
+    ] {
+        let slot = acquire().await.unwrap();
+        let wait = |mut waiter| FutureExt::now_or_never(&mut waiter).is_none().then_some(waiter);
+        let waiters: Vec<_> = (0..1_000).map(|_| acquire()).map_while(wait).collect();
+        let send = |host| api.complete(request(line, None, host, body.to_owned()));
+        assert_eq!(send(1).await.status, 503, "{line} {body}");
+        let small = api.complete(request("GET /rest/v1/c?limit=1", None, 1, "")).await;
+        assert_eq!(small.status, 200);
+        assert_eq!(send(2).await.body.len() / 600_000, documents, "{line} {body}");
+        drop((slot, waiters));
+        // Requests that wait for each other get complete responses.
+        for response in futures::future::join_all([1; 4].map(send)).await {
+            assert_eq!(response.body.len() / 600_000, documents, "{line} {body}");
+        }
     }
     api.end().await;
 }

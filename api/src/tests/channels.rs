@@ -5,13 +5,18 @@ use std::sync::Arc;
 use futures::StreamExt;
 
 use super::*;
+use aerodb_api_http::budget::BudgetCaller;
 use aerodb_api_realtime::hub::{
     ChannelEvent, ChannelEventKind, ChannelHub, ChannelId, EventQueue, JoinOptions, MessagePayload,
-    ReplayRange, queue,
+    QueueSender, ReplayRange, queue,
 };
 
 fn id(topic: &str) -> ChannelId {
     ChannelId { topic: topic.into(), private: false }
+}
+
+fn open_queue(api: &TestApi) -> (QueueSender, EventQueue) {
+    queue(api.state.front().budgets().sockets.open(BudgetCaller::Network(None)))
 }
 
 fn number(n: u64) -> MessagePayload {
@@ -34,7 +39,7 @@ fn read(heard: &ChannelEvent) -> Option<(u64, u64)> {
 async fn channel_members_that_are_slow_learn_of_missed_messages() {
     let api = TestApi::start().await;
     let hub = ChannelHub::start(api.state.clone());
-    let ((to_slow, mut slow), (to_fast, mut fast)) = (queue(), queue());
+    let ((to_slow, mut slow), (to_fast, mut fast)) = (open_queue(&api), open_queue(&api));
     let options = JoinOptions { presence: true, ..JoinOptions::default() };
     let silent = hub.join(id("room"), &options, &to_slow).unwrap();
     let member = hub.join(id("room"), &options, &to_fast).unwrap();
@@ -75,7 +80,7 @@ async fn channel_members_that_are_slow_learn_of_missed_messages() {
 async fn channel_members_learn_of_a_gap_before_later_messages() {
     let api = TestApi::start().await;
     let hub = ChannelHub::start(api.state.clone());
-    let (to_slow, mut slow) = queue();
+    let (to_slow, mut slow) = open_queue(&api);
     let member = hub.join(id("room"), &JoinOptions::default(), &to_slow).unwrap();
     const SENT: u64 = 3_000;
     for n in 0..SENT {
@@ -111,7 +116,7 @@ async fn persistent_topics_lose_no_messages() {
     let hub = ChannelHub::start(api.state.clone());
     hub.know_topics(revision).await;
     assert!(hub.is_persistent(&id("log 1")));
-    let (to_slow, mut slow) = queue();
+    let (to_slow, mut slow) = open_queue(&api);
     let slow_member = hub.join(id("log 1"), &JoinOptions::default(), &to_slow).unwrap();
     // More than a queue takes.
     const SENT: u64 = 1_500;
@@ -136,7 +141,7 @@ async fn persistent_topics_lose_no_messages() {
         (ReplayRange::Latest { since_ms: 0, limit: 10 }, &order[order.len() - 10..]),
         (ReplayRange::Latest { since_ms: u64::MAX / 2_000_000, limit: 10 }, &order[order.len()..]),
     ] {
-        let (sender, mut heard) = queue();
+        let (sender, mut heard) = open_queue(&api);
         let member = hub.join(
             id("log 1"),
             &JoinOptions { replay: Some(replay), ..Default::default() },

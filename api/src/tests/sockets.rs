@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
+use super::budgets::wait_until;
 use super::random_policies::{RULES, RandomPolicies};
 use super::*;
 use crate::{SwitchService, serve};
@@ -178,6 +179,70 @@ async fn database_changes_reach_fast_and_slow_sockets() {
         told = late.event("system").await;
     }
     drop((fast, slow, late));
+    served.end().await;
+}
+
+/// A node whose backlog budget has `bytes`, and a function that returns its usage.
+async fn start_with_backlog(bytes: usize) -> (SocketServer, impl Fn() -> usize) {
+    let options = ApiOptions { answer_bytes_unread_max: bytes, ..ApiOptions::default() };
+    let served = SocketServer::start(options).await;
+    let budget = served.api.state.front().budgets().sockets.clone();
+    (served, move || budget.reserved_bytes())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn channels_that_catch_up_share_the_backlog_of_their_socket() {
+    const CHANNELS: usize = 24;
+    const DOCUMENTS: usize = 3;
+    let (served, backlog_bytes) = start_with_backlog(256 << 20).await;
+    served.api.create("c").await;
+    let document = json!({ "text": "x".repeat(600_000) }).to_string();
+    for id in 0..DOCUMENTS {
+        served.api.write(Method::PUT, &format!("/api/c/{id}"), document.clone()).await;
+    }
+    let (mut client, mut join) = (served.client(KEY).await, everything("c"));
+    join["resume"] = json!({ "since": 1 });
+    for name in 0..CHANNELS {
+        client.send(json!(["1", "1", format!("realtime:{name}"), "phx_join", join])).await;
+    }
+    // The client reads nothing until the node has stopped reading pages for it.
+    wait_until("the socket's backlog is full", || backlog_bytes() >= 8 << 20).await;
+    let mut peak_bytes = 0;
+    for _ in 0..CHANNELS * DOCUMENTS {
+        peak_bytes = peak_bytes.max(backlog_bytes());
+        client.event("postgres_changes").await;
+    }
+    // One page of 2.4 MB per channel would be 58 MB. Eight reads can be in progress.
+    assert!(peak_bytes < 32 << 20, "{peak_bytes}");
+    wait_until("the backlog is released", || backlog_bytes() == 0).await;
+    drop(client);
+    served.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_sockets_are_limited_to_the_share_of_their_caller_and_closed() {
+    const MESSAGE_BYTES: usize = 1 << 20;
+    let (served, backlog_bytes) = start_with_backlog(16 * MESSAGE_BYTES).await;
+    let user = served.api.sign_up("ann@x.example", "authenticated").await;
+    let mut clients = Vec::new();
+    for (name, key) in [("0", &*user), ("1", &user), ("2", &user), ("other", KEY)] {
+        clients.push(served.client(key).await);
+        assert_eq!(clients.last_mut().unwrap().join(name, json!({})).await["status"], "ok");
+    }
+    let broadcast = async |topic: &str| {
+        let message = json!({ "topic": topic, "event": "e", "payload": "x".repeat(MESSAGE_BYTES) });
+        let body = json!({ "messages": [message] });
+        served.api.done("POST", "/realtime/v1/api/broadcast", Some(KEY), &body).await;
+    };
+    // More than the kernel's buffers take. A message counts twice: as payload and as frame.
+    for topic in ["0", "1", "2"].repeat(12) {
+        broadcast(topic).await;
+        assert!(backlog_bytes() <= 6 * MESSAGE_BYTES, "{}", backlog_bytes());
+    }
+    broadcast("other").await;
+    assert_eq!(clients[3].event("broadcast").await["event"], "e");
+    wait_until("a stalled socket is closed", || backlog_bytes() < 4 * MESSAGE_BYTES).await;
+    drop(clients);
     served.end().await;
 }
 

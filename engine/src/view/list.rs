@@ -49,6 +49,9 @@ pub struct ListQuery {
     pub order: SortOrder,
     /// Items of the page, at least one.
     pub limit: usize,
+    /// The page ends early once its documents exceed this size or `page_bytes_max`. Pages of groups
+    /// and of hybrid searches ignore it.
+    pub bytes_max: usize,
     /// Items to skip; only on a first page.
     pub offset: usize,
     /// The cursor of the previous page.
@@ -73,6 +76,7 @@ impl ListQuery {
             excerpts: Vec::new(),
             order: SortOrder::default(),
             limit,
+            bytes_max: usize::MAX,
             offset: 0,
             cursor: None,
             count: CountMode::None,

@@ -38,12 +38,16 @@ async fn read_versions(
     if let Some(audited) = AuditedReader::of(caller, &collection) {
         audited.note_history(state, &query.id);
     }
-    let query = query.clone();
-    let page = state
-        .blocking_of(Some(caller), move |expired| {
+    loop {
+        let (view, collection) = (view.clone(), collection.clone());
+        let (access, query) = (access.clone(), query.clone());
+        let reading = state.blocking_of(Some(caller), move |expired| {
             view.history_within(&access, &collection, &query, expired)
-        })
-        .await;
-    let page = page.map_err(|problem| problem.at(at))?;
-    Ok((ReadRevision { revision: page.revision, ..at }, page))
+        });
+        let page = reading.await.map_err(|problem| problem.at(at))?;
+        let bytes = page.items.iter().map(|version| version.body.len()).sum();
+        if let Some(page) = state.front().budgets().admit_read(page, bytes).await? {
+            return Ok((ReadRevision { revision: page.revision, ..at }, page));
+        }
+    }
 }

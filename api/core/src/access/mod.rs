@@ -41,7 +41,7 @@ use crate::audit::AuditedReader;
 use crate::caller::Caller;
 use crate::state::{ApiState, CollectionView, Freshness};
 pub use access_digest::AccessDigest;
-use aerodb_api_http::budget::isolate_handler;
+use aerodb_api_http::budget::{LARGE_RESPONSE_BYTES, has_build_slot, isolate_handler};
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::headers::ReadRevision;
 use aerodb_api_http::panics;
@@ -62,6 +62,11 @@ pub use write::{CallerWriter, WriteResult, new_id};
 
 /// Larger pages can take milliseconds to render, so they are isolated from other requests.
 const ISOLATED_PAGE_BYTES_MIN: usize = 1 << 20;
+/// A request without a build slot reads at most about this much for one page. It leaves a margin
+/// for sort keys, which count towards the size of a sorted page.
+const PROBE_BYTES_MAX: usize = 2 * LARGE_RESPONSE_BYTES;
+/// Documents that such a request reads by ID before it checks their size.
+const PROBE_IDS_MAX: usize = 8;
 
 /// Rejects the caller unless a policy of `collection` allows at least one of `operations`. Handlers
 /// call this before reading a body, so that unauthorized requests are cheap. Callers that bypass
@@ -261,7 +266,7 @@ impl<'a> DocumentReader<'a> {
 
     /// Returns the readable documents among `ids`, in the same order.
     pub async fn get_many(&self, ids: &[String]) -> Result<Vec<Bytes>, Problem> {
-        let CollectionView { view, collection, access, .. } = &self.reading;
+        let CollectionView { view, access, .. } = &self.reading;
         let revision = self.as_of.unwrap_or(view.revision());
         let mut visible = Vec::new();
         let ids = if *access != DocumentAccess::Open && self.reads_former_versions() {
@@ -274,14 +279,17 @@ impl<'a> DocumentReader<'a> {
         } else {
             ids
         };
-        let found = match view.get_many_from_memory(collection, ids, revision)? {
-            Some(found) => found,
-            None => {
-                let (view, collection, ids) = (view.clone(), collection.clone(), ids.to_owned());
-                self.state.fetching(move || view.get_many_at(&collection, &ids, revision)).await?
+        let budgets = self.state.front().budgets();
+        let mut found = loop {
+            let Some(found) = self.fetch_many(ids, revision).await? else {
+                budgets.acquire_build_slot().await?;
+                continue;
+            };
+            let bytes = found.iter().map(Bytes::len).sum();
+            if let Some(found) = budgets.admit_read(found, bytes).await? {
+                break found;
             }
         };
-        let mut found: Vec<Bytes> = found.into_iter().map(|document| document.body).collect();
         match access {
             DocumentAccess::Open => {}
             DocumentAccess::Closed => found.clear(),
@@ -297,6 +305,38 @@ impl<'a> DocumentReader<'a> {
             audited.note(self.state, &found);
         }
         Ok(found)
+    }
+
+    /// Reads documents by ID, ignoring policies; `None` if that needs a build slot.
+    async fn fetch_many(
+        &self,
+        ids: &[String],
+        revision: u64,
+    ) -> Result<Option<Vec<Bytes>>, Problem> {
+        let CollectionView { view, collection, .. } = &self.reading;
+        if let Some(found) = view.get_many_from_memory(collection, ids, revision)? {
+            return Ok(Some(found.into_iter().map(|document| document.body).collect()));
+        }
+        let (view, collection, ids) = (view.clone(), collection.clone(), ids.to_owned());
+        let (ids_max, bytes_max) = if has_build_slot() {
+            (usize::MAX, usize::MAX)
+        } else {
+            (PROBE_IDS_MAX, PROBE_BYTES_MAX)
+        };
+        let fetch = move || {
+            let (mut found, mut bytes) = (Vec::new(), 0);
+            for ids in ids.chunks(ids_max) {
+                for document in view.get_many_at(&collection, ids, revision)? {
+                    bytes += document.body.len();
+                    found.push(document.body);
+                }
+                if bytes > bytes_max {
+                    return Ok(None);
+                }
+            }
+            Ok(Some(found))
+        };
+        self.state.fetching(fetch).await
     }
 
     async fn find(&self, id: &str) -> Result<Option<StoredDocument>, Problem> {
@@ -327,7 +367,7 @@ impl<'a> DocumentReader<'a> {
                 count: None,
                 revision: self.reading.at.revision,
             },
-            None => self.measured_page(query, time).await?,
+            None => self.admitted_page(query, time).await?,
         };
         if let Some(audited) = &self.audited {
             audited.note(self.state, &page.items);
@@ -354,10 +394,36 @@ impl<'a> DocumentReader<'a> {
         query.filter.as_ref().filter(|_| is_plain)?.only_id()
     }
 
+    /// Reads a page. If it turns out to be large, it may be read again with a build slot.
+    async fn admitted_page(
+        &self,
+        query: &ListQuery,
+        time: Duration,
+    ) -> Result<DocumentPage, Problem> {
+        let budgets = self.state.front().budgets();
+        // A service key is spared from sorting or counting twice while slots are free.
+        let is_cheap_to_repeat = query.order.is_by_id() && query.count == CountMode::None;
+        loop {
+            let is_probe = !has_build_slot() && (self.caller.is_some() || is_cheap_to_repeat);
+            let bytes_max = if is_probe { PROBE_BYTES_MAX } else { usize::MAX };
+            let page = self.measured_page(query, bytes_max, time).await?;
+            if is_probe && page.next_cursor.is_some() && page.items.len() < query.limit {
+                drop(page);
+                budgets.acquire_build_slot().await?;
+                continue;
+            }
+            let bytes = page.items.iter().map(Bytes::len).sum();
+            if let Some(page) = budgets.admit_read(page, bytes).await? {
+                return Ok(page);
+            }
+        }
+    }
+
     /// Reads a page and records it in the slow query statistics.
     async fn measured_page(
         &self,
         query: &ListQuery,
+        bytes_max: usize,
         time: Duration,
     ) -> Result<DocumentPage, Problem> {
         let CollectionView { view, collection, .. } = &self.reading;
@@ -372,7 +438,8 @@ impl<'a> DocumentReader<'a> {
             }
             return Ok(page);
         }
-        let (view, collection, query) = (view.clone(), collection.clone(), query.into_owned());
+        let query = ListQuery { bytes_max: bytes_max.min(query.bytes_max), ..query.into_owned() };
+        let (view, collection) = (view.clone(), collection.clone());
         let slow_queries = slow_queries.clone();
         let read = move |expired: &(dyn Fn() -> bool + Sync)| {
             let began = Instant::now();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aerodb_engine::view::QueryError;
+use bytes::Bytes;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -10,6 +11,7 @@ use super::change_cache::CacheLookup;
 use super::filter_work::shared_thread_meter;
 use super::page::{ChangeBatch, matching_changes, read_changes};
 use super::{FeedHandle, SubscriptionRequest};
+use aerodb_api_http::budget::{LARGE_RESPONSE_BYTES, MemoryBudgets, isolate_handler};
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::metrics::GaugeGuard;
 use aerodb_api_http::panics;
@@ -103,6 +105,31 @@ impl Subscription {
             (false, false) => SubscriptionState::Waiting,
         };
         Ok(Some(part))
+    }
+
+    /// The first batch, for a response. A large one needs a build slot, and is read again if the
+    /// request has to wait for it.
+    ///
+    /// # Errors
+    /// As [`Self::next`], and when the request gets no build slot.
+    pub async fn read_first(
+        &mut self,
+        budgets: &MemoryBudgets,
+    ) -> Result<Option<ChangeBatch>, Problem> {
+        let start = (self.since, self.resume_at, self.left, self.doing);
+        while let Some(batch) = self.next().await? {
+            let changes = batch.changes.iter().map(|delivered| &delivered.change);
+            let images = changes.flat_map(|change| change.before.iter().chain(&change.after));
+            let bytes = images.map(Bytes::len).sum();
+            if let Some(batch) = budgets.admit_read(batch, bytes).await? {
+                if bytes > LARGE_RESPONSE_BYTES {
+                    isolate_handler().await;
+                }
+                return Ok(Some(batch));
+            }
+            (self.since, self.resume_at, self.left, self.doing) = start;
+        }
+        Ok(None)
     }
 
     /// Fails if the subscriber is no longer valid.

@@ -36,6 +36,7 @@ use crate::caller::{Caller, KeySetCache, LastCaller, RIGHTS_AGE_MAX};
 use crate::feed;
 use crate::slow_queries::SlowQueries;
 use aerodb_api_blobs::ContentService;
+use aerodb_api_http::budget;
 use aerodb_api_http::error::convert::refusal_problem;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::headers::ReadRevision;
@@ -389,8 +390,11 @@ impl ApiState {
     ) -> Result<Response, Problem> {
         let _stage = begin_stage(RequestStage::Query);
         let threads = self.0.background.handle().map_err(Problem::internal)?;
-        let answering = AbortOnDropHandle::new(panics::spawn_on(&threads, answering));
-        answering.await.map_err(Problem::from_join_error)?
+        let task = panics::spawn_on(&threads, budget::lend_account(answering));
+        let (response, account) =
+            AbortOnDropHandle::new(task).await.map_err(Problem::from_join_error)?;
+        budget::restore_account(account);
+        response
     }
 
     /// Runs a point read on a thread that can block on disk. It does not queue behind queries.

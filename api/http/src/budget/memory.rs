@@ -21,7 +21,7 @@ use crate::address::client_network;
 use crate::error::{Code, Problem};
 
 /// How long a transfer waits for memory before it is refused.
-const WAIT_MAX: Duration = Duration::from_secs(20);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(20);
 /// How often transfers are searched for slow ones while memory is short.
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -43,7 +43,7 @@ impl BudgetCaller {
         Self::Network(address.map(client_network))
     }
 
-    fn share_of(&self, bytes: usize) -> usize {
+    pub(super) fn share_of(&self, bytes: usize) -> usize {
         match self {
             Self::Network(_) | Self::Client(_) => bytes / 4,
             Self::Service(_) => bytes / 4 * 3,
@@ -161,6 +161,10 @@ impl MemoryBudget {
         if self.is_share_full(caller) { Err(self.refuse(Shortage::Share)) } else { Ok(()) }
     }
 
+    pub(super) fn count_refusal(&self) {
+        self.metrics.refused.inc();
+    }
+
     pub(super) fn bytes_max(&self) -> usize {
         self.bytes_max
     }
@@ -258,7 +262,7 @@ impl MemoryBudget {
                 format!("the node's memory budget for {content} is full: retry later")
             }
         };
-        self.metrics.refused.inc();
+        self.count_refusal();
         Problem::new(Code::Overloaded, detail)
     }
 }

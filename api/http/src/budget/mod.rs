@@ -3,8 +3,11 @@
 //! The service around all routes opens a [`RequestAccount`] for each request and passes each
 //! response through [`RequestAccount::meter_response`], so no route can miss the budgets. By
 //! default every byte of a body counts until the request ends; a handler that streams says what it
-//! still holds with [`BodyReservation`].
+//! still holds with [`BodyReservation`]. Large responses are also limited while they are built
+//! (`build_slots`), and WebSockets have a budget for what they have yet to send (`backlog`).
 
+mod backlog;
+mod build_slots;
 mod memory;
 mod metrics;
 mod pace;
@@ -22,11 +25,15 @@ use std::task::{Context, Poll};
 use axum::body::HttpBody;
 use axum::extract::Request;
 use axum::response::Response;
+use futures::FutureExt;
 use http::Method;
 use prometheus::Registry;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::error::Problem;
+pub use backlog::{BACKLOG_RETRY, BacklogBudget, BacklogHold, BacklogItem, SocketBacklog};
+use build_slots::{BuildSlot, BuildSlots};
+pub use build_slots::{LARGE_RESPONSE_BYTES, has_build_slot};
 pub use memory::{BudgetCaller, MemoryBudget, Reservation};
 use metrics::BudgetMetrics;
 pub use request_body::BodyReservation;
@@ -36,6 +43,11 @@ pub use socket::{MessageReservation, MeteredSocket};
 const SMALL_BODY_BYTES: usize = 16 << 10;
 /// Responses up to this size are not counted: a connection's own buffers take about as much.
 pub const SMALL_RESPONSE_BYTES: usize = 64 << 10;
+/// The download budget grows with the node's memory, and so do the build slots: one for this many
+/// of its bytes, within the bounds below.
+const DOWNLOAD_BYTES_PER_SLOT: usize = 64 << 20;
+const BUILD_SLOTS_MIN: usize = 4;
+const BUILD_SLOTS_MAX: usize = 32;
 
 tokio::task_local! {
     /// The account of the request that this task serves.
@@ -51,6 +63,9 @@ pub struct MemoryBudgets {
     /// File content that is being sent. Downloads last long even when clients read promptly, so
     /// they must not keep other responses out.
     pub downloads: Arc<MemoryBudget>,
+    /// Messages and changes that wait for WebSocket clients. As large as `responses`.
+    pub sockets: Arc<BacklogBudget>,
+    build_slots: BuildSlots,
 }
 
 impl MemoryBudgets {
@@ -61,11 +76,14 @@ impl MemoryBudgets {
         response_bytes_max: usize,
         download_bytes_max: usize,
     ) -> Result<Self, prometheus::Error> {
-        let [bodies, responses, downloads] = BudgetMetrics::register(registry)?;
+        let [bodies, responses, downloads, sockets] = BudgetMetrics::register(registry)?;
+        let slots = download_bytes_max / DOWNLOAD_BYTES_PER_SLOT;
         Ok(Self {
             bodies: MemoryBudget::new("request bodies", body_bytes_max, SMALL_BODY_BYTES, bodies),
             responses: MemoryBudget::new("unread responses", response_bytes_max, 0, responses),
             downloads: MemoryBudget::new("downloads", download_bytes_max, 0, downloads),
+            sockets: BacklogBudget::new(response_bytes_max, sockets),
+            build_slots: BuildSlots::new(slots.clamp(BUILD_SLOTS_MIN, BUILD_SLOTS_MAX)),
         })
     }
 }
@@ -87,13 +105,23 @@ pub struct RequestAccount {
     caller: BudgetCaller,
     body: BodyReservation,
     response: OnceCell<Arc<Reservation>>,
+    /// Bytes of documents that were read for the response.
+    read_bytes: usize,
+    build_slot: Option<BuildSlot>,
     is_isolated: bool,
 }
 
 impl Default for RequestAccount {
     fn default() -> Self {
         let (caller, body) = (BudgetCaller::Network(None), BodyReservation::default());
-        Self { caller, body, response: OnceCell::new(), is_isolated: false }
+        Self {
+            caller,
+            body,
+            response: OnceCell::new(),
+            read_bytes: 0,
+            build_slot: None,
+            is_isolated: false,
+        }
     }
 }
 
@@ -152,6 +180,26 @@ pub fn charge_to(caller: BudgetCaller) {
         account.body.assign(&caller);
         account.caller = caller;
     });
+}
+
+/// Whose shares the current request uses.
+pub fn current_caller() -> BudgetCaller {
+    let caller = REQUEST_ACCOUNT.try_with(|account| account.borrow().caller.clone());
+    caller.unwrap_or(BudgetCaller::Network(None))
+}
+
+/// Moves the current request's account into `work`, which is to run as another task. Pass the
+/// account that it returns to [`restore_account`].
+pub fn lend_account<F: Future>(work: F) -> impl Future<Output = (F::Output, RequestAccount)> {
+    let account = REQUEST_ACCOUNT.try_with(RefCell::take).unwrap_or_default();
+    let work = work.map(|output| (output, REQUEST_ACCOUNT.with(RefCell::take)));
+    REQUEST_ACCOUNT.scope(RefCell::new(account), work)
+}
+
+/// Makes `account` that of the current request again.
+pub fn restore_account(account: RequestAccount) {
+    // Background work has no account.
+    let _ = REQUEST_ACCOUNT.try_with(|current| current.replace(account));
 }
 
 /// The reservation of the current request's response, for handlers that hold more of it in memory

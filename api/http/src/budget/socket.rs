@@ -10,7 +10,7 @@ use futures::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::memory::{Reservation, cut_off};
-use super::{MemoryBudgets, REQUEST_ACCOUNT, RequestAccount, SMALL_BODY_BYTES};
+use super::{MemoryBudgets, SMALL_BODY_BYTES, current_caller};
 use crate::error::Problem;
 
 /// The memory of the message that a socket is receiving. Cheap to clone.
@@ -27,9 +27,7 @@ struct MessageState {
 impl MessageReservation {
     /// For the socket that the current request opens.
     pub fn open(budgets: &MemoryBudgets) -> Self {
-        let caller = REQUEST_ACCOUNT.try_with(|account| account.borrow().caller.clone());
-        let reservation =
-            budgets.bodies.open(caller.unwrap_or_else(|_| RequestAccount::default().caller));
+        let reservation = budgets.bodies.open(current_caller());
         let reader = Arc::new(AtomicWaker::new());
         let waker = reader.clone();
         reservation.on_cut(move || waker.wake());

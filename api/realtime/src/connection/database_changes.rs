@@ -44,7 +44,7 @@ impl WebSocketConnection {
         else {
             return Ok(());
         };
-        let (taken, more) = match changes.take(now_ms) {
+        let (taken, batch) = match changes.take(now_ms, self.queue.backlog()) {
             Ok(None) => return Ok(()),
             Ok(Some(taken)) => taken,
             Err(problem) => return self.handle_interruption(at, &problem).await,
@@ -63,7 +63,7 @@ impl WebSocketConnection {
             self.send(None, None, &topic, "postgres_changes", &payload).await?;
         }
         self.open.connections.count(|metrics| metrics.changes.inc_by(count as u64));
-        if more {
+        if batch.more {
             // Yield to other work before sending more.
             self.open.entry.woken.notify_one();
         }

@@ -20,6 +20,7 @@ use super::hub::{ChannelEvent, EventQueue, QueueSender, queue};
 use super::limits::TICK;
 use super::socket::{RealtimeSocket, SocketClose, SocketMessage};
 use aerodb_api_core::caller::Caller;
+use aerodb_api_http::budget::SocketBacklog;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::upgrade::CloseSignal;
 
@@ -50,10 +51,11 @@ impl WebSocketConnection {
     pub(super) fn new(
         open: ConnectionGuard,
         socket: RealtimeSocket,
+        backlog: SocketBacklog,
         version: ProtocolVersion,
         (caller, refusal): (Caller, Option<Problem>),
     ) -> Self {
-        let (queue, heard) = queue();
+        let (queue, heard) = queue(backlog);
         Self { open, socket, version, caller, refusal, channels: Vec::new(), heard, queue }
     }
 

@@ -2,16 +2,12 @@
 //! node.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// Cached frames per event: text and binary for each protocol version.
 const FRAMES: usize = 4;
-
-/// Bytes of events that are queued for connections.
-static UNREAD_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// Identifies a channel. Private and public channels with the same name are distinct.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -89,9 +85,7 @@ pub struct ChannelEvent {
 
 impl ChannelEvent {
     pub(super) fn new(channel: ChannelId, event: ChannelEventKind) -> Self {
-        let heard = Self { channel, event, frames: Default::default() };
-        UNREAD_BYTES.fetch_add(heard.bytes(), Ordering::Relaxed);
-        heard
+        Self { channel, event, frames: Default::default() }
     }
 
     /// Returns the frame in format `form`, encoding it on first use. The caller defines the
@@ -114,16 +108,5 @@ impl ChannelEvent {
         };
         // Most events hold one frame in addition to the payload.
         2 * payload + 256
-    }
-
-    /// Bytes of all queued events in this process.
-    pub(super) fn unread_bytes() -> usize {
-        UNREAD_BYTES.load(Ordering::Relaxed)
-    }
-}
-
-impl Drop for ChannelEvent {
-    fn drop(&mut self) {
-        UNREAD_BYTES.fetch_sub(self.bytes(), Ordering::Relaxed);
     }
 }

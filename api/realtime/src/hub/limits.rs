@@ -23,10 +23,8 @@ pub const REQUEST_BYTES_MAX: usize = 8 << 20;
 pub(super) const QUEUE_EVENTS_MAX: usize = 1_024;
 /// Maximum queued bytes per connection. The last event can exceed it.
 pub(super) const QUEUE_BYTES_MAX: usize = 4 << 20;
-/// The reduced per-connection limit that applies while the node's total exceeds
-/// [`UNREAD_BYTES_MAX`].
+/// Queued bytes per connection that do not count against the node's backlog budget.
 pub(super) const QUEUE_BYTES_MIN: usize = 64 << 10;
-pub(super) const UNREAD_BYTES_MAX: usize = 256 << 20;
 
 /// How long presence changes are batched before they are sent.
 pub(super) const GATHER: Duration = Duration::from_millis(50);
@@ -43,6 +41,7 @@ pub(super) const REMOVALS_MAX: usize = 65_536;
 
 /// Page sizes for a member that is catching up, and for live delivery.
 pub(super) const REPLAY_PAGE_MESSAGES: usize = 100;
+pub(super) const REPLAY_PAGE_BYTES: usize = 1 << 20;
 pub(super) const TAIL_PAGE_MESSAGES: usize = 1_000;
 pub(super) const TAIL_PAGE_BYTES: usize = 4 << 20;
 /// Maximum messages that `replay` returns.

@@ -12,6 +12,7 @@ use std::time::Duration;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::order::SortOrder;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
+use aerodb_engine::projection::Projection;
 use aerodb_engine::view::ListQuery;
 use aerodb_engine::{json, rfc3339};
 use base64::Engine as _;
@@ -29,11 +30,12 @@ use super::event::{
     ChannelEvent, ChannelEventKind, ChannelId, ChannelMessage, MessagePayload, MessagePosition,
 };
 use super::limits::{
-    KEPT_PAYLOAD_BYTES_MAX, REPLAY_MESSAGES_MAX, REPLAY_PAGE_MESSAGES, TAIL_PAGE_BYTES,
-    TAIL_PAGE_MESSAGES, TOPICS_MAX,
+    KEPT_PAYLOAD_BYTES_MAX, REPLAY_MESSAGES_MAX, REPLAY_PAGE_BYTES, REPLAY_PAGE_MESSAGES,
+    TAIL_PAGE_BYTES, TAIL_PAGE_MESSAGES, TOPICS_MAX,
 };
 use super::{ChannelHub, ReplayRange, check_length};
 use aerodb_api_core::access::SystemDocuments;
+use aerodb_api_http::budget::BacklogItem;
 use aerodb_api_http::error::{Code, Problem};
 
 /// The persistent topics. A name that ends in `*` matches all topics with that prefix.
@@ -352,10 +354,19 @@ async fn replay_page(
     replayed: bool,
 ) -> Result<bool, Problem> {
     let Some(reader) = channel.reader(member) else { return Ok(true) };
+    let turn = reader.queue.begin_replay_read().await;
+    if channel.reader(member).is_none() {
+        return Ok(true);
+    }
     let messages = SystemDocuments::on_this_node(&hub.0.state, &MESSAGES)?;
     let range = vec![("$gt".to_owned(), reader.after.into())];
     let query = build_query(&channel.id, ("_revision", range), "_revision", REPLAY_PAGE_MESSAGES)?;
-    let page = messages.list(query).await?;
+    let page = messages.list(ListQuery { bytes_max: REPLAY_PAGE_BYTES, ..query }).await?;
+    let bytes = page.items.iter().map(Bytes::len).sum();
+    let Some(_hold) = reader.queue.backlog().try_hold(BacklogItem::of(&*page.items, bytes)) else {
+        return Ok(false);
+    };
+    drop(turn);
     for item in &page.items {
         let stored: StoredMessage = serde_json::from_slice(item).map_err(Problem::internal)?;
         let revision = stored.revision;
@@ -384,10 +395,12 @@ async fn find_replay_start(
         "_revision.desc",
         limit.clamp(1, REPLAY_MESSAGES_MAX),
     )?;
-    let page = messages.list(query).await?;
+    let select = Some(Projection::parse("_revision")?);
+    let page = messages.list(ListQuery { select, ..query }).await?;
     let Some(first) = page.items.last().filter(|_| limit > 0) else { return Ok(page.revision) };
-    let first: StoredMessage = serde_json::from_slice(first).map_err(Problem::internal)?;
-    Ok(first.revision - 1)
+    let first: serde_json::Value = serde_json::from_slice(first).map_err(Problem::internal)?;
+    let revision = first["_revision"].as_u64();
+    Ok(revision.ok_or_else(|| Problem::internal("a stored message has no revision"))? - 1)
 }
 
 fn build_query(

@@ -96,7 +96,7 @@ pub(super) async fn changes(
     );
     // The first part is read before the answer begins, so that its errors have a status of their
     // own.
-    let first = feed.begin().await.map_err(|problem| problem.at(at))?;
+    let first = feed.begin(state.front().budgets()).await.map_err(|problem| problem.at(at))?;
     let parts = stream::unfold((Some(first), feed, open), |(first, mut feed, open)| async move {
         let part = match first {
             Some(first) => first,

@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout_at};
 
 use aerodb_api_core::feed::{ChangeBatch, SubscribedChange, Subscription};
 use aerodb_api_core::request::negotiate::MediaFormat;
+use aerodb_api_http::budget::MemoryBudgets;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::events::{KEEP_ALIVE, event};
 
@@ -53,8 +54,8 @@ impl ChangeStream {
     }
 
     /// The first part.
-    pub(super) async fn begin(&mut self) -> Result<Bytes, Problem> {
-        let part = self.subscription.next().await?;
+    pub(super) async fn begin(&mut self, budgets: &MemoryBudgets) -> Result<Bytes, Problem> {
+        let part = self.subscription.read_first(budgets).await?;
         Ok(part.map_or_else(String::new, |part| self.tell(&part)).into())
     }
 

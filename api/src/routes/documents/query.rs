@@ -318,6 +318,7 @@ impl QueryParts {
             // One that turns nothing away is none: what is known of all documents then holds.
             filter: self.filter.filter(|filter| !filter.conditions.is_empty()),
             policy_conditions: 0,
+            bytes_max: usize::MAX,
             select: self.select,
             excerpts: self.excerpts,
             order: match grouping {

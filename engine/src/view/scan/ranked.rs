@@ -301,7 +301,8 @@ impl<'a> RankedPage<'a> {
                 *skip -= 1;
                 continue;
             }
-            if self.items.len() >= query.limit || self.bytes > view.limits.page_bytes_max {
+            let bytes_max = query.bytes_max.min(view.limits.page_bytes_max);
+            if self.items.len() >= query.limit || self.bytes > bytes_max {
                 self.next = self.last.take();
                 return Ok(false);
             }

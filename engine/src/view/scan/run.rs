@@ -126,7 +126,7 @@ impl QueryRun<'_> {
             bytes += item.len();
             items.push(item);
             // Only the last document's sort key is needed, for the cursor.
-            if items.len() >= self.query.limit || bytes > self.view.limits.page_bytes_max {
+            if items.len() >= self.query.limit || bytes > self.page_bytes_max() {
                 last = Some((self.key(&met.body)?, met.id.to_owned()));
             }
             Ok(true)
@@ -141,6 +141,10 @@ impl QueryRun<'_> {
         })?;
         let met_all = counting || (self.start.is_none() && !more);
         Ok(ListResult { items, next: last.filter(|_| more), count: self.count(matched, met_all)? })
+    }
+
+    fn page_bytes_max(&self) -> usize {
+        self.query.bytes_max.min(self.view.limits.page_bytes_max)
     }
 
     /// Whether all matches have to be read for the count.
@@ -187,7 +191,7 @@ impl QueryRun<'_> {
         // If none are skipped, the page ends once its rows take this much: gathered ids take at
         // most half of the query's memory, so there is always room.
         let enough_bytes = if skip == 0 {
-            limits.page_bytes_max.min(limits.query_bytes_max / 4)
+            self.page_bytes_max().min(limits.query_bytes_max / 4)
         } else {
             usize::MAX
         };
@@ -226,7 +230,7 @@ impl QueryRun<'_> {
         let (mut items, mut last, mut bytes) = (Vec::new(), None, 0);
         let mut reader = body::BodyReader::new(self.members.clone());
         for row in best.into_rows().skip(skip) {
-            if bytes > limits.page_bytes_max {
+            if bytes > self.page_bytes_max() {
                 more = true;
                 break;
             }

@@ -15,12 +15,17 @@ use super::event::LazyChange;
 use super::{CollectionAccess, GroupEvent, SubscriberGroup};
 use crate::feed::FeedHandle;
 use crate::feed::filter_work::page_meter;
+use aerodb_api_http::budget::{
+    BACKLOG_RETRY, BacklogHold, BacklogItem, SMALL_RESPONSE_BYTES, SocketBacklog,
+};
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::metrics::GaugeGuard;
 use aerodb_api_http::panics;
 
 /// The approximate number of events per batch. A revision is never split.
 const TAKEN_MAX: usize = 256;
+/// The approximate memory of a batch, including the serialized events.
+const TAKEN_BYTES_MAX: usize = 4 << 20;
 /// Changes per disk read and collection.
 const READ_MAX: usize = TAKEN_MAX;
 /// Bytes of documents per disk read.
@@ -45,6 +50,8 @@ pub struct GroupFollower {
     /// the restore changes the catalog.
     held: u64,
     reading: Option<PendingPage>,
+    /// Wakes it after it has found the backlog budget full.
+    retry: Option<AbortOnDropHandle<()>>,
     _counted: GaugeGuard,
 }
 
@@ -62,17 +69,35 @@ pub struct EventBatch {
     pub revision: u64,
     /// Whether more changes are already available.
     pub more: bool,
+    /// Counts the events against the backlog budget until the batch is dropped.
+    _hold: Option<BacklogHold>,
 }
 
 impl EventBatch {
     fn new(mut events: Vec<(usize, Arc<GroupEvent>)>, revision: u64, more: bool) -> Self {
         events.sort_by_key(|(group, event)| (event.place(), *group));
-        Self { events, revision, more }
+        Self { events, revision, more, _hold: None }
     }
 
-    /// Truncates to about [`TAKEN_MAX`] events at a revision boundary.
+    /// Counts the batch against `backlog` if it exceeds `free_bytes`; `None` if it does not fit.
+    fn hold_in(self, backlog: &SocketBacklog, free_bytes: usize) -> Option<Self> {
+        let bytes = self.events.iter().map(|(_, event)| event.bytes()).sum();
+        let _hold = match self.events.first().filter(|_| bytes > free_bytes) {
+            // Members of a group that are at the same position share the batch.
+            Some((_, first)) => Some(backlog.try_hold(BacklogItem::of(&**first, bytes))?),
+            None => None,
+        };
+        Some(Self { _hold, ..self })
+    }
+
+    /// Truncates to about [`TAKEN_MAX`] events and [`TAKEN_BYTES_MAX`] at a revision boundary.
     fn cut(mut self) -> Self {
-        if let Some((_, last)) = self.events.get(TAKEN_MAX) {
+        let mut bytes = 0;
+        let last = self.events.iter().enumerate().find(|(index, (_, event))| {
+            bytes += event.bytes();
+            *index == TAKEN_MAX || bytes > TAKEN_BYTES_MAX
+        });
+        if let Some((_, (_, last))) = last {
             let last = last.change.revision;
             let kept = self.events.partition_point(|(_, event)| event.change.revision <= last);
             if kept < self.events.len() {
@@ -120,6 +145,7 @@ impl FeedHandle {
             catalog,
             held,
             reading: None,
+            retry: None,
             _counted,
         }
     }
@@ -162,7 +188,7 @@ impl GroupFollower {
     /// # Errors
     /// When the next changes are no longer retained, a collection was dropped, or storage
     /// failed.
-    pub fn take(&mut self) -> Result<Option<EventBatch>, Problem> {
+    pub fn take(&mut self, backlog: &SocketBacklog) -> Result<Option<EventBatch>, Problem> {
         let taken = match &mut self.reading {
             Some(reading) => match reading.page.try_recv() {
                 Err(oneshot::error::TryRecvError::Empty) => return Ok(None),
@@ -198,9 +224,15 @@ impl GroupFollower {
                     return Ok(None);
                 }
                 match self.recent(reached) {
-                    Some(taken) => taken,
+                    Some(taken) => {
+                        let Some(taken) = taken.hold_in(backlog, SMALL_RESPONSE_BYTES) else {
+                            self.retry_later();
+                            return Ok(None);
+                        };
+                        taken
+                    }
                     None => {
-                        self.read();
+                        self.read(backlog.clone());
                         return Ok(None);
                     }
                 }
@@ -226,13 +258,21 @@ impl GroupFollower {
         Some(EventBatch::new(events, reached, false).cut())
     }
 
+    fn retry_later(&mut self) {
+        let woken = self.woken.clone();
+        self.retry = Some(AbortOnDropHandle::new(panics::spawn(async move {
+            tokio::time::sleep(BACKLOG_RETRY).await;
+            woken.notify_one();
+        })));
+    }
+
     /// Starts reading the next page from disk.
-    fn read(&mut self) {
+    fn read(&mut self, backlog: SocketBacklog) {
         let (sender, page) = oneshot::channel();
         let (feed, groups, woken) = (self.feed.clone(), self.groups.clone(), self.woken.clone());
         let (since, catalog) = (self.since, self.catalog);
         let task = panics::spawn(async move {
-            let _ = sender.send(from_disk(&feed, groups, since, catalog).await);
+            let _ = sender.send(from_disk(&feed, groups, since, catalog, &backlog).await);
             woken.notify_one();
         });
         self.reading = Some(PendingPage { page, _task: AbortOnDropHandle::new(task) });
@@ -271,23 +311,36 @@ fn confirm(group: &SubscriberGroup, view: &StateView) -> Result<(), Problem> {
     Ok(())
 }
 
+/// Reads a page once `backlog` has capacity for it.
 async fn from_disk(
     feed: &FeedHandle,
     groups: Vec<Arc<SubscriberGroup>>,
     since: u64,
     catalog: u64,
+    backlog: &SocketBacklog,
 ) -> Result<EventBatch, Problem> {
-    let place = feed.0.reads.clone().acquire_owned().await.map_err(Problem::internal)?;
-    let view = feed.0.node.local_view()?;
-    groups.iter().try_for_each(|group| confirm(group, &view))?;
-    if view.catalog_revision() != catalog {
-        return Ok(EventBatch { events: Vec::new(), revision: since, more: true });
+    loop {
+        backlog.wait_to_prefetch().await;
+        let permit = feed.0.reads.clone().acquire_owned().await.map_err(Problem::internal)?;
+        // The socket's other channels may have read their pages during the wait for the permit.
+        if !backlog.may_prefetch() {
+            continue;
+        }
+        let view = feed.0.node.local_view()?;
+        groups.iter().try_for_each(|group| confirm(group, &view))?;
+        if view.catalog_revision() != catalog {
+            return Ok(EventBatch::new(Vec::new(), since, true));
+        }
+        let (groups, backlog) = (groups.clone(), backlog.clone());
+        let reading = panics::spawn_blocking(move || {
+            let _permit = permit;
+            // Even small pages count, because each channel of a socket can have one waiting.
+            read(&view, &groups, since).map(|page| page.hold_in(&backlog, 0))
+        });
+        if let Some(page) = reading.await.map_err(Problem::from_join_error)?? {
+            return Ok(page);
+        }
     }
-    let reading = panics::spawn_blocking(move || {
-        let _place = place;
-        read(&view, &groups, since)
-    });
-    Ok(reading.await.map_err(Problem::from_join_error)??)
 }
 
 /// Reads about one page of events, or all that are available.

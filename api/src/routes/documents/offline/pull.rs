@@ -167,8 +167,8 @@ async fn pulled(
         // There is nothing that could change.
         PullPosition::Changes { .. } if seen.is_closed => {}
         PullPosition::Changes { since, .. } => {
-            let changes = documents.changes(caller, since, filter, limit);
-            match latest_changes(changes, since, state.limits().page_bytes_max).await {
+            let subscribe = || documents.changes(caller.clone(), since, filter.clone(), limit);
+            match latest_changes(&state, subscribe, since).await {
                 Ok(changes) => changes.fill(&mut answer)?,
                 Err(problem)
                     if [Code::Compacted, Code::RevisionAhead].contains(&problem.code()) =>
@@ -248,21 +248,40 @@ struct LatestChanges {
 }
 
 async fn latest_changes(
+    state: &ApiState,
+    subscribe: impl Fn() -> Subscription,
+    since: u64,
+) -> Result<LatestChanges, Problem> {
+    loop {
+        if let Some(latest) = read_changes(state, subscribe(), since).await? {
+            return Ok(latest);
+        }
+    }
+}
+
+/// `None` if the changes were discarded to wait for a build slot, which the request now has.
+async fn read_changes(
+    state: &ApiState,
     mut subscription: Subscription,
     since: u64,
-    bytes_max: usize,
-) -> Result<LatestChanges, Problem> {
+) -> Result<Option<LatestChanges>, Problem> {
+    let (budgets, bytes_max) = (state.front().budgets(), state.limits().page_bytes_max);
     let mut latest = LatestChanges { documents: BTreeMap::new(), revision: since, more: false };
     let mut bytes = 0;
     let mut parts = 0;
     while let Some(part) = subscription.next().await? {
         (latest.revision, latest.more) = (part.revision, part.more);
+        let bytes_before = bytes;
         for told in part.changes {
             let is_gone = told.change.kind == ChangeKind::Delete || told.matches == Some(false);
             let document = told.change.after.clone().filter(|_| !is_gone);
             bytes += document.as_ref().map_or(0, Bytes::len);
             latest.documents.insert(told.change.id.clone(), document);
         }
+        let Some(admitted) = budgets.admit_read(latest, bytes - bytes_before).await? else {
+            return Ok(None);
+        };
+        latest = admitted;
         if part.resume_at.is_some() {
             // A pull ends between revisions only.
             continue;
@@ -272,7 +291,7 @@ async fn latest_changes(
             break;
         }
     }
-    Ok(latest)
+    Ok(Some(latest))
 }
 
 impl LatestChanges {

@@ -1,0 +1,215 @@
+//! Admission control for large responses that are still being built.
+//!
+//! A response counts against the response budget only once it is complete. Until then it needs
+//! several times its size: the documents, their intermediate forms and the output. A request that
+//! reads more than [`LARGE_RESPONSE_BYTES`] therefore needs one of a few *build slots*, and keeps
+//! it until its response is counted. Smaller requests take no lock and never wait.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use super::memory::{BudgetCaller, WAIT_MAX};
+use super::{MemoryBudgets, REQUEST_ACCOUNT, RequestAccount};
+use crate::error::{Code, Problem};
+
+/// Bytes of documents that a request may read without a build slot.
+pub const LARGE_RESPONSE_BYTES: usize = 1 << 20;
+/// Requests of one caller that may wait for a slot. Each holds up to [`LARGE_RESPONSE_BYTES`].
+const WAITING_MAX: usize = 64;
+/// The same for a service key, which often stands for a whole backend.
+const SERVICE_WAITING_MAX: usize = 1_024;
+
+/// The build slots of a node. Each caller gets a share.
+pub(super) struct BuildSlots {
+    all: Arc<Semaphore>,
+    count: usize,
+    /// Each request that holds a slot or waits for one has a strong reference.
+    shares: Mutex<HashMap<BudgetCaller, Weak<Semaphore>>>,
+}
+
+/// The right to build one large response.
+pub(super) struct BuildSlot {
+    _of_node: OwnedSemaphorePermit,
+    _of_caller: OwnedSemaphorePermit,
+}
+
+impl BuildSlots {
+    pub(super) fn new(count: usize) -> Self {
+        Self { all: Arc::new(Semaphore::new(count)), count, shares: Mutex::default() }
+    }
+
+    /// The slots of `caller`; `None` if too many of its requests wait for them.
+    fn find_share(&self, caller: &BudgetCaller) -> Option<Arc<Semaphore>> {
+        let slots = caller.share_of(self.count);
+        let is_service = matches!(caller, BudgetCaller::Service(_));
+        let waiting_max = if is_service { SERVICE_WAITING_MAX } else { WAITING_MAX };
+        let mut shares = self.shares.lock();
+        if let Some(share) = shares.get(caller).and_then(Weak::upgrade) {
+            return (Arc::strong_count(&share) <= slots + waiting_max).then_some(share);
+        }
+        if shares.len() == shares.capacity() {
+            shares.retain(|_, share| share.strong_count() > 0);
+        }
+        let share = Arc::new(Semaphore::new(slots));
+        shares.insert(caller.clone(), Arc::downgrade(&share));
+        Some(share)
+    }
+
+    fn try_acquire(&self, caller: &BudgetCaller) -> Option<BuildSlot> {
+        let _of_caller = self.find_share(caller)?.try_acquire_owned().ok()?;
+        Some(BuildSlot { _of_node: self.all.clone().try_acquire_owned().ok()?, _of_caller })
+    }
+}
+
+/// Whether the current request may read any amount. Background work may.
+pub fn has_build_slot() -> bool {
+    with_account(|account| account.build_slot.is_some()).unwrap_or(true)
+}
+
+fn with_account<T>(action: impl FnOnce(&mut RequestAccount) -> T) -> Option<T> {
+    REQUEST_ACCOUNT.try_with(|account| action(&mut account.borrow_mut())).ok()
+}
+
+impl MemoryBudgets {
+    /// Counts `bytes` that the current request has read for its response, and returns `found` if
+    /// the request may keep it. Otherwise drops `found`, waits for a build slot and returns `None`:
+    /// the handler then repeats the read.
+    ///
+    /// # Errors
+    /// As [`Self::acquire_build_slot`].
+    pub async fn admit_read<T>(&self, found: T, bytes: usize) -> Result<Option<T>, Problem> {
+        if with_account(|account| self.try_count_read(account, bytes)).unwrap_or(true) {
+            return Ok(Some(found));
+        }
+        drop(found);
+        self.acquire_build_slot().await.map(|()| None)
+    }
+
+    fn try_count_read(&self, account: &mut RequestAccount, bytes: usize) -> bool {
+        account.read_bytes = account.read_bytes.saturating_add(bytes);
+        if account.read_bytes <= LARGE_RESPONSE_BYTES {
+            return true;
+        }
+        if account.build_slot.is_none() && !self.responses.is_share_full(&account.caller) {
+            account.build_slot = self.build_slots.try_acquire(&account.caller);
+        }
+        account.build_slot.is_some()
+    }
+
+    /// Waits until the current request has a build slot.
+    ///
+    /// # Errors
+    /// When the wait times out, or too many requests of the caller are waiting.
+    pub async fn acquire_build_slot(&self) -> Result<(), Problem> {
+        let caller = with_account(|account| account.caller.clone());
+        let Some(caller) = caller.filter(|_| !has_build_slot()) else { return Ok(()) };
+        // Boxed: the futures of all reads would otherwise reserve space for it.
+        let waited = Box::pin(timeout(WAIT_MAX, self.wait_for_slot(caller))).await;
+        let slot = waited.unwrap_or_else(|_| Err(self.refuse_slot()))?;
+        with_account(|account| account.build_slot = Some(slot));
+        Ok(())
+    }
+
+    async fn wait_for_slot(&self, caller: BudgetCaller) -> Result<BuildSlot, Problem> {
+        let share = self.build_slots.find_share(&caller).ok_or_else(|| self.refuse_slot())?;
+        let _of_caller = share.acquire_owned().await.map_err(Problem::internal)?;
+        // A response that the budget would reject is not worth building. This wait comes before
+        // the node's slot, so that it delays no other caller.
+        self.responses.open(caller).grow(1).await?;
+        let of_node = self.build_slots.all.clone().acquire_owned().await;
+        Ok(BuildSlot { _of_node: of_node.map_err(Problem::internal)?, _of_caller })
+    }
+
+    fn refuse_slot(&self) -> Problem {
+        self.responses.count_refusal();
+        let detail = "too many large responses are in progress: read earlier responses first, or request smaller pages";
+        Problem::new(Code::Overloaded, detail)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use futures::FutureExt;
+    use prometheus::Registry;
+
+    use super::*;
+
+    const LARGE: usize = LARGE_RESPONSE_BYTES + 1;
+
+    fn budgets() -> MemoryBudgets {
+        MemoryBudgets::new(&Registry::new(), 0, 16 << 20, 0).unwrap()
+    }
+
+    fn user(name: &str) -> BudgetCaller {
+        BudgetCaller::Client(name.into())
+    }
+
+    /// A request that makes reads of these sizes. Returns its account, which holds any slot.
+    async fn read(
+        budgets: &MemoryBudgets,
+        caller: BudgetCaller,
+        sizes: &[usize],
+    ) -> Result<RequestAccount, Problem> {
+        let reading = async {
+            for bytes in sizes {
+                while budgets.admit_read((), *bytes).await?.is_none() {}
+            }
+            Ok(REQUEST_ACCOUNT.with(RefCell::take))
+        };
+        let account = RequestAccount { caller, ..RequestAccount::default() };
+        REQUEST_ACCOUNT.scope(RefCell::new(account), reading).await
+    }
+
+    #[tokio::test]
+    async fn only_large_reads_wait_and_only_for_their_own_caller() {
+        let budgets = budgets();
+        let first = read(&budgets, user("ann"), &[LARGE]).await.unwrap();
+        let mut second = Box::pin(read(&budgets, user("ann"), &[LARGE / 2, LARGE / 2, 1]));
+        assert!((&mut second).now_or_never().is_none(), "the reads of a request add up");
+        assert!(read(&budgets, user("ann"), &[LARGE - 1]).now_or_never().unwrap().is_ok());
+        assert!(read(&budgets, user("bob"), &[LARGE]).now_or_never().unwrap().is_ok());
+        drop(first);
+        assert!(second.await.unwrap().build_slot.is_some());
+    }
+
+    #[tokio::test]
+    async fn service_keys_leave_a_slot_for_others() {
+        let budgets = budgets();
+        let try_read = |caller| read(&budgets, caller, &[LARGE]).now_or_never();
+        let held: Vec<_> =
+            (0..9).map_while(|_| try_read(BudgetCaller::Service("key".into()))).collect();
+        assert_eq!(held.len(), 3);
+        let _last = try_read(user("ann")).unwrap();
+        assert!(try_read(user("bob")).is_none(), "the node has no more slots");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_is_bounded_in_number_and_time() {
+        let budgets = budgets();
+        let _first = read(&budgets, user("ann"), &[LARGE]).await.unwrap();
+        let mut waiting: Vec<_> =
+            (0..WAITING_MAX).map(|_| Box::pin(read(&budgets, user("ann"), &[LARGE]))).collect();
+        assert!(waiting.iter_mut().all(|request| request.now_or_never().is_none()));
+        let rejected = read(&budgets, user("ann"), &[LARGE]).now_or_never().unwrap();
+        assert_eq!(rejected.err().unwrap().code(), Code::Overloaded);
+        assert_eq!(waiting.remove(0).await.err().unwrap().code(), Code::Overloaded);
+    }
+
+    #[tokio::test]
+    async fn nothing_is_built_while_the_response_share_is_full() {
+        let budgets = budgets();
+        let unread = budgets.responses.open(user("ann"));
+        unread.try_grow(4 << 20).unwrap();
+        let mut waiting = Box::pin(read(&budgets, user("ann"), &[LARGE]));
+        assert!((&mut waiting).now_or_never().is_none());
+        assert_eq!(budgets.build_slots.all.available_permits(), 4);
+        drop(unread);
+        assert!(waiting.await.is_ok());
+    }
+}

@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 
 use super::AbuseArgs;
 use super::memory_cap::MemoryCap;
-use crate::product::Aerodb;
+use crate::product::{Aerodb, READY_WITHIN};
 
 /// A small component: `/echo` returns its body, `/flood` writes without an end.
 const FUNCTION: &[u8] = include_bytes!("../../../../api/wasm/tests/guest.wasm");
@@ -33,12 +33,12 @@ pub(super) struct AbusedCluster {
 
 impl AbusedCluster {
     pub(super) async fn start(args: &AbuseArgs) -> Result<Self> {
+        let caps =
+            args.cgroup.iter().flat_map(|parent| (1..=3).map(|id| MemoryCap::create(parent, id)));
+        let caps = caps.collect::<Result<Vec<_>>>()?;
         let aerodb = Aerodb::start(args.binary.as_ref(), 3, &[]).await?;
-        let mut caps = Vec::new();
-        if let Some(parent) = &args.cgroup {
-            for pid in aerodb.pids() {
-                caps.push(MemoryCap::apply(parent, pid)?);
-            }
+        if !caps.is_empty() {
+            restart_capped(&aerodb, &caps, args).await?;
         }
         let client = aerodb.cluster.client(1);
         create_collections(&client).await?;
@@ -94,6 +94,23 @@ impl AbusedCluster {
     }
 }
 
+/// Restarts each node inside its cgroup.
+async fn restart_capped(aerodb: &Aerodb, caps: &[MemoryCap], args: &AbuseArgs) -> Result<()> {
+    let cluster = &aerodb.cluster;
+    let binary = args.binary.clone().map_or_else(cluster_tests::binary, Ok)?;
+    for (node, cap) in cluster.nodes().iter().zip(caps) {
+        node.kill()?;
+        node.set_binary(&cap.write_launcher(cluster.folder(), &binary)?);
+    }
+    cluster.nodes().iter().try_for_each(TestNode::start)?;
+    cluster.wait_ready(READY_WITHIN).await?;
+    cluster.wait_leader(READY_WITHIN).await?;
+    for (node, cap) in cluster.nodes().iter().zip(caps) {
+        cap.check_member(node.pid().context("a node has exited")?)?;
+    }
+    Ok(())
+}
+
 /// The id and access token of a new user.
 async fn sign_up(client: &TestClient, name: &str) -> Result<(String, String)> {
     let user = json!({ "email": format!("{name}@example.com"), "password": "a long password 7" });
@@ -126,9 +143,14 @@ async fn create_collections(client: &TestClient) -> Result<()> {
     Ok(())
 }
 
-/// Creates the bucket and a large file. Returns the token of a user whose quota is used up.
+/// Creates the buckets and a large file. Returns the token of a user whose quota is used up.
 async fn create_files(client: &TestClient) -> Result<String> {
     client.post("/storage/v1/bucket", &json!({ "id": "files", "public": true })).await?.ok()?;
+    // Too small for the metadata of one upload.
+    client
+        .post("/storage/v1/bucket", &json!({ "id": "full", "quota_bytes": 1_000 }))
+        .await?
+        .ok()?;
     open_to_all(client, "_objects").await?;
     let upload = async |client: &TestClient, name: &str, bytes: usize| {
         let request = client.request(Method::POST, &format!("/storage/v1/object/files/{name}"));

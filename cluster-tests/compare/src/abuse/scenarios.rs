@@ -23,7 +23,7 @@ pub(super) enum Abuse {
     Regex,
     /// OAuth sign-ins that are never finished
     Authorize,
-    /// Empty files with 40 KB of metadata each, beyond the user's quota
+    /// Empty files with 40 KB of metadata each, beyond the bucket's or the user's quota
     FileMetadata,
 }
 
@@ -115,9 +115,16 @@ impl Abuse {
             }
             Self::FileMetadata => {
                 let metadata = STANDARD.encode(json!({ "note": "x".repeat(40_000) }).to_string());
-                let mut upload = at("storage", "POST /storage/v1/object/files/{n}", String::new());
-                upload.headers += &format!("x-metadata: {metadata}\r\n");
-                vec![upload]
+                let upload = |line| {
+                    let mut upload = at("storage", line, String::new());
+                    upload.headers += &format!("x-metadata: {metadata}\r\n");
+                    upload
+                };
+                // Anonymous callers have no quota of their own, so `files` accepts their uploads.
+                vec![
+                    upload("POST /storage/v1/object/full/{n}"),
+                    upload("POST /storage/v1/object/files/{n}"),
+                ]
             }
         }
     }

@@ -47,7 +47,8 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(list))
         .routes(routes!(put_rule, delete_rule))
         .routes(routes!(put_receiver, delete_receiver))
-        .routes(routes!(try_receiver))
+        .routes(routes!(test_receiver))
+        .routes(routes!(test_receiver_alias))
         .routes(routes!(put_silence, delete_silence))
 }
 
@@ -325,11 +326,11 @@ async fn delete_receiver(
 
 /// Sends a test notification. The result is logged; for email it also appears in `/admin/mails`.
 #[utoipa::path(
-    post, path = "/admin/alerts/receivers/{name}/trial", tag = "operations", operation_id = "tryAlertReceiver",
+    post, path = "/admin/alerts/receivers/{name}/test", tag = "operations", operation_id = "testAlertReceiver",
     params(("name" = String, Path, description = "The receiver's name")),
     responses((status = 204, description = "The notification is queued"), ProblemResponses)
 )]
-async fn try_receiver(
+async fn test_receiver(
     State(state): State<ApiState>,
     caller: Caller,
     Path(name): Path<String>,
@@ -341,6 +342,20 @@ async fn try_receiver(
     }
     let (message, now_ms) = (trial(&state, &name)?, state.now_ms());
     write(&state, &caller, enqueue(SystemWrite::new(), ALERT, json!(message), now_ms)?).await
+}
+
+/// An alias of `POST /admin/alerts/receivers/{name}/test`, kept for existing clients.
+#[utoipa::path(
+    post, path = "/admin/alerts/receivers/{name}/trial", tag = "operations", operation_id = "tryAlertReceiver",
+    params(("name" = String, Path, description = "The receiver's name")),
+    responses((status = 204, description = "The notification is queued"), ProblemResponses)
+)]
+async fn test_receiver_alias(
+    State(state): State<ApiState>,
+    caller: Caller,
+    Path(name): Path<String>,
+) -> Result<Response, Problem> {
+    test_receiver(State(state), caller, Path(name)).await
 }
 
 /// Suppresses a rule's notifications for a period of time.

@@ -99,7 +99,7 @@ async fn list_backups(plan: &BackupPlan) -> Option<Vec<BackupName>> {
         // The target directory itself no longer exists.
         Err(Error::Settings(_) | Error::Missing(_)) => Some(Vec::new()),
         Err(error) => {
-            tracing::debug!(%error, "failed to list the backup target");
+            tracing::debug!(%error, "failed to list the backup destination");
             None
         }
     }

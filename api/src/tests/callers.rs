@@ -82,6 +82,7 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("DELETE", "/admin/alerts/rules/{name}", [401, 403, 403, IN, IN]),
     ("PUT", "/admin/alerts/receivers/{name}", [401, 403, 403, IN, IN]),
     ("DELETE", "/admin/alerts/receivers/{name}", [401, 403, 403, IN, IN]),
+    ("POST", "/admin/alerts/receivers/{name}/test", [401, 403, 403, IN, IN]),
     ("POST", "/admin/alerts/receivers/{name}/trial", [401, 403, 403, IN, IN]),
     ("PUT", "/admin/alerts/silences/{name}", [401, 403, 403, IN, IN]),
     ("DELETE", "/admin/alerts/silences/{name}", [401, 403, 403, IN, IN]),

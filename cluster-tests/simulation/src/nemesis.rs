@@ -559,9 +559,9 @@ impl Nemesis {
 fn is_excused(reason: &str, failed: bool, damaged: bool) -> bool {
     let says = |words: &[&str]| words.iter().any(|word| reason.contains(word));
     (failed && says(&["input/output error", "no space left on device", "an earlier write has failed"]))
-        || (damaged && says(&["checksum", "damaged", "missing", "repairs it"]))
+        || (damaged && says(&["checksum", "damaged", "is corrupt", "missing", "repairs it"]))
         // The first task that notices a stop of replication says this; the disk may be the cause.
-        || ((failed || damaged) && says(&["replication has stopped by itself"]))
+        || ((failed || damaged) && says(&["replication stopped unexpectedly"]))
 }
 
 #[cfg(test)]
@@ -583,6 +583,6 @@ mod tests {
                 damaged
             ));
         }
-        assert!(!is_excused("replication has stopped by itself", false, false));
+        assert!(!is_excused("replication stopped unexpectedly", false, false));
     }
 }

@@ -97,7 +97,7 @@ async fn pending_alert_arrives_once_though_the_leader_dies() {
         "conditions": [{"metric": "app_orders_waiting", "above": 10}],
     });
     client.put("/admin/alerts/rules/orders_wait", &rule).await.unwrap().ok().unwrap();
-    let trial = client.post("/admin/alerts/receivers/ops/trial", &json!({})).await.unwrap();
+    let trial = client.post("/admin/alerts/receivers/ops/test", &json!({})).await.unwrap();
     trial.ok().unwrap();
     let arrives = || async {
         ensure!(receiver.of("alert.trial", "trial").len() == 1);

@@ -74,7 +74,7 @@ impl HalfReplicatedWrite {
             self.cluster.node(self.helper).kill().unwrap();
         });
         let log = std::fs::read_to_string(self.cluster.node(self.helper).log_path()).unwrap();
-        assert!(!log.contains("it votes again"), "it was to die before it had learned everything");
+        assert!(!log.contains("and votes again"), "it was to die before it had learned everything");
     }
 
     /// The leader goes, and leaves the two behind that do not know of the write; then it comes
@@ -119,14 +119,14 @@ async fn wiped_node_does_not_vote_before_it_has_learned() {
     case.cluster.node(case.helper).start().unwrap();
     let begun = || async {
         let log = case.cluster.node(case.helper).log_tail(50);
-        ensure!(log.contains("it learns from the others first"), "{log}");
+        ensure!(log.contains("it does not vote until it has caught up"), "{log}");
         Ok(())
     };
     case.cluster.wait_until(SOON, "the helper to begin to learn", begun).await.unwrap();
     case.cluster.network().block(case.leader, case.helper, BlockedTraffic::Hold);
     let log = std::fs::read_to_string(case.cluster.node(case.helper).log_path()).unwrap();
     assert!(
-        !log.contains("it votes again"),
+        !log.contains("and votes again"),
         "it was to be cut off before it had learned everything"
     );
     eprintln!("{} knows nothing, {} too little", case.helper, case.ignorant);

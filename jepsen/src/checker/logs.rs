@@ -4,7 +4,7 @@ use super::{Checker, Finding, RecordedRun};
 
 /// A panic, which may have ended a task but not the process; an unexplained void entry; and a state
 /// digest that differs between replicas.
-const NEVER: [&str; 3] = ["panicked at", "was void without a refusal", "state_diverged"];
+const NEVER: [&str; 3] = ["panicked at", "was voided although no earlier", "state_diverged"];
 
 /// Whether this line of a log is one that no node may write.
 pub(crate) fn is_complaint(line: &str) -> bool {
@@ -45,7 +45,9 @@ mod tests {
             check(&["node-1.log: thread 'tokio' panicked at raft/src/lib.rs:1:1"]),
             CheckerVerdict::Invalid
         );
-        assert!(is_complaint("ERROR an entry was void without a refusal before it seq=4"));
+        assert!(is_complaint(
+            "ERROR an entry was voided although no earlier entry was rejected seq=4"
+        ));
         assert!(!is_complaint("INFO a snapshot was installed"));
     }
 }

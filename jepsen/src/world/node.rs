@@ -15,7 +15,8 @@ use super::{clock, process};
 const TAIL_BYTES_MAX: u64 = 64 * 1024;
 
 /// Words of a node that ends because of what it found in its data.
-const OF_DAMAGE: [&str; 5] = ["orrupt", "damage", "vouch", "cannot be opened", "did not start"];
+const OF_DAMAGE: [&str; 5] =
+    ["orrupt", "damage", "fatal storage", "cannot be opened", "did not start"];
 
 /// Settings of a node for all its starts.
 #[derive(Debug)]
@@ -339,7 +340,7 @@ fn last_words(log: &str) -> String {
             "panicked at",
             "\"level\":\"ERROR\"",
             " ERROR ",
-            "can no longer vouch",
+            "fatal storage or replication error",
             "cannot vouch",
         ];
         marks.iter().any(|mark| line.contains(mark))

@@ -53,11 +53,11 @@ async fn write(
 
 async fn check(name: &str, nodes: usize, seconds: u64, seed: u64) -> Result<(), String> {
     if let Some(advice) = nemesis::missing_requirements(name).unwrap() {
-        eprintln!("SKIPPED {name}, this machine lacks something:\n{advice}");
+        cluster_tests::skip_test(&format!("nemesis {name}: {advice}"));
         return Ok(());
     }
     let Some(binary) = std::env::var_os("AERODB_BIN") else {
-        eprintln!("SKIPPED: set AERODB_BIN to the program under test");
+        cluster_tests::skip_test("AERODB_BIN is not set to the binary under test");
         return Ok(());
     };
     let folder = tempfile::Builder::new().prefix("jepsen-").tempdir().unwrap();

@@ -24,11 +24,11 @@ fn spec(
     needs: FaultRequirements,
 ) -> Option<JepsenClusterSpec> {
     if let Some(advice) = advice(&missing(&needs)) {
-        eprintln!("SKIPPED, this machine lacks something:\n{advice}");
+        cluster_tests::skip_test(&advice);
         return None;
     }
     let Some(binary) = std::env::var_os("AERODB_BIN") else {
-        eprintln!("SKIPPED: set AERODB_BIN to the program under test");
+        cluster_tests::skip_test("AERODB_BIN is not set to the binary under test");
         return None;
     };
     let folder = folder.path().to_owned();
@@ -187,7 +187,7 @@ fn pings(world: &JepsenCluster, from: u64, to: u64) -> bool {
 fn has_ping() -> bool {
     let found = std::process::Command::new("ping").arg("-V").output().is_ok();
     if !found {
-        eprintln!("SKIPPED: there is no ping (package iputils-ping)");
+        cluster_tests::skip_test("ping is not installed (Debian package: iputils-ping)");
     }
     found
 }

@@ -21,7 +21,7 @@ pub(crate) struct ScheduleCommand {
     /// The backup destination: a directory shared by all nodes, or an s3://, gs:// or az:// URL.
     /// Credentials are read from the provider's standard environment variables and stored in the
     /// cluster
-    #[arg(long, value_name = "TARGET")]
+    #[arg(long, value_name = "DESTINATION")]
     to: Option<String>,
     /// The schedule as a cron expression (initially `0 3 * * *`)
     #[arg(long, value_name = "CRON")]

@@ -45,7 +45,7 @@ const FUNCTION_THREADS_MIN: usize = 2;
 
 /// The node's storage failed it.
 #[derive(Debug, thiserror::Error)]
-#[error("this node can no longer vouch for its data: {0}")]
+#[error("this node stopped after a fatal storage or replication error: {0}")]
 pub(super) struct NodeFenced(Arc<str>);
 
 /// How a node ended that was not to fail.

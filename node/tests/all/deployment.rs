@@ -86,6 +86,20 @@ fn service_may_use_low_ports_and_little_else() {
 }
 
 #[test]
+fn deployment_files_supervise_and_upgrade_nodes() {
+    const EXIT_MISSING_PACKAGE: i32 = 77;
+    let python = std::env::var("AERODB_PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    let script = root().join("node/tests/all/deployment_files.py");
+    let Ok(output) = Command::new(&python).arg(script).output() else {
+        return skip_test(&format!("cannot run {python}"));
+    };
+    if output.status.code() == Some(EXIT_MISSING_PACKAGE) {
+        return skip_test(&format!("cannot check the deployment files: {}", text(&output).trim()));
+    }
+    assert!(output.status.success(), "{}", text(&output));
+}
+
+#[test]
 fn manifests_give_each_node_what_it_needs() {
     let folder = tempfile::tempdir().unwrap();
     let Some(found) = manifests(folder.path()) else { return };
@@ -106,7 +120,7 @@ fn manifests_give_each_node_what_it_needs() {
         let config = configuration(aerodb(&print).envs(&env));
         assert_eq!((&config["node_id"], &config["advertise_http"]), (&2.into(), &"db2:443".into()));
         let refusals = serde_json::from_value::<Vec<String>>(compose["refusals"].clone()).unwrap();
-        assert_eq!(refusals.len(), 3, "{refusals:?}");
+        assert_eq!(refusals.len(), 2, "{refusals:?}");
         assert!(refusals.iter().all(|refusal| refusal.contains("such as")), "{refusals:?}");
     }
 

@@ -71,7 +71,7 @@ def chart():
 
         refusals = []
         for wrong in (
-            {"domain": ""}, {"domain": "db example"}, {"email": ""}, {"machines": ["a", "a", "b"]},
+            {"domain": ""}, {"domain": "db example"}, {"email": "nobody"}, {"machines": ["a", "a", "b"]},
             {"machines": ["a", "b", "c d"]}, {"machine": ["a"]}, {"env": {"HOME": "/"}},
         ):
             try:

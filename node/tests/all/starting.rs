@@ -71,7 +71,7 @@ fn starting_node_names_the_nodes_that_it_waits_for() {
     let mut node = ChildGuard(command.spawn().unwrap());
 
     let missing =
-        "1 of 3 members are here; a new cluster starts once all are; not here: node 2, node 3";
+        "1 of 3 members are up; a new cluster starts when all are; waiting for node 2, node 3";
     for path in ["/health/startup", "/health/ready"] {
         let text = wait_for(http, path, 503, missing);
         assert!(text.contains("retry-after: 1"), "{text}");

@@ -24,7 +24,7 @@ use aerodb_api_core::state::NodeInfo;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::typed;
 
-/// Files built by `deploy/dashboard`, compressed; empty without it.
+/// Files built by `deploy/build-steps/dashboard`, compressed; empty without it.
 #[derive(Embed)]
 #[folder = "dashboard/dist"]
 struct DashboardAssets;
@@ -83,7 +83,8 @@ fn answer(path: &str, headers: &HeaderMap, members: &str) -> Result<Response, Pr
             Some(file) => send(INDEX, &file, Some(path.matches('/').count()), headers, members),
             None => Err(Problem::new(
                 Code::RouteNotFound,
-                "this binary was built without the dashboard; run deploy/dashboard and rebuild",
+                "this binary was built without the dashboard; run deploy/build-steps/dashboard \
+                 and rebuild",
             )),
         },
     }
@@ -173,7 +174,7 @@ fn content_type(path: &str) -> &'static str {
 mod tests {
     use super::*;
 
-    /// Without `deploy/dashboard` the program has no files to serve, and says how to get them.
+    /// A binary built without the dashboard has no files to serve, and says how to build them.
     #[test]
     fn dashboard_pages_serve_the_application_and_only_assets_are_404() {
         let headers = HeaderMap::new();

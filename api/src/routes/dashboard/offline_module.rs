@@ -31,9 +31,8 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
 )]
 async fn module(headers: HeaderMap) -> Result<Response, Problem> {
     let file = DashboardAssets::get(&format!("{MODULE}.gz")).ok_or_else(|| {
-        let detail =
-            "this binary was built without the offline sync module; run deploy/dashboard and \
-             rebuild";
+        let detail = "this binary was built without the offline sync module; run \
+                      deploy/build-steps/dashboard and rebuild";
         Problem::new(Code::RouteNotFound, detail)
     })?;
     let mut answer = send(MODULE, &file, None, &headers, "")?;

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 fn has_postgres() -> bool {
     let found = Path::new("/usr/lib/postgresql/15/bin/postgres").is_file();
     if !found {
-        eprintln!("left out: PostgreSQL 15 is not installed");
+        cluster_tests::skip_test("PostgreSQL 15 is not installed (Debian package: postgresql-15)");
     }
     found
 }
@@ -35,7 +35,7 @@ fn related_rows_of_supabase_js_equal_those_of_postgresql() -> Result<()> {
     let packages = std::env::var_os("AERODB_NPM")
         .map(|folder| Path::new(&folder).join("node_modules/@supabase/supabase-js").is_dir());
     if packages != Some(true) {
-        eprintln!("left out: the client library is not in AERODB_NPM");
+        cluster_tests::skip_test("supabase-js is not installed in AERODB_NPM");
         return Ok(());
     }
     match has_postgres() {

@@ -263,6 +263,7 @@ impl SimDisk {
         let log = inner.volumes.values().rev().find(|volume| volume.logging == WalMode::WriteAhead);
         log.is_some_and(|log| {
             log.durable.get(META, b"vote").is_some()
+                && log.durable.get(META, b"lost_log").is_none()
                 && log.durable.get(META, b"relearning").is_none()
         })
     }

@@ -35,7 +35,7 @@ export interface Problem<T> {
   theirs: T | null
   /** Of a conflict: which version holds now. */
   kept?: 'mine' | 'theirs'
-  /** Of a refused change: why, as the server says it. */
+  /** Why the server rejected a change. For a version lost in a restore, `code` is `server_restored`. */
   reason?: { code: string; detail: string; status: number; errors?: { path: string; message: string }[] }
 }
 
@@ -72,7 +72,7 @@ export interface ListOptions<T> {
 export interface ChangeSet<T extends OfflineDocument> {
   /** Without an `id`, one is made. Returns the id. */
   insert(document: Omit<T, 'id'> & { id?: string }): string
-  /** Changes these fields; `undefined` removes one. */
+  /** Changes the fields that differ from the version that was read; `undefined` removes one. */
   update(id: string, fields: Partial<Omit<T, 'id'>>): void
   delete(id: string): void
 }

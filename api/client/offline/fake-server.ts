@@ -8,6 +8,7 @@ import {
   type Reason,
   type Server,
   ServerError,
+  UnreachableError,
 } from './server';
 
 const reason = (code: string): Reason => ({ code, detail: code, status: 409 });
@@ -26,6 +27,11 @@ export class FakeServer implements Server {
   access = 'a';
   sees: (document: StoredDocument) => boolean = () => true;
   refuses: (document: StoredDocument) => boolean = () => false;
+  /** Whether a document references one that does not exist. */
+  dangles: (document: StoredDocument) => boolean = () => false;
+  /** Called after a document is deleted, to cascade. */
+  onDelete: (id: string) => void = () => {};
+  private epoch = 0;
   /** New documents get numbers as ids: those that they have got, by the ones of clients. */
   ids?: Map<string, string>;
   /** The next push is done, and its answer is lost. */
@@ -33,11 +39,28 @@ export class FakeServer implements Server {
 
   /** Policies change: no document does. */
   show(access: string, sees: FakeServer['sees']): void {
-    Object.assign(this, { access, sees });
+    Object.assign(this, { access: `${access}${this.epoch || ''}`, sees });
   }
 
   compact(): void {
     this.oldest = this.revision;
+  }
+
+  /** Takes a backup. Returns a function that restores it as `aerodb backup restore` does. */
+  backUp(): () => void {
+    const [documents, accepted] = [new Map(this.documents), new Map(this.accepted)];
+    const { revision } = this;
+    return () => {
+      this.documents.clear();
+      for (const [id, document] of documents) this.documents.set(id, document);
+      this.accepted.clear();
+      for (const [client, record] of accepted) this.accepted.set(client, record);
+      this.revision = revision + 2 ** 32;
+      this.log = [];
+      this.epoch += 1;
+      this.show(this.access, this.sees);
+      this.compact();
+    };
   }
 
   visible(): StoredDocument[] {
@@ -49,10 +72,12 @@ export class FakeServer implements Server {
     this.revision += 1;
     const before = this.documents.get(id);
     const _updated_at = new Date().toISOString();
-    const after = fields ? { ...fields, id, _revision: this.revision, _updated_at } : undefined;
+    const times = { _created_at: before?._created_at ?? _updated_at, _updated_at };
+    const after = fields ? { ...fields, id, _revision: this.revision, ...times } : undefined;
     if (after) this.documents.set(id, after);
     else this.documents.delete(id);
     this.log.push({ id, revision: this.revision, before, after });
+    if (!after) this.onDelete(id);
   }
 
   async pull({ after, since, access, ids }: Fields): Promise<PullAnswer> {
@@ -140,7 +165,7 @@ export class FakeServer implements Server {
     }
     if (this.losesAnswer) {
       this.losesAnswer = false;
-      throw new TypeError('the network failed');
+      throw new UnreachableError('the network failed');
     }
     return { results, accepted: this.accepted.get(client)?.key ?? null };
   }
@@ -166,6 +191,7 @@ export class FakeServer implements Server {
     if ('if_revision' in wire && stored?._revision !== wanted) return 'conflict';
     const after = applied(found ?? null, operation);
     if (after && this.refuses(after)) return 'forbidden';
+    if (after && this.dangles(after)) return 'reference_violation';
     staged.set(id, after);
     return undefined;
   }

@@ -1,5 +1,5 @@
 // A copy of a collection that is read and written without a network: what apps call.
-import { liveQuery } from 'dexie';
+import Dexie, { liveQuery } from 'dexie';
 import type {
   ChangeSet,
   Conflict,
@@ -13,15 +13,29 @@ import type {
 } from '../offline';
 import { connection, signedInUser } from './connection';
 import { Keeper } from './keeper';
-import { type Clash, type Fields, newer, type Operation, ownFields } from './merge';
+import {
+  applied,
+  type Clash,
+  type Fields,
+  newer,
+  ownFields,
+  type Side,
+  type StoredDocument,
+} from './merge';
+import { type LocalCopy, UserOutbox } from './outbox';
 import { compareIds } from './ranges';
+import { ReadVersions } from './read-versions';
 import { server } from './server';
-import { Store } from './store';
+import { type LocalEdit, Store } from './store';
 import { Exchange } from './sync';
 
 export { signedInUser };
 
 const POLL_MS = 30_000;
+const NAME_PREFIX = 'aerodb:';
+
+/** The outbox of each cluster and user. */
+const outboxes = new Map<string, UserOutbox>();
 
 /** Opens the copy of `collection` that belongs to the signed-in user. */
 export async function offline<T extends OfflineDocument = OfflineDocument & Fields>(
@@ -33,14 +47,23 @@ export async function offline<T extends OfflineDocument = OfflineDocument & Fiel
   const user = await signedInUser(client);
   // Copies with other filters are others: what one may forget, the other needs.
   const store = new Store(
-    `aerodb:${JSON.stringify([nodes.url, collection, user, filter ?? null])}`,
+    NAME_PREFIX + JSON.stringify([nodes.url, collection, user, filter ?? null]),
   );
   await store.open();
   await store.copy();
+  // New changes follow the stored ones, even if the clock has been set back since.
+  await store.lastUnsentOrder();
   const decide = (clash: Clash) => resolve?.(clash as unknown as Conflict<T>) ?? newer(clash);
-  const exchange = new Exchange(store, server(nodes, collection, { user, filter }), decide);
+  const account = JSON.stringify([nodes.url, user]);
+  const outbox = outboxes.get(account) ?? new UserOutbox();
+  outboxes.set(account, outbox);
+  const sendAll = () => outbox.send(local, (names) => openOtherCopies(nodes, user, names));
+  const remote = server(nodes, collection, { user, filter });
+  const exchange = new Exchange(store, remote, decide, sendAll);
+  const local: LocalCopy = { collection, store, exchange };
+  outbox.copies.add(local);
   const keeper = new Keeper(store, exchange, pollMs);
-  const copy = new Copy<T>(store, keeper);
+  const copy = new Copy<T>(store, keeper, decide, () => outbox.copies.delete(local));
   // Another tab deletes the copy. By default, Dexie would make a new one here, to be filled again.
   store.on('versionchange', ({ newVersion }) => {
     if (newVersion) return true;
@@ -52,8 +75,31 @@ export async function offline<T extends OfflineDocument = OfflineDocument & Fiel
   return copy;
 }
 
+/** Opens the copies that `user` has on this device, except those in `openNames`. */
+async function openOtherCopies(
+  nodes: ReturnType<typeof connection>,
+  user: string | null,
+  openNames: string[],
+): Promise<LocalCopy[]> {
+  const prefix = `${NAME_PREFIX}[${JSON.stringify(nodes.url)},`;
+  return (await Dexie.getDatabaseNames()).flatMap((name) => {
+    if (!name.startsWith(prefix) || openNames.includes(name)) return [];
+    const [, collection, owner, filter] = JSON.parse(name.slice(NAME_PREFIX.length));
+    if (owner !== user) return [];
+    const store = new Store(name);
+    // Do not recreate a copy that another tab deletes.
+    store.on('versionchange', () => {
+      store.close();
+      return false;
+    });
+    const remote = server(nodes, collection, { user, filter: filter ?? undefined });
+    return { collection, store, exchange: new Exchange(store, remote) };
+  });
+}
+
 class Copy<T extends OfflineDocument> implements OfflineCollection<T> {
   private readonly watches = new Set<() => void>();
+  private readonly readVersions = new ReadVersions();
   /** The app shows these by itself. */
   private hasProblemWatch = false;
   private hasStatusWatch = false;
@@ -61,16 +107,21 @@ class Copy<T extends OfflineDocument> implements OfflineCollection<T> {
   constructor(
     private readonly store: Store,
     private readonly keeper: Keeper,
+    private readonly decide: (clash: Clash) => Side,
+    private readonly leaveOutbox: () => void,
   ) {}
 
   async get(id: string): Promise<T | undefined> {
     const current = await this.store.currentId(id);
-    return (await this.store.documents.get(current)) as T | undefined;
+    const document = await this.store.documents.get(current);
+    if (document) this.readVersions.remember(document);
+    return document as T | undefined;
   }
 
   async list({ where, order, descending }: ListOptions<T> = {}): Promise<T[]> {
     const all = (await this.store.documents.toArray()) as unknown as T[];
     const found = where ? all.filter(where) : all;
+    for (const document of found) this.readVersions.remember(document as unknown as StoredDocument);
     const field = order ?? 'id';
     const sign = descending ? -1 : 1;
     return found.sort(
@@ -100,7 +151,7 @@ class Copy<T extends OfflineDocument> implements OfflineCollection<T> {
   }
 
   async change(work: (changes: ChangeSet<T>) => void): Promise<void> {
-    const operations: Operation[] = [];
+    const operations: LocalEdit[] = [];
     work({
       insert: (document) => {
         const id = document.id ?? newId();
@@ -109,11 +160,19 @@ class Copy<T extends OfflineDocument> implements OfflineCollection<T> {
       },
       update: (id, fields) => {
         const unset = Object.keys(fields).filter((name) => (fields as Fields)[name] === undefined);
-        operations.push({ kind: 'update', id, set: storable(fields), unset });
+        const read = this.readVersions.find(id, fields);
+        operations.push({ kind: 'update', id, set: storable(fields), unset, read });
       },
       delete: (id) => void operations.push({ kind: 'delete', id }),
     });
-    if (operations.length > 0) await this.store.edit(operations);
+    if (operations.length === 0) return;
+    for (const written of await this.store.edit(operations, this.decide))
+      this.readVersions.applyWrite(written);
+    // A form that stays open is next compared with what it has just saved.
+    for (const { read, ...save } of operations) {
+      const saved = read && applied(read.document ?? { id: save.id }, save);
+      if (saved) this.readVersions.remember({ ...saved, _revision: read.revision });
+    }
   }
 
   async problems(): Promise<Problem<T>[]> {
@@ -141,15 +200,15 @@ class Copy<T extends OfflineDocument> implements OfflineCollection<T> {
     return this.live(() => this.status(), show);
   }
 
-  /** Writes refused changes and failed exchanges to the console while the app watches neither. */
+  /** Writes rejected or lost changes and failed exchanges to the console while the app watches neither. */
   warn(collection: string): void {
     const told = new Set<number>();
     const tellProblems = (problems: Problem<T>[]) => {
       for (const { number, kind, id, reason } of problems) {
-        if (this.hasProblemWatch || kind !== 'refused' || told.has(number)) continue;
+        if (this.hasProblemWatch || !reason || told.has(number)) continue;
         told.add(number);
-        const change = `a change to "${id}" in "${collection}" was rejected`;
-        console.warn(`offline: ${change}: ${reason?.detail} (handle this with watchProblems())`);
+        const change = `a change to "${id}" in "${collection}" was ${kind === 'refused' ? 'rejected' : 'lost'}`;
+        console.warn(`offline: ${change}: ${reason.detail} (handle this with watchProblems())`);
       }
     };
     let last: string | undefined;
@@ -171,6 +230,7 @@ class Copy<T extends OfflineDocument> implements OfflineCollection<T> {
 
   close(): void {
     this.keeper.stop();
+    this.leaveOutbox();
     for (const stop of this.watches) stop();
     this.store.close();
   }

@@ -69,7 +69,8 @@ export function appliedAll(
   return operations.reduce(applied, document);
 }
 
-function changedFields(from: StoredDocument | null, to: StoredDocument): Set<string> {
+/** The app's fields that differ between two versions. */
+export function changedFields(from: StoredDocument | null, to: StoredDocument): Set<string> {
   const [before, after] = [ownFields(from ?? {}), ownFields(to)];
   const names = new Set([...Object.keys(before), ...Object.keys(after)]);
   return new Set([...names].filter((name) => !isEqual(before[name], after[name])));
@@ -118,17 +119,32 @@ export function rebase(
 
   const [own, others] = [changedFields(base, mine), changedFields(base, theirs)];
   const fields = [...own].filter((name) => others.has(name) && !isEqual(mine[name], theirs[name]));
-  let lost: string[] = [];
+  // A field that was saved with its base value is not an edit, and must not undo another one.
+  const lost = [...others].filter((name) => !own.has(name));
   let decision: Decision | undefined;
   if (fields.length > 0) {
     const clash: Clash = { id, fields, mine, theirs, changedAt };
     decision = { ...clash, kept: decide(clash) };
-    if (decision.kept === 'theirs') lost = fields;
+    if (decision.kept === 'theirs') lost.push(...fields);
   }
   // A document that was deleted and made anew is there already: that is a change of it.
   const isReplaced = operations.some((operation) => operation.kind !== 'update');
   const moved = isReplaced ? [asUpdate(id, mine, [...own]), ...nothing.slice(1)] : operations;
   return { operations: moved.map((operation) => without(operation, lost)), decision };
+}
+
+/** The part of an update that changes `document`, or null if it changes nothing. */
+export function withoutUnchanged(operation: Operation, document: StoredDocument): Operation | null {
+  if (operation.kind !== 'update') return operation;
+  const changed = changedFields(document, applied(document, operation) ?? document);
+  const unchanged = writtenFields(operation).filter((name) => !changed.has(name));
+  return without(operation, unchanged);
+}
+
+/** The fields that an operation sets or removes. */
+export function writtenFields(operation: Operation): string[] {
+  if (operation.kind === 'delete') return [];
+  return [...Object.keys(operation.set), ...('unset' in operation ? operation.unset : [])];
 }
 
 function asUpdate(id: string, document: StoredDocument, names: string[]): Operation {

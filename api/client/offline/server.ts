@@ -48,6 +48,9 @@ export interface WireChange {
 /** Of an error that no node has written. */
 export const UNKNOWN_CODE = 'unknown';
 
+/** A write references a missing document, or deletes one that is still referenced. */
+export const REFERENCE_VIOLATION = 'reference_violation';
+
 /** The server answered with an error. */
 export class ServerError extends Error {
   constructor(readonly reason: Reason) {

@@ -1,15 +1,21 @@
 // The copy in the browser's database: Dexie keeps it, and tells all tabs what changes.
 import Dexie, { type Collection, type Table } from 'dexie';
+import { findFollowUps, squashOperations } from './combine';
 import {
   appliedAll,
   type Clash,
   type Decision,
+  isEqual,
   type Operation,
   rebase,
   type Side,
   type StoredDocument,
+  withoutUnchanged,
+  writtenFields,
 } from './merge';
-import type { PushAnswer, Reason } from './server';
+import { compareIds, type Version } from './ranges';
+import type { ReadVersion } from './read-versions';
+import { type PushAnswer, REFERENCE_VIOLATION, type Reason } from './server';
 
 /** Operations that belong together: one transaction at the server. */
 export interface Change {
@@ -20,7 +26,24 @@ export interface Change {
   operations: Operation[];
   /** The revision at which the server has it. It is kept until the copy has come so far. */
   accepted?: number;
+  /** Its position among the changes of all copies. Older clients did not store it. */
+  order?: number;
+  /** If it replaces a rejected change and its follow-ups: those, and why the first was rejected. */
+  combined?: { parts: ChangePart[]; reason: Reason };
 }
+
+/** Dexie's types do not allow a record type to contain itself. */
+type ChangePart = Pick<Change, 'number' | 'key' | 'changedAt' | 'operations' | 'order'>;
+
+/** An operation of the app, with the version that the app had read before. */
+export type LocalEdit = Operation & { read?: ReadVersion };
+
+/** Separates changes that are made within one millisecond. */
+const ORDER_STEP_MS = 0.001;
+/** The highest order that this tab has seen. It never decreases, even if the clock does. */
+let latestOrder = 0;
+
+export const orderOf = ({ order, changedAt }: Change): number => order ?? changedAt;
 
 /** Something that did not become what the server has, until the app has settled it. */
 export interface StoredProblem extends Partial<Pick<Decision, 'kept'>> {
@@ -41,6 +64,8 @@ export interface CopyState {
   accepted: string | null;
   /** The copy has everything up to this revision, once it is complete. */
   since?: number;
+  /** The cluster's time at the last pull of changes. Older clients did not store it. */
+  sinceMs?: number;
   access?: string;
   isComplete: boolean;
   /** The first copy goes on behind this id. */
@@ -170,6 +195,32 @@ export class Store extends Dexie {
     return this.changes.filter(({ accepted }) => accepted === undefined);
   }
 
+  async firstUnsentOrder(): Promise<number | undefined> {
+    const first = await this.unsent().first();
+    return first && orderOf(first);
+  }
+
+  /** The highest order of an unsent change. New changes of any copy are ordered after it. */
+  async lastUnsentOrder(): Promise<number | undefined> {
+    let last: number | undefined;
+    await this.unsent().each((change) => {
+      last = Math.max(last ?? 0, orderOf(change));
+    });
+    latestOrder = Math.max(latestOrder, last ?? 0);
+    return last;
+  }
+
+  /** The documents that the copy has from the server, in the server's order. */
+  async serverVersions(): Promise<Version[]> {
+    const versions = new Map<string, number>();
+    await this.documents.each(({ id, _revision }) => versions.set(id, _revision ?? 0));
+    await this.bases.each(({ id, document }) => {
+      if (document) versions.set(id, document._revision ?? 0);
+      else versions.delete(id);
+    });
+    return [...versions].sort(([one], [other]) => compareIds(one, other));
+  }
+
   /** Forgets everything. Fails while there are unsent changes, unless `force`. */
   empty(force: boolean): Promise<void> {
     return this.all(async () => {
@@ -186,29 +237,58 @@ export class Store extends Dexie {
     else await this.documents.delete(id);
   }
 
-  /** Does a change of this client. */
-  edit(wanted: Operation[]): Promise<void> {
+  /** Applies and queues a local change. Returns its operations, without unchanged fields. */
+  edit(wanted: LocalEdit[], decide?: (clash: Clash) => Side): Promise<Operation[]> {
+    latestOrder = Math.max(Date.now(), latestOrder + ORDER_STEP_MS);
+    const order = latestOrder;
     return this.all(async () => {
       const operations: Operation[] = [];
-      for (const named of wanted) {
+      for (const { read, ...named } of wanted) {
         const id = await this.currentId(named.id);
-        const operation = { ...named, id };
-        operations.push(operation);
         const shown = (await this.documents.get(id)) ?? null;
-        if (operation.kind === 'insert' && shown)
-          throw new Error(`document "${id}" already exists`);
-        if (operation.kind === 'update' && !shown) throw new Error(`document "${id}" not found`);
+        if (named.kind === 'insert' && shown) throw new Error(`document "${id}" already exists`);
+        if (named.kind === 'update' && !shown) throw new Error(`document "${id}" not found`);
+        let operation: Operation | null = { ...named, id };
+        if (shown && read && read.revision !== shown._revision)
+          operation = await this.rebaseStaleSave(operation, read, shown, decide);
+        if (shown && operation) operation = withoutUnchanged(operation, shown);
+        if (!operation) continue;
+        operations.push(operation);
         if (!(await this.bases.get(id))) await this.bases.put({ id, document: shown });
         await this.show(id, appliedAll(shown, [operation]));
       }
-      await this.changes.add({ key: drawnName(), changedAt: Date.now(), operations });
+      if (operations.length > 0)
+        await this.changes.add({ key: drawnName(), changedAt: Date.now(), order, operations });
+      return operations;
     });
+  }
+
+  /** Merges a save of an earlier version with what has been pulled since. */
+  private async rebaseStaleSave(
+    operation: Operation,
+    read: ReadVersion,
+    shown: StoredDocument,
+    decide?: (clash: Clash) => Side,
+  ): Promise<Operation | null> {
+    // NaN equals no value: without the base version, every field that differs is a conflict.
+    const unknown = Object.fromEntries(writtenFields(operation).map((name) => [name, Number.NaN]));
+    const base = read.document ?? { ...shown, ...unknown };
+    // The save is later than the version that the copy already has, whatever the clock says.
+    const shownAt = Date.parse(shown._updated_at ?? '') || 0;
+    const changedAt = Math.max(Date.now() - this.clockAheadMs, shownAt + 1);
+    const moved = rebase(shown.id, [base, shown], [operation], changedAt, decide);
+    if (moved.decision) await this.reportConflict(moved.decision);
+    return moved.operations[0] ?? null;
+  }
+
+  private async reportConflict({ id, fields, mine, theirs, kept }: Decision): Promise<void> {
+    await this.problems.add({ kind: 'conflict', id, fields, mine, theirs, kept });
   }
 
   /**
    * Takes what the server had at `revision`. Changes that it does not have yet are moved on top.
    * Older versions than the copy's are passed over: the first copy is ahead of the changes after it.
-   * After a comparison they are not: a cluster that was restored has lower revisions.
+   * After a comparison they are not: a restore returns documents to earlier revisions.
    */
   receive(
     documents: StoredDocument[],
@@ -262,6 +342,8 @@ export class Store extends Dexie {
       const next = change.operations.flatMap((operation) =>
         operation.id === id ? (operations.shift() ?? []) : operation,
       );
+      // The original parts have not been rebased.
+      if (!isEqual(change.operations, next)) delete change.combined;
       change.operations = next;
       if (next.length > 0 || change.accepted) await this.changes.put(change);
       else await this.changes.delete(change.number);
@@ -270,10 +352,7 @@ export class Store extends Dexie {
     if (of(changes).length > 0) await this.bases.put({ id, document: theirs });
     else await this.bases.delete(id);
     await this.show(id, appliedAll(theirs, of(rest)));
-    if (moved.decision) {
-      const { fields, mine, theirs, kept } = moved.decision;
-      await this.problems.add({ kind: 'conflict', id, fields, mine, theirs, kept });
-    }
+    if (moved.decision) await this.reportConflict(moved.decision);
   }
 
   /** Forgets accepted changes that the copy has from the server by now. */
@@ -283,35 +362,81 @@ export class Store extends Dexie {
         .filter(({ accepted }) => (accepted ?? Infinity) <= since)
         .toArray();
       await this.changes.bulkDelete(done.map(({ number }) => number));
-      await this.restore(done);
+      await this.showRemaining(done);
     });
   }
 
-  /** Takes back a change that the server has refused, and keeps it for the app. */
+  /**
+   * Handles a change that the server has rejected. If later changes write the same documents, their
+   * final state is tried first. Otherwise the change is reverted and kept for the app.
+   */
   refuse(number: number, reason: Reason): Promise<void> {
     return this.all(async () => {
       const change = await this.changes.get(number);
       // Nothing was left of it, or another tab has sent it again with more luck.
       if (!change || change.accepted !== undefined) return;
-      for (const id of new Set(change.operations.map((operation) => operation.id))) {
-        const base = (await this.bases.get(id))?.document ?? null;
-        const own = change.operations.filter((operation) => operation.id === id);
-        const fields = own.flatMap((operation) =>
-          operation.kind === 'delete'
-            ? []
-            : [...Object.keys(operation.set), ...('unset' in operation ? operation.unset : [])],
-        );
-        // Of a change to a document that is gone, its fields are left.
-        const mine = (await this.documents.get(id)) ?? appliedAll(base ?? { id }, own);
-        await this.problems.add({ kind: 'refused', id, fields, mine, theirs: base, reason });
-      }
-      await this.changes.delete(number);
-      await this.restore([change]);
+      if (change.combined) return this.postponeOrSplit(change, change.combined, reason);
+      const later = (await this.unsent().toArray()).filter((other) => other.number > number);
+      const followUps = findFollowUps(change, later);
+      if (followUps.length > 0) await this.combine(change, followUps, reason);
+      else await this.revert(change, reason);
     });
   }
 
+  private async combine(rejected: Change, followUps: Change[], reason: Reason): Promise<void> {
+    const parts = [rejected, ...followUps];
+    const all = parts.flatMap((part) => part.operations);
+    const operations = squashOperations(all);
+    const ids = new Set(operations.map(({ id }) => id));
+    // A document that was inserted and deleted loses its base, so its parts cannot be requeued.
+    const combined = all.every(({ id }) => ids.has(id)) ? { parts, reason } : undefined;
+    const changedAt = parts.reduce((latest, part) => Math.max(latest, part.changedAt), 0);
+    await this.changes.bulkDelete(parts.map(({ number }) => number));
+    if (operations.length > 0) {
+      // A deletion can cascade, so it must not overtake the changes that were made before it.
+      const hasDeletion = operations.some(({ kind }) => kind === 'delete');
+      const replaced = (hasDeletion && followUps.at(-1)) || rejected;
+      const position = { number: replaced.number, order: orderOf(replaced) };
+      const change = { ...position, key: drawnName(), changedAt, operations, combined };
+      await this.changes.put(change);
+    }
+    await this.showRemaining(parts);
+  }
+
+  /** Handles a combined change whose final state was rejected too. */
+  private async postponeOrSplit(
+    change: Change,
+    { parts, reason: firstReason }: NonNullable<Change['combined']>,
+    reason: Reason,
+  ): Promise<void> {
+    const [first = change, last = change] = [parts[0], parts.at(-1)];
+    await this.changes.delete(change.number);
+    if (reason.code === REFERENCE_VIOLATION && change.number !== last.number) {
+      // A follow-up may reference a document that was created in another collection in between.
+      const postponed = { ...change, number: last.number, order: orderOf(last) };
+      await this.changes.put(postponed);
+      return;
+    }
+    // The follow-ups may be valid without the first change.
+    await this.changes.bulkPut(parts);
+    await this.revert(first, firstReason);
+  }
+
+  private async revert(change: Change, reason: Reason): Promise<void> {
+    for (const id of new Set(change.operations.map((operation) => operation.id))) {
+      const base = (await this.bases.get(id))?.document ?? null;
+      const own = change.operations.filter((operation) => operation.id === id);
+      const fields = own.flatMap(writtenFields);
+      // Of a change to a document that is gone, its fields are left.
+      const mine = (await this.documents.get(id)) ?? appliedAll(base ?? { id }, own);
+      await this.problems.add({ kind: 'refused', id, fields, mine, theirs: base, reason });
+    }
+    await this.changes.delete(change.number);
+    await this.showRemaining([change]);
+  }
+
   /** Shows documents as the server has them, with what is left of this client's changes. */
-  private async restore(former: Change[]): Promise<void> {
+  async showRemaining(former: Change[]): Promise<void> {
     const changes = await this.changes.toArray();
     for (const id of new Set(former.flatMap(({ operations }) => operations.map(({ id }) => id)))) {
       const base = (await this.bases.get(id))?.document ?? null;

@@ -1,7 +1,8 @@
 import 'fake-indexeddb/auto';
 import { expect, test, vi } from 'vitest';
 import { FakeServer, serverTime } from './fake-server';
-import { type Fields, ownFields } from './merge';
+import { type Fields, type Operation, ownFields } from './merge';
+import { type LocalCopy, UserOutbox } from './outbox';
 import { ServerError } from './server';
 import { Store } from './store';
 import { Exchange } from './sync';
@@ -306,6 +307,103 @@ test.each([1, 2, 3, 4])(
       expect(await store.documents.toArray()).toEqual(server.visible());
       expect([await store.changes.count(), await store.bases.count()]).toEqual([0, 0]);
     }
+  },
+  60_000,
+);
+
+/** A device with one copy per server, which share an outbox. */
+function deviceWithCollections(servers: FakeServer[]): LocalCopy[] {
+  const outbox = new UserOutbox();
+  return servers.map((server, at) => {
+    const { store } = device(server);
+    const sendAll = () => outbox.send(copy, async () => []);
+    const exchange = new Exchange(store, server, undefined, sendAll);
+    const copy: LocalCopy = { collection: String(at), store, exchange };
+    outbox.copies.add(copy);
+    return copy;
+  });
+}
+
+// Each edit sets its own field from 0 to 1, so that nothing legitimately replaces it.
+test.each([1, 2, 3, 4, 5, 6])(
+  'no edit disappears with related collections, whole-document saves and a restore (seed %i)',
+  async (seed) => {
+    const [STEPS, BACKUP_STEP, RESTORE_STEP] = [90, 30, 60];
+    // Only the first few documents are edited, so that devices often edit the same one.
+    const CONTENDED = 3;
+    const draw = seeded(seed);
+    const blank = Object.fromEntries(Array.from({ length: STEPS }, (_, at) => [`edit${at}`, 0]));
+    const pick = <T>(all: T[]) => all[draw(all.length)] as T;
+    const servers = [new FakeServer(), new FakeServer(), new FakeServer()];
+    for (const [level, server] of servers.entries()) {
+      server.refuses = ({ isDraft }) => isDraft === true;
+      server.dangles = ({ parent }) => servers[level - 1]?.documents.has(String(parent)) === false;
+    }
+    const devices = [deviceWithCollections(servers), deviceWithCollections(servers)];
+    const edits: { copy: LocalCopy; level: number; id: string; field: string }[] = [];
+    /** Documents that a user deleted, and which of their edits that user had seen. */
+    const deletions: { copy: LocalCopy; level: number; id: string; seen: Fields }[] = [];
+    let restores: (() => void)[] = [];
+    for (let step = 0; step < STEPS; step += 1) {
+      if (step === BACKUP_STEP) restores = servers.map((server) => server.backUp());
+      if (step === RESTORE_STEP) for (const restore of restores) restore();
+      const [copies, level] = [pick(devices), draw(servers.length)];
+      const [copy, server] = [copies[level] as LocalCopy, servers[level] as FakeServer];
+      const found = pick(await copy.store.documents.limit(CONTENDED).toArray());
+      const field = `edit${step}`;
+      const write = async (operation: Operation) => {
+        await copy.store.edit([operation]);
+        edits.push({ copy, level, id: operation.id, field });
+      };
+      const action = draw(10);
+      if (action < 3) {
+        server.losesAnswer = draw(4) === 0;
+        await copy.exchange.run().catch((error) => expect(error.message).toMatch('network'));
+        server.losesAnswer = false;
+      } else if (found && action < 7) {
+        await write(update(found.id, { ...ownFields(found), [field]: 1, isDraft: false }));
+      } else if (found && action === 7 && level === servers.length - 1) {
+        await copy.store.edit([{ kind: 'delete', id: found.id }]);
+        deletions.push({ copy, level, id: found.id, seen: found });
+      } else {
+        // Documents are created with a chain of new ancestors, the oldest first.
+        const id = `d${step}`;
+        for (const [above, { store }] of copies.slice(0, level).entries()) {
+          await store.edit([insert(id, { ...blank, parent: id, [field]: 1 })]);
+          edits.push({ copy: copies[above] as LocalCopy, level: above, id, field });
+        }
+        await write(insert(id, { ...blank, parent: id, [field]: 1, isDraft: draw(4) === 0 }));
+      }
+    }
+    const all = devices.flat().reverse();
+    for (const { exchange } of [...all, ...all]) await exchange.run();
+
+    const problems = (await Promise.all(all.map(({ store }) => store.problems.toArray()))).flat();
+    for (const { copy, level, id, field } of edits) {
+      const versions = [
+        servers[level]?.documents.get(id),
+        ...(await copy.store.problems.toArray()).map(({ mine }) => mine),
+        ...problems.filter(({ kept }) => kept === 'mine').map(({ theirs }) => theirs),
+        ...deletions.map(({ seen }) => seen),
+      ];
+      expect(
+        versions.some((version) => version?.[field]),
+        `${field} of ${id}`,
+      ).toBe(true);
+    }
+    for (const { copy, level, id } of deletions) {
+      const isReported = (await copy.store.problems.toArray()).some((one) => one.id === id);
+      expect(isReported || !servers[level]?.documents.has(id), `deletion of ${id}`).toBe(true);
+    }
+    for (const copies of devices)
+      for (const [level, { store }] of copies.entries()) {
+        expect(await store.documents.toArray()).toEqual(servers[level]?.visible());
+        expect([await store.changes.count(), await store.bases.count()]).toEqual([0, 0]);
+        // A child is rejected only if its parent is really missing.
+        for (const { id, reason } of await store.problems.toArray())
+          if (reason?.code === 'reference_violation')
+            expect(servers[level - 1]?.documents.has(id), `parent of ${id}`).toBe(false);
+      }
   },
   60_000,
 );

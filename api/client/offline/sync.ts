@@ -1,16 +1,25 @@
 // Exchanges changes between the copy and the server.
 import type { Clash, Fields, Side, StoredDocument } from './merge';
+import { TaskMutex } from './mutex';
 import { compareIds, ranges, type Version } from './ranges';
+import {
+  hasOrphanedChanges,
+  isRestoredSince,
+  reportLostVersions,
+  saveOrphanedChanges,
+  saveReplacedVersions,
+} from './restore';
 import {
   type PullAnswer,
   type PushAnswer,
+  REFERENCE_VIOLATION,
   type Reason,
   type Server,
   ServerError,
   UNKNOWN_CODE,
   type WireChange,
 } from './server';
-import { drawnName, type Store } from './store';
+import { drawnName, orderOf, type Store } from './store';
 
 /** Changes and characters of one push; the server takes 100 changes. */
 const PUSH_CHANGES = 50;
@@ -31,27 +40,71 @@ const NOT_OF_CHANGES = new Set([UNKNOWN_CODE, 'unknown_parameter', 'invalid_para
 /** Another device pushes under this copy's name. */
 const DIVERGED = 'client_diverged';
 
+const TOO_MANY_CONFLICTS = 'sync is incomplete because of repeated write conflicts; retry later';
+
 export class Exchange {
+  /** Other copies send this one's changes too, which must not overlap with its own pull. */
+  private readonly mutex = new TaskMutex();
+  /** The last push failed, so a pull could return its changes as if others had made them. */
+  private isPushInDoubt = false;
+
+  /** `sendAll` replaces `send` where changes are ordered with those of other copies. */
   constructor(
     private readonly store: Store,
     private readonly server: Server,
     private readonly decide?: (clash: Clash) => Side,
+    private readonly sendAll: () => Promise<void> = () => this.send(Infinity),
   ) {}
 
   /** Sends all changes, and takes all of others. */
   async run(): Promise<void> {
+    const countUnsent = () => this.store.unsent().count();
     for (let round = 0; round < ROUNDS_MAX; round += 1) {
-      const refused = await this.push();
-      const isCurrent = await this.pull();
-      if (refused) {
-        const mayPass =
-          OUTDATED.has(refused.reason.code) &&
-          (!isCurrent || (await this.seen(refused.number)) !== refused.seen);
-        if (!mayPass) await this.store.refuse(refused.number, refused.reason);
-      }
-      if ((await this.store.unsent().count()) === 0) return;
+      await this.sendAll();
+      const isDone = await this.mutex.runExclusive(async () => {
+        if (this.isPushInDoubt && (await countUnsent()) > 0) return false;
+        await this.pull();
+        return (await countUnsent()) === 0;
+      });
+      if (isDone) return;
     }
-    throw new Error('sync is incomplete because of repeated write conflicts; retry later');
+    throw new Error(TOO_MANY_CONFLICTS);
+  }
+
+  /**
+   * Sends the changes up to the order `until`, and handles conflicts and rejections. `blocked`
+   * names a collection with earlier changes that could not be sent.
+   */
+  send(until: number, blocked?: string): Promise<void> {
+    return this.mutex.runExclusive(async () => {
+      for (let retries = 0; retries < ROUNDS_MAX; ) {
+        const refused = await this.push(until);
+        if (!refused && !(await this.hasUnsent(until))) return;
+        const isCurrent = await this.pull();
+        const mayPass =
+          !refused ||
+          (OUTDATED.has(refused.reason.code) &&
+            (!isCurrent || (await this.seen(refused.number)) !== refused.seen));
+        if (mayPass) retries += 1;
+        else if (blocked && refused.reason.code === REFERENCE_VIOLATION)
+          throw new Error(
+            `a change is waiting for unsent changes in "${blocked}"; open and sync that collection`,
+          );
+        else await this.store.refuse(refused.number, refused.reason);
+      }
+      throw new Error(TOO_MANY_CONFLICTS);
+    });
+  }
+
+  /** Sends the changes up to the order `until` without pulling. False: some remain unsent. */
+  async sendUntilRejected(until: number): Promise<boolean> {
+    await this.mutex.runExclusive(() => this.push(until));
+    return !(await this.hasUnsent(until));
+  }
+
+  private async hasUnsent(until: number): Promise<boolean> {
+    const first = await this.store.firstUnsentOrder();
+    return first !== undefined && first <= until;
   }
 
   /** What a change rests on: if that is the same after a pull, it would be refused again. */
@@ -62,13 +115,15 @@ export class Exchange {
   }
 
   /** Sends changes until one is refused. */
-  private async push(): Promise<{ number: number; reason: Reason; seen: string } | undefined> {
+  private async push(
+    until: number,
+  ): Promise<{ number: number; reason: Reason; seen: string } | undefined> {
     let most = PUSH_CHANGES;
     for (;;) {
       // Both are of one moment: another tab may hear of accepted changes.
       const [copy, changes] = await this.store.all(async () => [
         await this.store.copy(),
-        await this.wireChanges(most),
+        await this.wireChanges(most, until),
       ]);
       const first = changes[0];
       if (!first) return undefined;
@@ -81,6 +136,7 @@ export class Exchange {
       let answer: PushAnswer;
       try {
         const sent = changes.map(({ key, operations }) => ({ key, operations }));
+        this.isPushInDoubt = true;
         answer = await this.server.push({ client, accepted, changes: sent });
       } catch (error) {
         if (error instanceof ServerError && error.reason.code === DIVERGED) {
@@ -99,6 +155,7 @@ export class Exchange {
         continue;
       }
       await this.store.accept(client, answer);
+      this.isPushInDoubt = false;
       const { results } = answer;
       const reason = results.at(-1)?.refused;
       const last = changes[results.length - 1];
@@ -107,7 +164,10 @@ export class Exchange {
     }
   }
 
-  private async wireChanges(most: number): Promise<(WireChange & { number: number })[]> {
+  private async wireChanges(
+    most: number,
+    until: number,
+  ): Promise<(WireChange & { number: number })[]> {
     const changes: (WireChange & { number: number })[] = [];
     const written = new Set<string>();
     // Documents that the server has changed already: the copy does not have them from there yet.
@@ -116,7 +176,9 @@ export class Exchange {
       for (const { id } of operations) left.set(id, Math.max(accepted, left.get(id) ?? 0));
     });
     let chars = 0;
-    for (const { number, key, operations } of await this.store.unsent().limit(most).toArray()) {
+    for (const change of await this.store.unsent().limit(most).toArray()) {
+      if (orderOf(change) > until) break;
+      const { number, key, operations } = change;
       const own = new Set<string>();
       const wire: Fields[] = [];
       for (const operation of operations) {
@@ -168,31 +230,49 @@ export class Exchange {
     for (let comparisons = 0; ; ) {
       const copy = await store.copy();
       const answer = await this.ask({ since: copy.since, access: copy.access });
-      if (answer.compare) {
+      const isRestored =
+        (answer.compare && isRestoredSince(copy.since ?? 0, answer.revision)) ||
+        (await hasOrphanedChanges(store, answer.revision));
+      if (answer.compare || isRestored) {
         if (comparisons === COMPARISONS_MAX) return false;
         comparisons += 1;
         // Another tab goes on with it.
-        if (!(await this.compare())) return false;
+        if (!(await this.compare(isRestored ? answer.revision : undefined))) return false;
         continue;
       }
       const isTaken = await store.takeFrom(copy, async () => {
         await store.receive(answer.documents, answer.removed, answer.revision, this.decide);
-        await store.advance({ since: answer.revision });
+        await store.advance({ since: answer.revision, sinceMs: answer.now_ms });
         await store.forgetAccepted(answer.revision);
       });
       if (isTaken && !answer.more) return true;
     }
   }
 
-  /** Finds what differs by checksums, and takes only that. False: another tab was faster. */
-  private async compare(): Promise<boolean> {
+  /**
+   * Finds what differs by checksums, and takes only that. `restoredAt` is the current revision of a
+   * cluster that was restored. False: another tab was faster, or a restore interrupted it.
+   */
+  private async compare(restoredAt?: number): Promise<boolean> {
     const { store, server } = this;
-    await store.advance({ comparison: drawnName() });
+    const isRestored = restoredAt !== undefined;
+    await store.all(async () => {
+      await store.advance({ comparison: drawnName() });
+      if (!isRestored) return;
+      await saveOrphanedChanges(store, restoredAt);
+      // An interrupted comparison must be repeated.
+      await store.advance({ access: UNKNOWN_ACCESS });
+    });
     const copy = await store.copy();
     // Versions count here also if they are older than the copy's: none may come late.
-    const take = (documents: StoredDocument[], removed: string[], revision: number) =>
-      store.takeFrom(copy, () => store.receive(documents, removed, revision, this.decide, true));
-    const known = await this.versions();
+    const take = async (documents: StoredDocument[], removed: string[], revision: number) => {
+      if (!isRestored && isRestoredSince(copy.since ?? 0, revision)) return false;
+      return store.takeFrom(copy, async () => {
+        if (isRestored) await saveReplacedVersions(store, copy, documents, removed, revision);
+        await store.receive(documents, removed, revision, this.decide, true);
+      });
+    };
+    const known = await store.serverVersions();
     let begun: { since: number; access: string } | undefined;
     for (let after: string | null = null, isDone = false; !isDone; ) {
       const behind: string | null = after;
@@ -225,20 +305,10 @@ export class Exchange {
       after = answer.reached;
       isDone = after === null;
     }
-    return store.takeFrom(copy, () => store.advance(begun ?? {}));
-  }
-
-  /** The documents that the copy has from the server, in the server's order. */
-  private async versions(): Promise<Version[]> {
-    const versions = new Map<string, number>();
-    await this.store.documents.each(({ id, _revision }: StoredDocument) =>
-      versions.set(id, _revision ?? 0),
-    );
-    await this.store.bases.each(({ id, document }) => {
-      if (document) versions.set(id, document._revision ?? 0);
-      else versions.delete(id);
+    return store.takeFrom(copy, async () => {
+      await reportLostVersions(store, begun?.since ?? 0);
+      await store.advance(begun ?? {});
     });
-    return [...versions].sort(([one], [other]) => compareIds(one, other));
   }
 }
 

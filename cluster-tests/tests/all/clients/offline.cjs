@@ -13,6 +13,8 @@ const ROUNDS = 150
 const N_MAX = 100
 /** Tasks that somebody has deleted, or tried to. */
 const deleted = new Set()
+/** Tasks whose `n` somebody has set to a valid value, or tried to. */
+const corrected = new Set()
 
 // The same numbers in each run: mulberry32.
 let seed = Number(process.env.SEED ?? 1)
@@ -102,7 +104,9 @@ class Device {
         await this.todos.insert({ task, archived: false, n: isRefused ? N_MAX + 1 : below(N_MAX) })
         break
       case 3:
-        if (one) await this.todos.update(one.id, { n: below(N_MAX) }).catch(gone)
+        if (!one) break
+        corrected.add(one.task)
+        await this.todos.update(one.id, { n: below(N_MAX) }).catch(gone)
         break
       case 4:
         if (one) await this.todos.update(one.id, { [`field${below(3)}`]: task }).catch(gone)
@@ -210,8 +214,11 @@ async function main() {
     const refused = problems.filter(({ kind }) => kind === "refused")
     for (const { task, isRefused } of device.tasks) {
       if (isRefused) {
-        assert.ok(!tasks.includes(task), `${task} breaks the schema`)
-        assert.ok(refused.some(({ mine }) => mine?.task === task), `${task} was refused in silence`)
+        // The server validates the final state of a draft that was corrected or deleted offline.
+        const isStored = tasks.includes(task)
+        assert.ok(!isStored || corrected.has(task), `${task} breaks the schema`)
+        const isReported = refused.some(({ mine }) => mine?.task === task)
+        assert.ok(isStored || isReported || deleted.has(task), `${task} was refused in silence`)
       } else assert.ok(tasks.includes(task) || deleted.has(task), `${task} is lost`)
     }
     for (const { reason } of refused) assert.ok(reason, "a refusal has a reason")

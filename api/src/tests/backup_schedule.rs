@@ -6,6 +6,7 @@ use super::*;
 use crate::backups::ArchiveDelay;
 
 const PATH: &str = "/admin/backups/schedule";
+const FIRST_BACKUP_TIME_MAX: Duration = Duration::from_secs(90);
 const PUBLIC_KEY: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -58,6 +59,17 @@ async fn backup_schedule_tells_until_when_the_log_is_archived() {
     let set = api.done("PUT", PATH, Some(KEY), &new).await;
     assert_eq!(set["archived_until"], Value::Null);
     let hours = |count: u64| Some(Duration::from_secs(count * 3_600));
+    ArchiveDelay::note(&api.state, hours(2)).await.unwrap();
+    // There is no recovery point until the first backup completes.
+    let deadline = tokio::time::Instant::now() + FIRST_BACKUP_TIME_MAX;
+    let mut status = api.done("GET", PATH, Some(KEY), &json!({})).await;
+    while status["recovery"] == "no_backup" {
+        assert_eq!(status["archived_until"], Value::Null);
+        assert!(tokio::time::Instant::now() < deadline, "{status}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        status = api.done("GET", PATH, Some(KEY), &json!({})).await;
+    }
+    assert_eq!(status["recovery"], "available");
     let mut shown = Vec::new();
     // The archive of this node is up to date, and may say so in between: every ten seconds.
     for _ in 0..3 {

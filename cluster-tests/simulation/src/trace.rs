@@ -194,7 +194,10 @@ mod tests {
     /// An alarm whose words the product does not log any more never rings.
     #[test]
     fn trace_alarms_are_messages_of_the_product() {
-        let product = include_str!("../../../raft/src/propose/epoch.rs");
+        let product = concat!(
+            include_str!("../../../raft/src/propose/epoch.rs"),
+            include_str!("../../../raft/src/integrity/digests.rs"),
+        );
         for alarm in super::ALARMS {
             assert!(product.contains(&format!("\"{alarm}\"")), "nobody says {alarm:?}");
         }

@@ -49,7 +49,8 @@ impl Error {
     }
 
     pub(crate) fn malformed(what: &str, error: impl std::fmt::Display) -> Self {
-        Self::Storage(kv::Error::corruption("reading the state", format!("{what}: {error}")))
+        let detail = format!("cannot decode {what}: {error}");
+        Self::Storage(kv::Error::corruption("reading the state", detail))
     }
 }
 

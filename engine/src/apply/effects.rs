@@ -169,7 +169,7 @@ impl<'a> EffectWriter<'a> {
         if effects.revision != 0 {
             if effects.revision != self.meta.revision + 1 {
                 return Err(Error::Inconsistent(format!(
-                    "revision {} follows {}",
+                    "revision {} is out of sequence: the current revision is {}",
                     effects.revision, self.meta.revision
                 )));
             }

@@ -75,8 +75,11 @@ pub(crate) fn plan(
         if entry.log_id.index < expected
             || (writer.meta.applied.is_some() && entry.log_id.index > expected)
         {
-            let problem =
-                format!("entry {} follows {}", entry.log_id.index, expected.saturating_sub(1));
+            let problem = format!(
+                "entry {} is out of sequence: the last applied entry is {}",
+                entry.log_id.index,
+                expected.saturating_sub(1)
+            );
             return Err(Error::Inconsistent(problem));
         }
         applied.push(match &entry.payload {

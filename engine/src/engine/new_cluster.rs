@@ -78,8 +78,9 @@ impl Engine {
         self.home.advise_older_programs(FEATURE_LEVEL)?;
         let current = self.current();
         let mut meta = *current.meta;
-        let applied =
-            meta.applied.ok_or_else(|| Error::Inconsistent("the state is empty".to_owned()))?;
+        let applied = meta.applied.ok_or_else(|| {
+            Error::Inconsistent("no log entries have been applied on this node".to_owned())
+        })?;
         // Behind every entry that the former cluster had here: its log and its snapshots are of no
         // use any more.
         meta.applied = Some(LogId { index: applied.index + 1, ..applied });

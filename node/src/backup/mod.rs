@@ -54,7 +54,7 @@ pub(crate) enum BackupCommand {
     Now(schedule::NowCommand),
     /// Delete backups
     Delete {
-        /// Backup files to delete; other files are never deleted
+        /// Backup files to delete. The command fails if a file is not a backup
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },

@@ -42,13 +42,14 @@ pub(crate) struct IndexCreateCommand {
     /// Field to index, ascending by default: age, address.city:desc (repeatable; order matters)
     #[arg(long = "field", short = 'F', value_name = "PATH[:asc|desc]", required_unless_present_any = ["text", "place", "vector"], value_parser = field)]
     fields: Vec<IndexFieldArg>,
-    /// Fields to index for full-text search with `$text`, with optional weights: title:3,body
+    /// Fields to index for full-text search with `$text`, with optional weights, such as
+    /// title:3,body
     #[arg(long, value_name = "PATH[:WEIGHT]", value_delimiter = ',', value_parser = text_field, conflicts_with_all = ["fields", "unique", "ttl"])]
     text: Vec<TextFieldArg>,
     /// Field to index for geospatial queries with $near and $within
     #[arg(long = "geo", alias = "place", value_name = "PATH", conflicts_with_all = ["fields", "text", "unique", "ttl"])]
     place: Option<String>,
-    /// Field and number of dimensions to index for vector search with $near: embedding:384
+    /// Field and number of dimensions to index for vector search with $near, such as embedding:384
     #[arg(long, value_name = "PATH:DIMENSIONS", value_parser = vector_field, conflicts_with_all = ["fields", "text", "place", "unique", "ttl"])]
     vector: Option<VectorFieldArg>,
     /// Vector distance metric: cosine, product or euclidean [default: cosine]

@@ -51,10 +51,10 @@ pub(crate) struct QueryArgs {
     /// Document filter, such as '{"age": {"$gte": 21}}'
     #[arg(long, short, value_name = "JSON")]
     filter: Option<String>,
-    /// Fields to return: a,b.c [default: all]
+    /// Comma-separated fields to return, such as name,address.city [default: all]
     #[arg(long, short, value_name = "FIELDS", conflicts_with_all = ["group_by", "aggregate", "distinct"])]
     select: Option<String>,
-    /// Sort order: age.desc,name.asc [default: by ID]
+    /// Sort order, such as age.desc,name.asc [default: by ID]
     #[arg(long, value_name = "FIELDS")]
     order: Option<String>,
     /// Maximum number of results, at most 1000
@@ -69,7 +69,7 @@ pub(crate) struct QueryArgs {
     /// Also count all matching documents; exact by default
     #[arg(long, value_name = "MODE", num_args = 0..=1, require_equals = true, default_missing_value = "exact")]
     count: Option<CountArg>,
-    /// Fields to group by: city,address.street
+    /// Comma-separated fields to group by, such as city,address.street
     #[arg(long, value_name = "FIELDS", value_delimiter = ',')]
     group_by: Vec<String>,
     /// Aggregate to compute per group, or over all matches: total=sum:amount, n=count. Supports
@@ -235,7 +235,7 @@ fn figure(text: &str) -> Result<AggregateArg, String> {
     let (name, figure) = text
         .split_once('=')
         .filter(|(name, _)| !name.is_empty())
-        .ok_or("expected an aggregate name first, such as total=sum:amount")?;
+        .ok_or("missing aggregate name: expected NAME=FUNCTION:FIELD, such as total=sum:amount")?;
     let (function, of) = figure.split_once(':').unwrap_or((figure, ""));
     let function = ["count", "sum", "avg", "min", "max"]
         .into_iter()

@@ -46,7 +46,7 @@ pub(crate) struct ExportCommand {
     /// Export only documents that match this filter, such as '{"age": {"$gte": 21}}'
     #[arg(long, value_name = "JSON")]
     filter: Option<String>,
-    /// Fields to export: a,b.c
+    /// Comma-separated fields to export, such as name,address.city
     #[arg(long, value_name = "FIELDS")]
     select: Option<String>,
     /// Read the collection as of a revision or snapshot

@@ -238,7 +238,7 @@ impl FileSender<'_> {
             Ok(FileOutcome::Refused(RefusedRecord { place: place.clone(), why: one_line(why) }))
         };
         if metadata(file)?.is_some_and(|text| text.len() > METADATA_BYTES_MAX) {
-            return refused("its metadata exceeds 6 KiB and cannot be migrated with the file");
+            return refused("the file's metadata exceeds the 6 KiB limit; reduce it and retry");
         }
         let mut attempt = 0;
         loop {

@@ -56,8 +56,8 @@ pub(crate) struct ConfigLayer {
     /// purposes [default: none]
     #[arg(long, env = "AERODB_PEER_NAMES", value_name = "NAME", value_delimiter = ',')]
     pub(crate) peer_names: Option<Vec<String>>,
-    /// File that contains the secret required to join a cluster with such a shared CA. Must be the
-    /// same on all nodes
+    /// File that contains the secret required to join a cluster whose CA also signs certificates
+    /// for other purposes. Must be the same on all nodes
     #[arg(long, env = "AERODB_JOIN_TOKEN_FILE", value_name = "FILE")]
     pub(crate) join_token_file: Option<PathBuf>,
     /// PEM file with the server certificate followed by its CA chain. Enables HTTPS on --http-addr

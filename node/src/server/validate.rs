@@ -109,7 +109,7 @@ fn check_identity(config: &ServerConfig) -> Result<(), UserError> {
     if (config.node_id == 0 && !may_lack_id) || config.node_id > NODE_ID_MAX {
         return Err(UserError::usage(format!("invalid node_id {}", config.node_id))
             .why(format!("node IDs range from 1 to {NODE_ID_MAX}"))
-            .remedy("number the nodes of the cluster 1, 2, 3"));
+            .remedy("assign each node a unique ID, such as 1, 2 or 3"));
     }
     Ok(())
 }

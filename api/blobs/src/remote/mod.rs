@@ -178,8 +178,9 @@ impl ContentState {
         upload: UploadId,
         chunk: &Chunk,
     ) -> Result<(&'a str, StoreClient, Path), Problem> {
-        let (key, cluster) =
-            place.store().ok_or_else(|| Problem::internal("content on nodes has no store"))?;
+        let (key, cluster) = place
+            .store()
+            .ok_or_else(|| Problem::internal("the content is not in an object store"))?;
         let client = self.client(key)?;
         let shard = format!("{:02x}", shard_of(upload));
         let path = client.folder(key, cluster).join(shard).join(file_name(upload, &chunk.hash));

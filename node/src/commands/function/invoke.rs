@@ -17,7 +17,7 @@ const CALL_TIME: Duration = Duration::from_secs(900);
 /// The call to make.
 #[derive(Debug, Args)]
 pub(crate) struct InvokeCommand {
-    /// Function name, optionally followed by a path: hello/there
+    /// Function name, optionally followed by a path, such as hello/there
     name: String,
     /// Request body: text, JSON, or @FILE [default: none]
     #[arg(long, short)]

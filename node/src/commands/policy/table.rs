@@ -17,7 +17,7 @@ pub(super) struct PolicyTests {
     /// Description of the table.
     #[serde(default, rename = "description")]
     _description: String,
-    /// The time that `$now` stands for [default: now].
+    /// Timestamp to use for `$now` [default: now].
     #[serde(default)]
     now: Option<String>,
     /// Callers by name: `"anon"`, or claims of an access token.

@@ -47,7 +47,7 @@ impl StateDir {
         for generation in self.generations()? {
             if generation != current {
                 fs::remove_dir_all(generation)
-                    .map_err(Error::files("removing a previous state"))?;
+                    .map_err(Error::files("removing a previous state directory"))?;
             }
         }
         Ok(())
@@ -113,13 +113,15 @@ impl StateDir {
         let first = self.generation(1);
         for other in self.generations()? {
             // A first start that was cut off left it empty.
-            let empty =
-                fs::read_dir(&other).map_err(Error::files("listing a state"))?.next().is_none();
+            let empty = fs::read_dir(&other)
+                .map_err(Error::files("listing the files in a state directory"))?
+                .next()
+                .is_none();
             if other != first || !empty {
                 return Err(unsure(format!("{} exists, but {POINTER} does not", other.display())));
             }
         }
-        fs::create_dir_all(&first).map_err(Error::files("creating the first state"))?;
+        fs::create_dir_all(&first).map_err(Error::files("creating the first state directory"))?;
         self.activate(&first, 0)?;
         Ok(first)
     }
@@ -129,7 +131,8 @@ impl StateDir {
     pub(crate) fn next(&self) -> Result<PathBuf, Error> {
         let next = self.generation(self.pointer()?.unwrap_or(0) + 1);
         if next.exists() {
-            fs::remove_dir_all(&next).map_err(Error::files("removing an incomplete state"))?;
+            fs::remove_dir_all(&next)
+                .map_err(Error::files("removing an incomplete state directory"))?;
         }
         Ok(next)
     }

@@ -190,8 +190,9 @@ impl PeerHandler for Handler {
     fn ask(&self, request: proto::AskRequest) -> BoxFuture<'_, Result<proto::AskResponse, Status>> {
         Box::pin(async move {
             let from = request.target.map_or(0, |target| target.from);
-            let message =
-                request.message.ok_or_else(|| Status::invalid_argument("the request is empty"))?;
+            let message = request
+                .message
+                .ok_or_else(|| Status::invalid_argument("the peer request is empty"))?;
             self.node()?.network.messages.answer(from, message).await
         })
     }

@@ -193,7 +193,7 @@ async fn refusal(order: &mut Order) -> AcmeError {
             return AcmeError::Api(problem);
         }
     }
-    AcmeError::Str("the order is no longer valid")
+    AcmeError::Str("the certificate order is no longer valid")
 }
 
 #[cfg(test)]

@@ -189,7 +189,10 @@ async fn read(state: &ApiState, body: Body) -> Result<Bytes, Problem> {
         match timeout(state.options().body_timeout, parts.next()).await {
             Err(_) => return Err(body_timeout()),
             Ok(None) if whole.is_empty() => {
-                return Err(Problem::new(Code::InvalidFunction, "the body is empty"));
+                return Err(Problem::new(
+                    Code::InvalidFunction,
+                    "the request body is empty: send the function's code",
+                ));
             }
             Ok(None) => return Ok(whole.freeze()),
             Ok(Some(Err(_))) => return Err(body_interrupted()),

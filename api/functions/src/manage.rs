@@ -347,7 +347,7 @@ pub(crate) async fn roll_back(
     let wanted = version.or_else(before).ok_or_else(|| {
         Problem::new(
             Code::FunctionNotFound,
-            format!("function {name:?} has no version before {}", function.version),
+            format!("function {name:?} has no version earlier than version {}", function.version),
         )
     })?;
     load_everywhere(&state, function.version(wanted)?).await?;

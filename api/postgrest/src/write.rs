@@ -405,7 +405,7 @@ impl<'a> RowWrite<'a> {
                 }
             }
         }
-        Err(Problem::internal("the retry loop always returns").into())
+        Err(Problem::internal("the retry loop of a write exited unexpectedly").into())
     }
 
     /// The deletions `deletes` of `rows`, with a read of each before them: the answer that is kept

@@ -134,7 +134,8 @@ impl AlertRule {
         if self.summary.trim().is_empty() || is_long(&self.summary) || is_long(&self.advice) {
             return refused(
                 "/summary".into(),
-                "expected 1 to 1,000 characters, and at most 1,000 in `advice`",
+                "expected a summary of 1 to 1,000 characters, and at most 1,000 characters in \
+                 `advice`",
             );
         }
         Ok(())

@@ -47,7 +47,10 @@ impl BackupRetention {
         match all.iter().fold(0, |sum: usize, n| sum.saturating_add(*n)) > KEPT_MAX {
             true => Err(Problem::parameter(
                 "keep",
-                format!("the total must be at most {KEPT_MAX} backups"),
+                format!(
+                    "the total must be at most {KEPT_MAX} backups across `last`, `daily`, \
+                     `weekly` and `monthly`"
+                ),
             )),
             false => Ok(()),
         }

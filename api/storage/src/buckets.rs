@@ -76,7 +76,7 @@ pub(super) async fn list(
         "updated_at" => buckets.sort_by(|a, b| a.changed_at.cmp(&b.changed_at)),
         _ => {
             return Err(StorageFailure::invalid(
-                "sortColumn: `id`, `name`, `created_at` or `updated_at`",
+                "sortColumn: expected `id`, `name`, `created_at` or `updated_at`",
             ));
         }
     }

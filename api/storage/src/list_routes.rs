@@ -43,14 +43,14 @@ impl SortBy {
             Some("updated_at" | "last_accessed_at") => SortColumn::Updated,
             Some(_) => {
                 return Err(StorageFailure::invalid(
-                    "sortBy.column: `name`, `created_at` or `updated_at`",
+                    "sortBy.column: expected `name`, `created_at` or `updated_at`",
                 ));
             }
         };
         match self.order.as_deref() {
             None | Some("" | "asc") => Ok((column, false)),
             Some("desc") => Ok((column, true)),
-            Some(_) => Err(StorageFailure::invalid("sortBy.order: `asc` or `desc`")),
+            Some(_) => Err(StorageFailure::invalid("sortBy.order: expected `asc` or `desc`")),
         }
     }
 }

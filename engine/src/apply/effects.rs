@@ -109,7 +109,7 @@ impl<'a> EffectWriter<'a> {
         };
         if batch.revision < self.meta.revision || batch.time_ms < self.meta.time_ms {
             return Err(Error::Inconsistent(
-                "an entry would move the revision or the timestamp backwards".into(),
+                "a log entry would move the revision or the timestamp backwards".into(),
             ));
         }
         self.meta.seq += 1;
@@ -134,7 +134,7 @@ impl<'a> EffectWriter<'a> {
         }
         if self.meta.revision != batch.revision {
             return Err(Error::Inconsistent(format!(
-                "an entry declares final revision {} but ends at {}",
+                "a log entry declares final revision {}, but applying it results in revision {}",
                 batch.revision, self.meta.revision
             )));
         }
@@ -181,7 +181,8 @@ impl<'a> EffectWriter<'a> {
                 effect.kind.ok_or_else(|| Error::UnknownOperation("unknown effect kind".into()))?;
             if effects.revision == 0 && takes_revision(&kind) {
                 return Err(Error::Inconsistent(
-                    "a document or the catalog changes without a revision".into(),
+                    "a log entry changes a document or the catalog without assigning a revision"
+                        .into(),
                 ));
             }
             self.effect(kind, position as u32)?;
@@ -269,7 +270,9 @@ impl<'a> EffectWriter<'a> {
         let (collection, revision, previous) =
             (delete.collection_id, self.meta.revision, delete.previous_revision);
         if previous == 0 {
-            return Err(Error::Inconsistent("delete of a document that does not exist".into()));
+            return Err(Error::Inconsistent(
+                "a log entry contains a deletion of a document that does not exist".into(),
+            ));
         }
         let key = keys::doc(collection, &delete.id);
         let retired = self.retire(collection, &delete.id, &key, previous)?;
@@ -359,7 +362,10 @@ impl<'a> EffectWriter<'a> {
 
     fn create_collection(&mut self, collection: &proto::Collection) -> Result<(), Error> {
         if collection.id < self.meta.next_collection_id.max(catalog::API_KEYS) {
-            return Err(Error::Inconsistent(format!("collection ID {} is reused", collection.id)));
+            return Err(Error::Inconsistent(format!(
+                "collection ID {} is already allocated and cannot be reused",
+                collection.id
+            )));
         }
         self.put_meta(keys::collection(collection.id), collection.encode_to_vec());
         self.meta.next_collection_id = collection.id + 1;
@@ -372,7 +378,7 @@ impl<'a> EffectWriter<'a> {
         let key = keys::collection(collection.id);
         if self.get_meta(&key)?.is_none() {
             return Err(Error::Inconsistent(format!(
-                "change to collection {}, which does not exist",
+                "a log entry modifies collection {}, which does not exist",
                 collection.id
             )));
         }

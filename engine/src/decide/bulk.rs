@@ -66,9 +66,12 @@ pub(super) fn write(
     }
     if more {
         // Some found documents match no more, and others may match that were not looked at.
-        return Err(
-            refusal("prepared_too_early", "more documents may match than were examined").into()
-        );
+        return Err(refusal(
+            "prepared_too_early",
+            "the matching documents changed after the request was prepared, and some may not \
+             have been examined",
+        )
+        .into());
     }
     let change = match &bulk.action {
         Some(Action::Patch(patch)) => Some(DocumentPatch::parse(patch, writer.limits)?),

@@ -567,7 +567,8 @@ impl Overlay {
             return Ok(progress.clone());
         }
         let bytes = self.get_meta(&keys::walk_progress(collection, index))?.unwrap_or_default();
-        proto::WalkProgress::decode(&*bytes).map_err(|e| Error::malformed("an index's progress", e))
+        proto::WalkProgress::decode(&*bytes)
+            .map_err(|e| Error::malformed("the progress record of an index", e))
     }
 
     pub(super) fn stage_progress(

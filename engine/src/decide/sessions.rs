@@ -124,7 +124,7 @@ pub(super) fn open(
     seq: u64,
 ) -> Result<OperationDecision, DecideError> {
     if open.node_id == 0 {
-        return Err(refusal("invalid_request", "a session requires a node").into());
+        return Err(refusal("invalid_request", "cannot open a session without a node ID").into());
     }
     // The former session may be one that this epoch never read; the state knows it, and apply ends
     // it.

@@ -87,7 +87,7 @@ impl Engine {
         meta.revision += REVISIONS_SKIPPED;
         if meta.revision >= REVISION_MAX {
             return Err(Error::Inconsistent(format!(
-                "revision {} is the maximum revision",
+                "cannot create a new cluster: revision {} is too close to the maximum revision",
                 current.meta.revision
             )));
         }

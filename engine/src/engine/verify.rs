@@ -42,6 +42,10 @@ impl Engine {
         if self.home.current()? == self.current().generation.path() {
             return Ok(());
         }
-        Err(kv::Error::corruption("checking the state", "CURRENT names another generation").into())
+        Err(kv::Error::corruption(
+            "checking the state",
+            "the CURRENT file points to a different state directory than the one in use",
+        )
+        .into())
     }
 }

@@ -237,7 +237,7 @@ impl KvStore for RocksStore {
         options.set_read_tier(ReadTier::Persisted);
         self.db
             .get_cf_opt(self.family(cf)?, key, &options)
-            .map_err(|e| error("reading what is durable", &e))
+            .map_err(|e| error("reading persisted data", &e))
     }
 
     fn write(&self, batch: WriteBatch, sync: bool) -> Result<()> {
@@ -319,7 +319,8 @@ impl KvStore for RocksStore {
         // A checkpoint gets a `CURRENT` of its own, which would hide damage to the store's. The
         // first attempt can race with a switch to a new MANIFEST.
         let check_current = || {
-            let missing = || Error::corruption("beginning a checkpoint", "CURRENT is missing");
+            let missing =
+                || Error::corruption("beginning a checkpoint", "the CURRENT file is missing");
             framing::current_manifest(self.db.path())?.ok_or_else(missing)
         };
         check_current().or_else(|_| check_current())?;

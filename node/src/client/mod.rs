@@ -102,7 +102,7 @@ impl ClusterClient {
     /// A client with the given options. Nothing is sent yet.
     pub(crate) fn new(options: Options) -> Result<Self, UserError> {
         if options.urls.is_empty() {
-            return Err(UserError::usage("no URL was given"));
+            return Err(UserError::usage("no node URL was specified"));
         }
         if let Some(token) = &options.token
             && !secret::is_header_safe(token.expose())

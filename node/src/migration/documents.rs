@@ -140,7 +140,9 @@ fn with_id(document: SourceDocument) -> Result<MovedDocument, RefusedRecord> {
     let SourceDocument { json, place } = document;
     match serde_json::from_str::<DocumentId>(&json) {
         Ok(DocumentId { id }) => Ok(MovedDocument { id, json, place }),
-        Err(error) => Err(RefusedRecord { place, why: format!("it has no string ID: {error}") }),
+        Err(error) => {
+            Err(RefusedRecord { place, why: format!("the document has no string ID: {error}") })
+        }
     }
 }
 

@@ -286,7 +286,8 @@ fn check_timing(config: &ServerConfig) -> Result<(), UserError> {
         || silence_min_ms < config.heartbeat_ms.saturating_mul(SILENCE_HEARTBEATS_MIN)
     {
         return Err(UserError::usage(format!(
-            "election_min_ms is {}, election_max_ms {} and heartbeat_ms {}",
+            "the election timeout (election_min_ms {}, election_max_ms {}) is too short for \
+             heartbeat_ms {}",
             config.election_min_ms, config.election_max_ms, config.heartbeat_ms
         ))
         .why(
@@ -300,7 +301,7 @@ fn check_timing(config: &ServerConfig) -> Result<(), UserError> {
     }
     if config.election_max_ms <= config.election_min_ms {
         return Err(UserError::usage(format!(
-            "election_max_ms is {} and election_min_ms is {}",
+            "election_max_ms ({}) must be greater than election_min_ms ({})",
             config.election_max_ms, config.election_min_ms
         ))
         .why("each node waits a random time between the two values to avoid split votes")

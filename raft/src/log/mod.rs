@@ -86,7 +86,9 @@ pub(crate) fn check(store: &dyn kv::KvStore, reads_all: bool) -> Result<LogExten
     let last_term =
         found.ends.as_ref().map(|(_, last)| last.entry.log_id.committed_leader_id().term);
     if last_term.unwrap_or(0) > found.vote.map_or(0, |vote| vote.leader_id.term) {
-        return Err(Error::Damaged("the vote is older than the last entry".to_owned()));
+        return Err(Error::Damaged(
+            "the term of the stored vote is older than the term of the last log entry".to_owned(),
+        ));
     }
     let log = state::MemoryLog::restore(found, 0)?;
     let (view, mut next) = (store.snapshot(), log.first());

@@ -137,7 +137,9 @@ impl MemoryLog {
             // Only a log in which nothing ever was may begin anywhere.
             let follows = last.is_none_or(|last| id.index() == last.index() + 1 && id > last);
             if !follows {
-                return Err(Error::Misuse(format!("appending {id} after {last:?}")));
+                return Err(Error::Misuse(format!(
+                    "cannot append entry {id}: it does not follow the last entry {last:?}"
+                )));
             }
             last = Some(id);
         }
@@ -164,7 +166,10 @@ impl MemoryLog {
         if self.vote().is_none_or(|held| *vote >= held) {
             return Ok(());
         }
-        Err(Error::Misuse(format!("saving vote {vote} after {:?}", self.vote())))
+        Err(Error::Misuse(format!(
+            "cannot save vote {vote}: it does not supersede the stored vote {:?}",
+            self.vote()
+        )))
     }
 
     /// Drops the entries behind `last`, whose place is `locate_entry` unless everything goes.
@@ -183,7 +188,7 @@ impl MemoryLog {
             [self.purged, self.committed].into_iter().flatten().find(|id| from <= id.index())
         {
             return Err(Error::Misuse(format!(
-                "truncating after {last:?}, although {kept} is committed"
+                "cannot truncate the log after {last:?}: entry {kept} is committed"
             )));
         }
         if from <= self.first {
@@ -193,7 +198,7 @@ impl MemoryLog {
         } else {
             let Some(place) = place.filter(|place| Some(place.log_id) == last) else {
                 return Err(Error::Misuse(format!(
-                    "truncating after {last:?}, which is not in the log"
+                    "cannot truncate after entry {last:?}, which is not in the log"
                 )));
             };
             self.last = last;

@@ -99,8 +99,9 @@ impl Inboxes {
     ) -> Result<Bytes, Status> {
         let (answer, answered) = oneshot::channel();
         self.put(from, message, Some(answer))?;
-        let answer =
-            answered.await.map_err(|_| Status::aborted("the service dropped the request"))?;
+        let answer = answered.await.map_err(|_| {
+            Status::aborted("the receiving service dropped the request without responding")
+        })?;
         match answer.len() > MESSAGE_BYTES_MAX {
             true => Err(Status::aborted("the response is too large")),
             false => Ok(answer),

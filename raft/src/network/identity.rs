@@ -91,7 +91,8 @@ impl NodeIdentity {
 
     /// Refuses a message that was not meant for this node, or comes from another cluster.
     pub(crate) fn check(&self, target: Option<&proto::Target>) -> Result<(), Status> {
-        let target = target.ok_or_else(|| Status::invalid_argument("the request has no target"))?;
+        let target =
+            target.ok_or_else(|| Status::invalid_argument("the request has no target node"))?;
         let (me, addr) = (self.node_id(), &self.peer_addr);
         if target.group != GROUP {
             return Err(Status::failed_precondition(format!(

@@ -272,12 +272,15 @@ impl PeerService {
         let mut transfer = None;
         loop {
             let next = tokio::time::timeout(self.options.snapshot_idle_timeout, chunks.message());
-            let Some(chunk) = next
-                .await
-                .map_err(|_| Status::deadline_exceeded("the transfer made no progress"))??
+            let Some(chunk) = next.await.map_err(|_| {
+                Status::deadline_exceeded(
+                    "the snapshot transfer timed out waiting for the next chunk",
+                )
+            })??
             else {
-                return transfer
-                    .ok_or_else(|| Status::invalid_argument("the transfer has no chunks"));
+                return transfer.ok_or_else(|| {
+                    Status::invalid_argument("the snapshot transfer has no chunks")
+                });
             };
             self.gate.check_append()?;
             self.check_raft(&sender, chunk.target.as_ref())?;
@@ -374,7 +377,7 @@ impl Peer for PeerService {
         let vote = convert::required_vote(message.vote.as_ref())?;
         let manifest = message
             .manifest
-            .ok_or_else(|| Status::invalid_argument("the offer has no manifest"))?;
+            .ok_or_else(|| Status::invalid_argument("the snapshot offer has no manifest"))?;
         self.identity.check_cluster(&manifest.cluster_id)?;
         let known = self.consensus.known_vote();
         if known > vote {

@@ -103,7 +103,9 @@ fn convert(
     // Only now: all data of a young cluster may be in the log.
     if meta.applied.is_none() {
         return Err(RecoveryError(
-            "the directory contains no data: this member never received any, or lost it".to_owned(),
+            "the directory contains no data: this member never received any data, or its data was \
+             lost"
+                .to_owned(),
         ));
     }
     let survived = SurvivingState {

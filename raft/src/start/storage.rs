@@ -74,7 +74,7 @@ impl OpenStorage {
                 Arc::new(move || match engine.durable_log_id() {
                     Ok(applied) => Ok(applied.map(|id| id.index)),
                     Err(error) => Err(kv::Error::corruption(
-                        "reading the durable position",
+                        "reading the last persisted log index",
                         error.to_string(),
                     )),
                 })

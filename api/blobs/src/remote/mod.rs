@@ -280,7 +280,8 @@ impl ContentService {
         };
         match marked {
             Err(object_store::Error::NotFound { .. }) => {
-                let detail = "this store is used by buckets, but their files are not at the new location; use the same service";
+                let detail = "this object store is used by buckets, but their files were not \
+                              found at the new location; use the same service that stores them";
                 Err(Problem::new(Code::InvalidParameter, detail))
             }
             other => other.map_err(|error| failed("checking for existing files", error)),

@@ -147,7 +147,8 @@ impl AuditVerifier {
                 let sequence = last.map_or(0, |last| last.sequence);
                 Err(AuditFault::new(
                     sequence,
-                    "the end of the hash chain, which refers to the entry, was modified",
+                    "the record of the end of the hash chain, which refers to this entry, was \
+                     modified",
                 ))
             }
         }

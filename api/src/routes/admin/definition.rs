@@ -87,7 +87,7 @@ pub(super) fn stored_quota(quota_bytes: Option<u64>) -> Result<u64, Problem> {
     if quota_bytes == Some(0) {
         return Err(Problem::parameter(
             "/quota_bytes",
-            "expected at least 1, or null for no quota",
+            "expected at least 1 byte, or null for no quota",
         ));
     }
     Ok(quota_bytes.unwrap_or(0))

@@ -123,7 +123,10 @@ pub(super) async fn delete(
 fn selection(state: &ApiState, parts: &Parts) -> Result<BulkSelection, Problem> {
     let mut params = QueryParams::parse(parts.uri.query())?;
     let Some(text) = params.take("filter") else {
-        return Err(Problem::parameter("filter", "required; use `{}` to match all documents"));
+        return Err(Problem::parameter(
+            "filter",
+            "this parameter is required; use `{}` to match all documents",
+        ));
     };
     let value: Value = prepare::body(text.as_bytes(), state.limits()).map_err(|error| {
         Problem::from(prepare::Error { path: "filter".into(), ..error }).prefixed("filter: ")

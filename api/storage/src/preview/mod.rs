@@ -173,7 +173,9 @@ fn read(mut member: impl FnMut(&str) -> Option<String>) -> StorageResult<Preview
         None | Some("cover") => PreviewFit::Cover,
         Some("contain") => PreviewFit::Contain,
         Some("fill") => PreviewFit::Fill,
-        Some(_) => return Err(StorageFailure::invalid("resize: `cover`, `contain` or `fill`")),
+        Some(_) => {
+            return Err(StorageFailure::invalid("resize: expected `cover`, `contain` or `fill`"));
+        }
     };
     let format = match member("format").as_deref() {
         None | Some("origin") => None,
@@ -181,7 +183,9 @@ fn read(mut member: impl FnMut(&str) -> Option<String>) -> StorageResult<Preview
         Some("png") => Some(PreviewFormat::Png),
         Some("webp") => Some(PreviewFormat::WebP),
         Some(_) => {
-            return Err(StorageFailure::invalid("format: `origin`, `jpeg`, `png` or `webp`"));
+            return Err(StorageFailure::invalid(
+                "format: expected `origin`, `jpeg`, `png` or `webp`",
+            ));
         }
     };
     Ok(PreviewRequest { width, height, fit, quality, format })

@@ -323,7 +323,9 @@ fn open(dir: &Path, lines: &[u8]) -> io::Result<OpenFile> {
     let disk = rustix::fs::statvfs(dir)?;
     let (free, all) = (disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize);
     if free < DISK_FREE_BYTES_MIN.min(all / DISK_FREE_PART_MIN) {
-        return Err(io::Error::other("the remaining disk space is reserved for data"));
+        return Err(io::Error::other(
+            "not enough disk space for logs; the remaining space is reserved for data",
+        ));
     }
     let start = search::time_of(lines).and_then(|time| time.parse().ok()).unwrap_or_default();
     let path = RecordFile::path_for(dir, start);

@@ -64,7 +64,11 @@ pub(super) fn has_torn_tail(env: &RocksEnv, dir: &Path, spec: &StoreOptions) -> 
 pub(super) fn drop_torn_tail(dir: &Path, copy_prefix: &Path) -> Result<()> {
     for tail in framing::inspect(dir)?.torn_tails {
         copy_and_truncate(&tail, copy_prefix).map_err(|error| {
-            Error::new(StoreErrorKind::Io, "dropping a torn write", error.to_string())
+            Error::new(
+                StoreErrorKind::Io,
+                "discarding a partially written log record",
+                error.to_string(),
+            )
         })?;
     }
     Ok(())

@@ -59,5 +59,5 @@ pub(super) fn read(dir: &Path) -> Result<u64> {
 }
 
 fn failed(error: io::Error) -> Error {
-    Error::new(StoreErrorKind::Io, "accessing the file SYNCED", error.to_string())
+    Error::new(StoreErrorKind::Io, "accessing the SYNCED marker file", error.to_string())
 }

@@ -149,7 +149,7 @@ impl StateView {
             let value = body::read(document.body, &index.members)
                 .map_err(|e| Error::malformed("a document", e))?;
             let entries =
-                index.entries(&value).map_err(|e| Error::malformed("a document of an index", e))?;
+                index.entries(&value).map_err(|e| Error::malformed("an indexed document", e))?;
             expected.extend(
                 entries
                     .into_iter()

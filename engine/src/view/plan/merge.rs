@@ -129,7 +129,7 @@ impl StateView {
                     let path = AccessPath::Union(parts.iter().map(PlannedAccess::path).collect());
                     Err(PlanCandidate::impossible(
                         path,
-                        format!("no index bounds the `$or` branch {filter}"),
+                        format!("no index can narrow the scan for the `$or` branch {filter}"),
                     ))
                 }
                 None => {

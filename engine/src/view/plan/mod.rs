@@ -433,7 +433,7 @@ impl StateView {
         }
         if scan.bounded == 0 && !scan.ordered && !scan.index_only {
             return Ok(Err(
-                "the filter does not bound the leading index fields, and the index does not \
+                "the filter does not constrain the leading index fields, and the index does not \
                  provide the requested order",
             ));
         }

@@ -163,7 +163,7 @@ fn definition(
         Some(None) if is_unique || body.contains_key("ttl_seconds") => {
             return Err((
                 "the partial filter has no equivalent in AeroDB",
-                "create it with a `filter`",
+                "create the index manually with an equivalent `filter`",
             ));
         }
         Some(None) => {

@@ -83,8 +83,11 @@ impl SourceProject for PocketBaseProject {
         file: &SourceFile,
     ) -> Result<Option<Box<dyn Read + Send>>, SourceError> {
         let path = Path::new(&file.key);
-        let opened = File::open(path)
-            .map_err(|error| SourceError::new(error).at(path.display()).advise("restore the file"));
+        let opened = File::open(path).map_err(|error| {
+            SourceError::new(error)
+                .at(path.display())
+                .advise("restore the file to the PocketBase storage directory")
+        });
         Ok(Some(Box::new(opened?)))
     }
 }

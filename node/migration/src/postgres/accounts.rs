@@ -84,7 +84,7 @@ impl Iterator for AccountReader<'_> {
 }
 
 fn read_user(row: &NamedRow<'_>, identities: &mut IdentityFile) -> Result<SourceUser, SourceError> {
-    let id = row.text("id").ok_or_else(|| SourceError::new("a user has no ID"))?;
+    let id = row.text("id").ok_or_else(|| SourceError::new("a user record has no ID"))?;
     // What the column was called until 2021. Later it also tells of phone numbers.
     let confirmed = ["email_confirmed_at", "confirmed_at"].into_iter().find(|name| row.has(name));
     let email_confirmed_at = confirmed.map_or(Ok(None), |column| time(row, column))?;
@@ -177,7 +177,7 @@ fn read_identity(row: &NamedRow<'_>) -> Result<Option<StoredIdentity>, SourceErr
         return Ok(None);
     }
     let user = row.get("user_id").and_then(|id| uuid::Uuid::parse_str(id).ok());
-    let user = user.ok_or_else(|| SourceError::new("an identity has no user"))?;
+    let user = user.ok_or_else(|| SourceError::new("an identity record has no valid user ID"))?;
     // The id at the service was in the column `id` until 2023.
     let subject = row.text("provider_id").or_else(|| row.text("id")).unwrap_or_default();
     Ok(Some((user.as_u128(), (provider, subject, object(row, "identity_data")?))))

@@ -53,7 +53,7 @@ pub(crate) fn read_files(mut objects: TableReader<'_>) -> RecordStream<'_, Sourc
 type ReadBucket = (String, Option<String>, Map<String, Value>);
 
 fn read_bucket(row: &NamedRow<'_>) -> Result<ReadBucket, SourceError> {
-    let id = row.text("id").ok_or_else(|| SourceError::new("a bucket has no ID"))?;
+    let id = row.text("id").ok_or_else(|| SourceError::new("a bucket record has no ID"))?;
     let mut definition = Map::new();
     definition.insert("id".to_owned(), json!(id));
     definition.insert("name".to_owned(), json!(row.get("name").unwrap_or(&id)));

@@ -102,7 +102,10 @@ impl DrawnIds {
             _ => None,
         };
         let Some(taken) = taken else {
-            return Err(Problem::new(Code::Overloaded, "failed to allocate IDs: push again"));
+            return Err(Problem::new(
+                Code::Overloaded,
+                "failed to allocate document IDs: retry the push",
+            ));
         };
         self.taken = new.into_iter().zip(taken).collect();
         Ok(())

@@ -350,7 +350,7 @@ impl ChangeWriter<'_> {
 
 /// Another request under the client's name has written its record: the next one tells which.
 fn pushed_meanwhile() -> Problem {
-    Problem::new(Code::Overloaded, "another push from this client is in progress: push again")
+    Problem::new(Code::Overloaded, "another push from this client is in progress: retry the push")
 }
 
 /// An operation that names its collection.

@@ -52,7 +52,10 @@ impl RuleValue {
                 return Ok(Self::Number(number.parse().unwrap_or_default()));
             }
             RuleOperand::Call(_) => {
-                return Err(UntranslatedClause::new("it calls a function", "write a function"));
+                return Err(UntranslatedClause::new(
+                    "it calls a function",
+                    "write a function that enforces this rule",
+                ));
             }
             RuleOperand::Path(path) => path.as_str(),
         };

@@ -22,8 +22,8 @@ pub(crate) fn tar_files(file: &InputFile) -> Result<HashMap<String, (u64, u64)>,
         position += BLOCK_BYTES;
         let name = header[..100].split(|byte| *byte == 0).next().unwrap_or_default();
         let name = String::from_utf8_lossy(name).into_owned();
-        let bytes =
-            length(&header[124..136]).ok_or_else(|| damaged("a file has an invalid length"))?;
+        let bytes = length(&header[124..136])
+            .ok_or_else(|| damaged("a TAR header contains an invalid file length"))?;
         files.insert(name, (position, bytes));
         let end = bytes.checked_next_multiple_of(BLOCK_BYTES);
         let end = end.and_then(|bytes| position.checked_add(bytes));

@@ -95,7 +95,10 @@ fn reference<'s>(
     let field = field_of(table, column);
     let is_own = |other: &&ReferencePlan<'_>| std::ptr::eq(other.table, table);
     if others.iter().filter(is_own).any(|other| other.column == column) {
-        return Err((format!("{column} already has a reference"), "choose which one to keep"));
+        return Err((
+            format!("{column} already has a reference"),
+            "choose which foreign key to keep",
+        ));
     }
     let leads_there = |other: &&ReferencePlan<'_>| other.definition["collection"] == collection;
     if others.iter().filter(is_own).count() >= REFERENCES_MAX

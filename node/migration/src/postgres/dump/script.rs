@@ -131,7 +131,7 @@ impl ScriptReader {
                     self.statement.text.clear();
                 }
                 InsertStart::Unfinished if is_whole => {
-                    return Err(SourceError::new("an INSERT has no table name"));
+                    return Err(SourceError::new("an INSERT statement has no table name"));
                 }
                 InsertStart::Unfinished => {}
                 InsertStart::Other => self.statement.is_query = true,

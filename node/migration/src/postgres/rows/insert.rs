@@ -178,7 +178,9 @@ impl<R: BufRead> InsertReader<R> {
                     word.clear();
                     self.word(&mut word)?;
                     if word.is_empty() {
-                        return Err(SourceError::new("expected a list of rows"));
+                        return Err(SourceError::new(
+                            "expected a list of rows in the INSERT statement",
+                        ));
                     }
                     if word.eq_ignore_ascii_case(b"values") && self.skip_blanks()? == Some(b'(') {
                         return Ok(true);

@@ -151,8 +151,9 @@ impl<'s> RuleScope<'s> {
             return Err(refused("it reads a table that is not migrated to a collection")
                 .advise("use `$auth` for the user's ID, email address, role and metadata"));
         };
-        let takes_first = takes_first(query, select)
-            .ok_or_else(|| refused("a policy cannot determine which of several rows it selects"))?;
+        let takes_first = takes_first(query, select).ok_or_else(|| {
+            refused("a policy cannot determine which of several rows the subquery selects")
+        })?;
         if link.is_none() && select.projection.iter().any(is_call) {
             return Err(refused("a function call can return a result even when no row matches"));
         }
@@ -178,7 +179,9 @@ impl<'s> RuleScope<'s> {
                 _ => true,
             });
             if !wanted && *linked == PolicyOperand::Null {
-                return Err(refused("`NULL NOT IN` is true only for an empty list"));
+                return Err(refused(
+                    "it evaluates `NULL NOT IN`, which is true only for an empty list",
+                ));
             }
             scope.add(&mut found, value, (linked, comparison, &listed), (inner, row))?;
         }
@@ -226,7 +229,8 @@ impl<'s> RuleScope<'s> {
             return Ok(Formula::ALWAYS);
         }
         if conditions.lists_deep() >= LISTS_DEEP_MAX {
-            return Err(refused("too many collections depend on each other").advise(advice));
+            return Err(refused("the policy has too many nested lookups in other collections")
+                .advise(advice));
         }
         if is_negated && found.ignores_case {
             return Err(refused(

@@ -55,7 +55,7 @@ pub(crate) struct CaCommand {
     /// Create a new CA alongside the current one. Nodes trust both until you run --retire
     #[arg(long, conflicts_with = "retire")]
     next: bool,
-    /// Trust only the newest CA from now on
+    /// Remove all CAs except the newest from ca.crt, to complete a CA rotation
     #[arg(long)]
     retire: bool,
 }

@@ -129,7 +129,7 @@ pub(crate) struct ConfigLayer {
     #[serde(skip)]
     pub(crate) limit: Vec<String>,
 
-    /// Limits by name, from the configuration file.
+    /// Limit overrides from the configuration file, keyed by limit name.
     #[arg(skip)]
     pub(crate) limits: BTreeMap<String, u64>,
     /// The service key, from the configuration file or the environment. It has no flag, because

@@ -96,7 +96,7 @@ impl NodeIdentity {
         let (me, addr) = (self.node_id(), &self.peer_addr);
         if target.group != GROUP {
             return Err(Status::failed_precondition(format!(
-                "node {me} at {addr} has no group {}",
+                "node {me} at {addr} is not a member of Raft group {}",
                 target.group
             )));
         }

@@ -37,7 +37,7 @@ fn peer_messages_for_another_node_are_refused_with_the_reason() {
     assert_eq!(refused(target(0)), "the node at 127.0.0.1:7502 is node 2, not node 0");
     assert_eq!(
         refused(proto::Target { group: 1, ..target(2) }),
-        "node 2 at 127.0.0.1:7502 has no group 1"
+        "node 2 at 127.0.0.1:7502 is not a member of Raft group 1"
     );
     let other = proto::Target { cluster_id: "there".to_owned(), ..target(2) };
     assert_eq!(refused(other.clone()), "node 2 at 127.0.0.1:7502 belongs to another cluster");

@@ -83,7 +83,10 @@ impl<'a> RuleScope<'a> {
             }
             (value, RuleValue::Document(path)) => match test.sign.turned() {
                 Some(sign) => self.document_test(&path, sign, test.any, &value),
-                None => Err(UntranslatedClause::new("it uses a field as a search pattern", "")),
+                None => Err(UntranslatedClause::new(
+                    "filters do not support a field as the pattern of `~` or `!~`",
+                    "write a policy without this comparison",
+                )),
             },
             (left, right) => caller_test(&left, test.sign, &right),
         }

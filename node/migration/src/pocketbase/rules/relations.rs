@@ -179,7 +179,7 @@ fn membership(
     // A policy lists at most 1,000 values: as many as belong to one user, not all that there are.
     if !text.contains("\"$auth.") {
         return Err(UntranslatedClause::new(
-            "it has a condition on other records that does not depend on the user",
+            "a condition on related records must refer to the authenticated user",
             "copy the tested field into the documents",
         ));
     }

@@ -386,7 +386,9 @@ fn has_second_factor(user: &Value) -> bool {
 }
 
 fn read(document: &[u8], members: &MemberNames) -> Result<Value, Error> {
-    body::read(document, members).map_err(|error| Error::malformed("a caller record", error))
+    body::read(document, members).map_err(|error| {
+        Error::malformed("the stored record of an API key, session or user", error)
+    })
 }
 
 /// The texts of an array; `None` where there is no array.

@@ -229,7 +229,8 @@ impl Engine {
         let bytes = self.current().store.get(META, keys::BACKUP)?;
         bytes
             .map(|bytes| {
-                BackupNote::decode(&*bytes).map_err(|e| Error::malformed("the last backup", e))
+                BackupNote::decode(&*bytes)
+                    .map_err(|e| Error::malformed("the record of the last backup", e))
             })
             .transpose()
     }

@@ -251,7 +251,10 @@ impl Schema {
         }
         let (validator, meter) = (self.validator()?, WorkMeter::with_limit(WORK_STEPS_MAX));
         let is_valid = validator.is_valid(&document, &meter);
-        let is_valid = is_valid.map_err(|_| "validating the document exceeds the work limit")?;
+        let is_valid = is_valid.map_err(|_| {
+            "validating the document against the schema exceeds the work limit: simplify the \
+             schema or reduce the size of the document"
+        })?;
         Ok((!is_valid).then(|| validator.first_violation(&document, &meter)))
     }
 

@@ -71,7 +71,8 @@ impl StateDir {
             Ok(name) => match number(name.trim()) {
                 Some(number) => Ok(Some(number)),
                 None => Err(unsure(format!(
-                    "{POINTER} contains {name:?}, which is not a valid state name"
+                    "the {POINTER} file contains {name:?}, which is not a valid state directory \
+                     name"
                 ))),
             },
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
@@ -103,9 +104,10 @@ impl StateDir {
         };
         match generation.is_dir() {
             true => Ok(generation),
-            false => {
-                Err(unsure(format!("the current state {} does not exist", generation.display())))
-            }
+            false => Err(unsure(format!(
+                "the current state directory {} does not exist",
+                generation.display()
+            ))),
         }
     }
 
@@ -118,7 +120,11 @@ impl StateDir {
                 .next()
                 .is_none();
             if other != first || !empty {
-                return Err(unsure(format!("{} exists, but {POINTER} does not", other.display())));
+                return Err(unsure(format!(
+                    "{} exists, but the {POINTER} file that names the current state directory is \
+                     missing",
+                    other.display()
+                )));
             }
         }
         fs::create_dir_all(&first).map_err(Error::files("creating the first state directory"))?;

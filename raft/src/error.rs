@@ -26,13 +26,14 @@ pub enum Error {
     #[error("{0}")]
     DeadlineExceeded(String),
     /// The revision asked for has not been reached by the cluster.
-    #[error("the cluster is at revision {current}")]
+    #[error("the requested revision is ahead of the cluster's current revision {current}")]
     RevisionAhead {
         /// The revision reached.
         current: u64,
     },
     /// This node's state is older than the request allows.
-    #[error("this node last heard from a leader {} ms ago", age.as_millis())]
+    #[error("this node's data is too stale because it last heard from a leader {} ms ago: retry on \
+             another node, or raise `max_staleness_ms`", age.as_millis())]
     TooStale {
         /// How old it may be.
         age: Duration,
@@ -41,7 +42,7 @@ pub enum Error {
     #[error("this node has stopped: {0}")]
     Fenced(String),
     /// This node is stopping.
-    #[error("this node is stopping")]
+    #[error("this node is stopping: retry on another node")]
     ShuttingDown,
     /// The command is larger than a command may be.
     #[error("{0}")]

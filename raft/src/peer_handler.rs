@@ -190,9 +190,9 @@ impl PeerHandler for Handler {
     fn ask(&self, request: proto::AskRequest) -> BoxFuture<'_, Result<proto::AskResponse, Status>> {
         Box::pin(async move {
             let from = request.target.map_or(0, |target| target.from);
-            let message = request
-                .message
-                .ok_or_else(|| Status::invalid_argument("the peer request is empty"))?;
+            let message = request.message.ok_or_else(|| {
+                Status::invalid_argument("the peer request does not contain a message")
+            })?;
             self.node()?.network.messages.answer(from, message).await
         })
     }
@@ -239,7 +239,9 @@ impl PeerHandler for Handler {
             let node = self.node()?;
             let from = request.target.as_ref().map_or(0, |target| target.from);
             if request.forwarded && !node.network.peers.is_member(from) {
-                return Err(Status::permission_denied("only members can forward this request"));
+                return Err(Status::permission_denied(
+                    "only cluster members can forward this request",
+                ));
             }
             if node.consensus.is_leader() {
                 return node.join_here(&request).await;

@@ -193,7 +193,9 @@ async fn refusal(order: &mut Order) -> AcmeError {
             return AcmeError::Api(problem);
         }
     }
-    AcmeError::Str("the certificate order is no longer valid")
+    AcmeError::Str(
+        "the ACME server marked the certificate order as invalid without giving a reason",
+    )
 }
 
 #[cfg(test)]

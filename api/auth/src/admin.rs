@@ -400,7 +400,7 @@ impl AuthService {
             return Err(AuthError::invalid(message).into());
         }
         let Some(known) = OperatorRole::ALL.into_iter().find(|known| known.name() == role) else {
-            let message = "operator_role: `owner`, `developer`, `support` or `viewer`";
+            let message = "operator_role: expected `owner`, `developer`, `support` or `viewer`";
             return Err(AuthError::invalid(message).into());
         };
         if known == OperatorRole::Owner {

@@ -123,7 +123,9 @@ async fn keep(state: &ApiState, id: &str, mail: OutgoingMail, to: &str) -> Resul
 pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOutcome> {
     async move {
         let Ok(mail) = serde_json::from_value::<OutgoingMail>(job.data) else {
-            return JobOutcome::Hopeless("the job does not contain an email".to_owned());
+            return JobOutcome::Hopeless(
+                "cannot send the email because its queued job cannot be decoded".to_owned(),
+            );
         };
         let Some(to) = mail.to.clone() else { return JobOutcome::Done };
         match sent(&state, &job.id, mail, &to).await {

@@ -366,7 +366,7 @@ pub(super) fn check(
     checked.map_err(|error| Problem::new(Code::InvalidParameter, error.message().to_owned()))?;
     match changed.profiles.as_ref().filter(|profiles| !has_collection(&profiles.collection)) {
         Some(profiles) => Err(Problem::collection_not_found(&profiles.collection)
-            .advising("create it first, or all sign-ups would fail")),
+            .advising("create the profiles collection first; otherwise, every sign-up would fail")),
         None => Ok(()),
     }
 }

@@ -232,7 +232,7 @@ impl<R: Read> ArchiveReader<R> {
             return Err(self.damaged("missing parts"));
         }
         if listed != self.entries {
-            return Err(self.damaged("part list mismatch"));
+            return Err(self.damaged("the list of parts does not match the parts that were read"));
         }
         self.summary.take().ok_or_else(|| self.damaged("missing summary"))
     }

@@ -24,7 +24,7 @@ pub enum Error {
         free_mib: u64,
     },
     /// An object is not there.
-    #[error("{0} is missing")]
+    #[error("{0} is missing from the backup destination")]
     Missing(String),
     /// An object is damaged, cut short, or encrypted for another key.
     #[error("{name}: {why}")]

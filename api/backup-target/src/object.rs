@@ -165,6 +165,9 @@ fn read<'o>(name: &str, object: &'o [u8]) -> Result<ArchiveReader<&'o [u8]>> {
     let reader = ArchiveReader::open(object).map_err(Error::object(name))?;
     match reader.header().id == name {
         true => Ok(reader),
-        false => Err(Error::damaged(name, "object name mismatch")),
+        false => Err(Error::damaged(
+            name,
+            "object name mismatch: the name in its header differs from the name it is stored under",
+        )),
     }
 }

@@ -116,8 +116,9 @@ impl ContentState {
                 &self.read(content.upload, &content.place, *chunk, 0..bytes).await?,
             );
         }
-        ChunkList::unpack(&packed)
-            .ok_or_else(|| Problem::internal(format!("the chunk list of {}", content.upload)))
+        ChunkList::unpack(&packed).ok_or_else(|| {
+            Problem::internal(format!("cannot decode the chunk list of upload {}", content.upload))
+        })
     }
 
     /// A part of a chunk, verified.

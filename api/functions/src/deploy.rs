@@ -209,8 +209,12 @@ async fn read(state: &ApiState, body: Body) -> Result<Bytes, Problem> {
 
 /// Refuses source that cannot be parsed. Only the engine that will run it knows.
 async fn check_source(state: &ApiState, name: &str, source: &Bytes) -> Result<(), Problem> {
-    let source = std::str::from_utf8(source)
-        .map_err(|_| Problem::new(Code::InvalidUtf8, "the source is not UTF-8"))?;
+    let source = std::str::from_utf8(source).map_err(|_| {
+        Problem::new(
+            Code::InvalidUtf8,
+            "the function's source code is not valid UTF-8: save it as UTF-8 and deploy it again",
+        )
+    })?;
     let node = FunctionHost::of(state);
     let engine = node.javascript(state).await?;
     let env = [("SOURCE", source), ("FILE", &format!("{name}.js")), ("CHECK", "1")];
@@ -237,7 +241,10 @@ async fn check_source(state: &ApiState, name: &str, source: &Bytes) -> Result<()
     let Ok(answer) = answer.await else {
         let report = running.await.map_err(Problem::from_join_error)?;
         let why = report.failure.map(|failure| failure.to_string()).unwrap_or_default();
-        return Err(Problem::new(Code::InvalidFunction, format!("cannot parse the source: {why}")));
+        return Err(Problem::new(
+            Code::InvalidFunction,
+            format!("cannot parse the function's source code: {why}"),
+        ));
     };
     if answer.status().is_success() {
         return Ok(());

@@ -207,7 +207,9 @@ pub(super) async fn deliver(state: &ApiState, event: &CallEvent, wall_ms_max: u6
     let mut function = match find(state, &event.function).await {
         Ok(function) => Arc::unwrap_or_clone(function),
         Err(problem) if problem.code() == Code::FunctionNotFound => {
-            return JobOutcome::Hopeless("the function was deleted".to_owned());
+            return JobOutcome::Hopeless(
+                "cannot run the invocation because the function was deleted".to_owned(),
+            );
         }
         Err(problem) => return JobOutcome::Failed(problem.detail().to_owned()),
     };

@@ -142,7 +142,8 @@ impl FunctionHost {
         let Some(options) = state.options().functions.clone() else {
             return Err(Problem::new(
                 Code::FunctionFailed,
-                "this node was started without a directory for functions",
+                "this node cannot run functions because it was started without a directory for \
+                 them",
             ));
         };
         let started = FunctionRuntime::start(options).map_err(Problem::internal)?;

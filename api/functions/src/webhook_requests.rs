@@ -89,8 +89,9 @@ pub(super) async fn send_event(
 ) -> Result<ReceiverAnswer, JobOutcome> {
     let failed = |problem: Problem| JobOutcome::Failed(problem.detail().to_owned());
     let found = webhook_in(&*state.local().map_err(failed)?, name).map_err(failed)?;
-    let webhook =
-        found.ok_or_else(|| JobOutcome::Hopeless("the webhook was deleted".to_owned()))?;
+    let webhook = found.ok_or_else(|| {
+        JobOutcome::Hopeless("cannot deliver the event because the webhook was deleted".to_owned())
+    })?;
     let request = signed(&webhook, event, state.now_ms() / 1_000).map_err(JobOutcome::Hopeless)?;
     let outgoing = FunctionHost::of(state).serving().map_err(failed)?.outgoing;
     Ok(send(&outgoing, request, ANSWER_TIME_MAX, body, &webhook.secret).await)

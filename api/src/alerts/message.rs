@@ -68,7 +68,9 @@ impl AlertMessage {
             (Some(url), Some(secret)) => {
                 aerodb_api_functions::send_webhook(state, url, secret, id, &self.body()).await
             }
-            _ => JobOutcome::Hopeless("the receiver has no email address or URL".to_owned()),
+            _ => JobOutcome::Hopeless(
+                "cannot send the alert because the receiver has no email address or URL".to_owned(),
+            ),
         }
     }
 }
@@ -77,7 +79,9 @@ impl AlertMessage {
 pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOutcome> {
     async move {
         let Ok(message) = serde_json::from_value::<AlertMessage>(job.data) else {
-            return JobOutcome::Hopeless("the job does not contain a valid alert".to_owned());
+            return JobOutcome::Hopeless(
+                "cannot send the alert because its queued job cannot be decoded".to_owned(),
+            );
         };
         let receivers = state.local().and_then(|view| records::all(&view, &RECEIVERS));
         let receivers: Vec<AlertReceiver> = match receivers {
@@ -86,7 +90,9 @@ pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOut
         };
         match receivers.iter().find(|receiver| receiver.name == message.receiver) {
             Some(receiver) => message.send_to(&state, receiver, &job.id).await,
-            None => JobOutcome::Hopeless("the receiver was deleted".to_owned()),
+            None => JobOutcome::Hopeless(
+                "cannot send the alert because the receiver was deleted".to_owned(),
+            ),
         }
     }
     .boxed()

@@ -70,7 +70,8 @@ impl LogLevelControl {
     /// When the filter cannot be read: why.
     pub fn override_level(&self, filter: &str, until_ms: u64) -> Result<u64, String> {
         let Some(state) = &self.0 else {
-            return Err("logging is not enabled on this node".to_owned());
+            return Err("cannot change the log level because logging is not enabled on this node"
+                .to_owned());
         };
         let mut raised = state.raised.lock();
         (state.apply)(filter)?;

@@ -456,7 +456,8 @@ impl<'a> EffectWriter<'a> {
             self.get_meta(&key)?.map(|bytes| record::number(&bytes)).transpose()?.unwrap_or(0);
         if mark.revision < former || mark.revision > self.meta.revision {
             let problem = format!(
-                "a watermark moves from {former} to {} at {}",
+                "a log entry would move the compaction watermark from revision {former} to {}, \
+                 which is backwards or beyond the current revision {}",
                 mark.revision, self.meta.revision
             );
             return Err(Error::Inconsistent(problem));

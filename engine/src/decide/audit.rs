@@ -87,8 +87,9 @@ fn extend_chain(
     let (target, created) = open(writer, AUDIT_CHAIN)?;
     let existing = writer.overlay.document(target.id, AUDIT_CHAIN_END)?;
     let mut end = match &existing {
-        Some(end) => serde_json::from_slice(&end.body)
-            .map_err(|error| Error::malformed("the end of the audit log", error))?,
+        Some(end) => serde_json::from_slice(&end.body).map_err(|error| {
+            Error::malformed("the record that marks the end of the audit log", error)
+        })?,
         None => ChainEnd::default(),
     };
     extend(&mut end);

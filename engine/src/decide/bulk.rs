@@ -79,7 +79,7 @@ pub(super) fn write(
         None => {
             return Err(refusal(
                 "unknown_operation",
-                "this server version does not support the operation",
+                "this server version does not support the requested bulk operation",
             )
             .into());
         }

@@ -160,7 +160,7 @@ impl<'w> PolicyGuard<'w> {
             return DecideError::Refused(found);
         }
         let detail =
-            "the delete is blocked by documents that reference the deleted documents".to_owned();
+            "cannot delete the documents because other documents still reference them".to_owned();
         let document_id = if is_own { found.document_id } else { String::new() };
         DecideError::Refused(Refusal {
             code: found.code,

@@ -32,7 +32,7 @@ pub(super) fn changed_since(
         if events > events_max {
             return Err(refusal(
                 "prepared_too_early",
-                "too many changes since the request was prepared",
+                "too many documents changed after the request was prepared: retry the request",
             )
             .into());
         }
@@ -49,7 +49,8 @@ fn check_kept(overlay: &Overlay, collection: u32, revision: u64) -> Result<(), D
     if revision < state::watermark(&*overlay.snapshot(), collection)? {
         return Err(refusal(
             "prepared_too_early",
-            "the changes since the request was prepared have been compacted",
+            "the changes made since the request was prepared have been compacted: retry the \
+             request",
         )
         .into());
     }

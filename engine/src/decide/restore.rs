@@ -342,7 +342,7 @@ pub(super) fn end(
         // The owners of unique values are looked up in the state.
         return Err(refusal(
             "prepared_too_early",
-            "the last step of the restore has not been applied yet",
+            "cannot continue the restore until its previous step has been applied",
         )
         .into());
     }

@@ -79,7 +79,10 @@ impl Engine {
         let current = self.current();
         let mut meta = *current.meta;
         let applied = meta.applied.ok_or_else(|| {
-            Error::Inconsistent("no log entries have been applied on this node".to_owned())
+            Error::Inconsistent(
+                "cannot create a new cluster because no log entries have been applied on this node"
+                    .to_owned(),
+            )
         })?;
         // Behind every entry that the former cluster had here: its log and its snapshots are of no
         // use any more.

@@ -262,7 +262,7 @@ impl KvStore for RocksStore {
                 return Err(Error::new(
                     StoreErrorKind::Misuse,
                     "writing",
-                    "a store without a log cannot sync a write",
+                    "cannot sync the write to disk because the store has no write-ahead log",
                 ));
             }
             WalMode::None => options.disable_wal(true),
@@ -535,7 +535,8 @@ fn read_error(reads_disk: bool, what: &'static str, native: &rocksdb::Error) -> 
         rocksdb::ErrorKind::Incomplete if !reads_disk => Error::new(
             StoreErrorKind::NotInMemory,
             what,
-            "it is not in memory, or behind very many keys that are gone",
+            "the memory-only read cannot be completed because the data is not cached or too many \
+             deleted keys would have to be skipped",
         ),
         _ => error(what, native),
     }

@@ -161,7 +161,7 @@ pub enum PolicyFailure {
 impl fmt::Display for PolicyFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Variable(name) => write!(f, "`{name}` has no value for this caller"),
+            Self::Variable(name) => write!(f, "the variable `{name}` has no value for this caller"),
             Self::Unusable(reason) => {
                 write!(f, "the filter is invalid with this caller's values: {reason}")
             }
@@ -397,8 +397,8 @@ pub(crate) fn check_values(of: &MembershipQuery, values: &[Value]) -> Result<(),
         return Ok(());
     }
     Err(format!(
-        "a policy looks up `{}` in {:?}, and more than {FILTER_LIST_LEN_MAX} values match for \
-         this caller",
+        "a policy's lookup of `{}` in {:?} returns more than {FILTER_LIST_LEN_MAX} values for this \
+         caller: narrow the lookup's filter",
         of.field, of.collection
     ))
 }

@@ -47,7 +47,11 @@ impl BoundedValidator {
         let options = || {
             options().with_keyword(PATTERN_KEYWORD, |_: &Map<String, Value>, source: &Value, _| {
                 let pattern = source.as_str().and_then(SchemaPattern::compile);
-                let unsupported = || ValidationError::custom("the pattern cannot be compiled");
+                let unsupported = || {
+                    ValidationError::custom(
+                        "the schema's `pattern` is not a supported regular expression",
+                    )
+                };
                 Ok(Box::new(pattern.ok_or_else(unsupported)?))
             })
         };

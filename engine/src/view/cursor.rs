@@ -93,7 +93,7 @@ impl StateView {
         let identity =
             proto::Identity::decode(&*identity).map_err(|e| Error::malformed("the identity", e))?;
         let mut mac = Hmac::<Sha256>::new_from_slice(&identity.secret)
-            .map_err(|e| Error::malformed("the identity's secret", e))?;
+            .map_err(|e| Error::malformed("the cluster secret that signs cursors", e))?;
         mac.update(&(fingerprint.len() as u64).to_be_bytes());
         mac.update(fingerprint);
         mac.update(bytes);

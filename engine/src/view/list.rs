@@ -370,7 +370,7 @@ impl StateView {
             candidates
                 .iter_mut()
                 .filter(|path| path.chosen)
-                .for_each(|path| path.reason.push_str(", which happened in this run"));
+                .for_each(|path| path.reason.push_str("; the switch occurred in this execution"));
         }
         let (ordered, index_only, bounds) =
             (access.is_ordered(), access.is_index_only(), access.bounds(query));

@@ -108,7 +108,8 @@ pub struct CollectionStats {
 pub enum QueryError {
     /// History does not reach back that far.
     #[error(
-        "revisions before {oldest} have been compacted: read at a newer revision, or start again"
+        "revisions before {oldest} have been compacted: read at a newer revision, or restart from \
+         the current one"
     )]
     Compacted {
         /// The oldest revision that can be read.

@@ -49,9 +49,10 @@ impl Handle {
         };
         match timeout(ASK_PATIENCE, client.plan(request)).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => {
-                Err(Error::DeadlineExceeded(format!("node {id} is not responding")).into())
-            }
+            Ok(Err(_)) | Err(_) => Err(Error::DeadlineExceeded(format!(
+                "node {id} is not responding: check that it is running and reachable"
+            ))
+            .into()),
         }
     }
 

@@ -138,7 +138,9 @@ impl StoreOpener {
     }
 
     fn irreparable(&self, damage: &str) -> StartError {
-        self.failed(format!("{damage}; no replica has a copy, so nothing was changed"))
+        self.failed(format!(
+            "{damage}; no replica has a copy to repair it from, so nothing was changed"
+        ))
     }
 
     fn open_state(&self, verifies: bool) -> Result<Examined<Engine>, StartError> {
@@ -173,7 +175,11 @@ impl StoreOpener {
         let is_torn = self.env.has_torn_tail(&dir, &LOG_SPEC)?;
         if is_torn {
             let failed = |error: io::Error| {
-                kv::Error::new(kv::StoreErrorKind::Io, "dropping a torn write", error.to_string())
+                kv::Error::new(
+                    kv::StoreErrorKind::Io,
+                    "discarding a partially written log record",
+                    error.to_string(),
+                )
             };
             self.record_loss(LogLoss::TornTail).map_err(failed)?;
             let copy_prefix = quarantine::new_prefix(&self.options.data_dir).map_err(failed)?;
@@ -195,7 +201,7 @@ impl StoreOpener {
         let record = self.integrity.record();
         let is_being_replaced = record.log_loss() == LogLoss::Entries;
         if read_node_record(&*store)?.is_none() && record.node.is_some() && !is_being_replaced {
-            return Err(log::Error::Damaged("its files are missing".to_owned()));
+            return Err(log::Error::Damaged("the log files are missing".to_owned()));
         }
         Ok(ExaminedLog { store, extent })
     }

@@ -34,7 +34,7 @@ pub(super) async fn restart_when_damaged(node: Arc<RaftNode>) {
     let handle = Handle::new(node.clone());
     handle.begin_leaving();
     handle.hand_over().await;
-    node.storage.fence.fence(&format!("{damage}; the next start repairs it"));
+    node.storage.fence.fence(&format!("{damage}; the next start of this node repairs it"));
 }
 
 /// Whether all other voters are healthy. Damage that no request has hit is

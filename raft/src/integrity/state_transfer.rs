@@ -57,8 +57,8 @@ impl SnapshotRequest<'_> {
                 let step = match (sender, survey.describe_silent_voters()) {
                     (Some(id), _) => format!("receiving a snapshot from node {id}"),
                     (None, Some(silent)) => format!("waiting for {silent} to send a snapshot"),
-                    (None, None) => "no member can send a snapshot yet; it must run this version \
-                                     and have an intact, recent state"
+                    (None, None) => "no member can send a snapshot yet; the sender must run this \
+                                     version and have an intact, recent state"
                         .to_owned(),
                 };
                 if self.starting.set_step(&format!("this node has lost its state; {step}")) {

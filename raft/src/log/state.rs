@@ -235,7 +235,7 @@ impl MemoryLog {
     pub(super) fn set_committed(&mut self, committed: CommittedLogId) -> Result<(), Error> {
         if committed.is_some_and(|id| id.index() >= self.next_index()) {
             return Err(Error::Misuse(format!(
-                "{committed:?} cannot be committed: the last entry is {:?}",
+                "cannot commit entry {committed:?}: the last entry in the log is {:?}",
                 self.last
             )));
         }

@@ -92,7 +92,8 @@ impl CertificateNames {
             Some(own) if own == name => return Ok(()),
             Some(own) => {
                 return Err(format!(
-                    "the peer claims to be node {id}, whose certificate is for {own}"
+                    "the peer claims to be node {id}, but that node's certificate is issued for \
+                     {own}"
                 ));
             }
             None if recorded.removed.contains(&id) => {
@@ -165,7 +166,11 @@ mod tests {
         assert!(names.unrecorded_names().is_empty());
         assert_eq!(names.check(Some("db2"), 2, true), Ok(()));
         for (name, id, why) in [
-            ("db2", 1, "the peer claims to be node 1, whose certificate is for db1"),
+            (
+                "db2",
+                1,
+                "the peer claims to be node 1, but that node's certificate is issued for db1",
+            ),
             ("db2", 4, "the peer claims to be node 4, but presented the certificate of node 2"),
             ("db3", 3, "node 3 was removed from the cluster"),
         ] {

@@ -63,8 +63,8 @@ impl RaftNode {
             return Ok(());
         }
         Err(PauseError::Refused(format!(
-            "without node {id}, {serving} of {} voters would serve clients, but the minimum is \
-             {needed}: start or resume another node first",
+            "pausing node {id} would leave {serving} of {} voters serving clients, but the minimum \
+             is {needed}: start or resume another node first",
             voters.len()
         )))
     }
@@ -82,7 +82,10 @@ impl RaftNode {
                 "node {id} runs a version that cannot be paused: upgrade it first"
             ))),
             Some(_) => Ok(()),
-            None => Err(Error::DeadlineExceeded(format!("node {id} has not responded yet")).into()),
+            None => Err(Error::DeadlineExceeded(format!(
+                "cannot pause or resume node {id} until it has reported its status: retry shortly"
+            ))
+            .into()),
         }
     }
 

@@ -91,12 +91,14 @@ impl NodeIdentity {
 
     /// Refuses a message that was not meant for this node, or comes from another cluster.
     pub(crate) fn check(&self, target: Option<&proto::Target>) -> Result<(), Status> {
-        let target =
-            target.ok_or_else(|| Status::invalid_argument("the request has no target node"))?;
+        let target = target.ok_or_else(|| {
+            Status::invalid_argument("the peer request does not specify a target node")
+        })?;
         let (me, addr) = (self.node_id(), &self.peer_addr);
         if target.group != GROUP {
             return Err(Status::failed_precondition(format!(
-                "node {me} at {addr} is not a member of Raft group {}",
+                "the request is for Raft group {}, but node {me} at {addr} is not a member of that \
+                 group",
                 target.group
             )));
         }
@@ -122,7 +124,8 @@ impl NodeIdentity {
         let (me, addr) = (self.node_id(), &self.peer_addr);
         match target {
             Some(target) if target.from == me => Err(Status::failed_precondition(format!(
-                "a peer claims to be node {me}, which is the node at {addr}"
+                "a peer claims to be node {me}, but that ID belongs to the node at {addr}: give \
+                 each node a unique ID"
             ))),
             Some(target) => self.check_program(target),
             None => Ok(()),

@@ -99,8 +99,8 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
             match self.wait().await {
                 PipelineEvent::Request(Some(request)) if self.leads_nowhere(&request) => {
                     return Some(Err(errors::broken(
-                        "the entries that the node needs have been purged from the log; it needs \
-                         a snapshot",
+                        "the node needs a snapshot because the log entries that it is missing have \
+                         been purged",
                     )));
                 }
                 PipelineEvent::Request(Some(request)) => self.send(&request),

@@ -279,7 +279,9 @@ impl PeerService {
             })??
             else {
                 return transfer.ok_or_else(|| {
-                    Status::invalid_argument("the snapshot transfer has no chunks")
+                    Status::invalid_argument(
+                        "the snapshot transfer ended before any chunk was received",
+                    )
                 });
             };
             self.gate.check_append()?;

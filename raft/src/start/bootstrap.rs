@@ -146,7 +146,7 @@ impl BootstrapContext<'_> {
     ) -> Result<Result<BootstrapMode, String>, StartError> {
         let what = describe_loss(loss);
         if survey.configs.is_empty() {
-            return Ok(Err(format!("{what}; waiting for a member to contact it")));
+            return Ok(Err(format!("{what}; waiting for a cluster member to contact this node")));
         }
         if let Some(silent) = survey.describe_silent_voters() {
             return Ok(Err(format!(

@@ -68,7 +68,7 @@ pub fn recover(
     );
     if engine.lacks_members().map_err(failed)? {
         return Err(RecoveryError(
-            "the directory has already been recovered: start a node on it".to_owned(),
+            "the data directory has already been recovered: start a node with it".to_owned(),
         ));
     }
     let converted = convert(env, data_dir, &engine, identity);

@@ -101,7 +101,7 @@ fn describe_election(survey: &MemberSurvey) -> String {
     match name_nodes(older.map(|(id, _)| *id)) {
         older if older.is_empty() => step.to_owned(),
         // The floor can be too high, see `log_end`.
-        older => format!("{step}; if none is, upgrade {older}"),
+        older => format!("{step}; if no leader is elected, upgrade {older}"),
     }
 }
 
@@ -109,7 +109,8 @@ fn describe_election(survey: &MemberSurvey) -> String {
 fn election_floor(own: &proto::StatusResponse, survey: &MemberSurvey) -> Result<LogEnd, String> {
     if let Some(silent) = survey.describe_silent_voters() {
         return Err(format!(
-            "it does not vote until it has caught up; waiting for a leader or for {silent}"
+            "it does not vote until it has caught up; waiting for a leader to be elected or for \
+             {silent} to respond"
         ));
     }
     if let Some(reason) = survey.describe_lost_majority(own.log_loss()) {

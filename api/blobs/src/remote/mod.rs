@@ -157,7 +157,7 @@ impl ContentState {
         else {
             return Err(Problem::new(
                 Code::StoreUnavailable,
-                "the bucket's object store was deleted",
+                "cannot access the file because the bucket's object store was deleted",
             ));
         };
         let mut clients = self.clients.0.lock();
@@ -178,9 +178,11 @@ impl ContentState {
         upload: UploadId,
         chunk: &Chunk,
     ) -> Result<(&'a str, StoreClient, Path), Problem> {
-        let (key, cluster) = place
-            .store()
-            .ok_or_else(|| Problem::internal("the content is not in an object store"))?;
+        let (key, cluster) = place.store().ok_or_else(|| {
+            Problem::internal(
+                "an object store operation was requested for a file that is not in an object store",
+            )
+        })?;
         let client = self.client(key)?;
         let shard = format!("{:02x}", shard_of(upload));
         let path = client.folder(key, cluster).join(shard).join(file_name(upload, &chunk.hash));

@@ -91,7 +91,11 @@ impl PatchFailure {
             Self::Untrue => {
                 (Code::TestFailed, format!("the value at `{path}` does not match the test"))
             }
-            Self::TooLarge => (Code::TooLarge, "the JSON Patch copies too many values".to_owned()),
+            Self::TooLarge => (
+                Code::TooLarge,
+                "the `copy` operations of the JSON Patch copy too many values: split the patch"
+                    .to_owned(),
+            ),
         };
         Problem::new(code, format!("operation {index}: {what}; nothing was changed"))
             .with_mistake(format!("/{index}"), what)

@@ -147,8 +147,7 @@ impl AuditVerifier {
                 let sequence = last.map_or(0, |last| last.sequence);
                 Err(AuditFault::new(
                     sequence,
-                    "the record of the end of the hash chain, which refers to this entry, was \
-                     modified",
+                    "the record that marks this entry as the end of the hash chain was modified",
                 ))
             }
         }

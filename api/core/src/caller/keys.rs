@@ -183,9 +183,9 @@ impl KeySet {
             .iter()
             .filter(|key| key.signs_from_ms <= now_ms)
             .max_by_key(|key| key.signs_from_ms);
-        let key = in_use
-            .or(self.signing.first())
-            .ok_or_else(|| Problem::internal("no signing key is available"))?;
+        let key = in_use.or(self.signing.first()).ok_or_else(|| {
+            Problem::internal("cannot sign the token because no signing key is available")
+        })?;
         let header = Header { kid: Some(key.kid.clone()), ..Header::new(Algorithm::ES256) };
         jsonwebtoken::encode(&header, claims, &key.private).map_err(Problem::internal)
     }

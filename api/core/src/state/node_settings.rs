@@ -98,7 +98,7 @@ impl NodeSettings {
     pub fn parse_limit(&self, name: &str, text: &str) -> Result<u64, String> {
         match &self.0 {
             Some(start) => (start.parse)(name, text),
-            None => Err("settings are not available on this node".to_owned()),
+            None => Err("node settings cannot be changed at runtime on this node".to_owned()),
         }
     }
 }

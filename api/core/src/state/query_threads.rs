@@ -139,9 +139,9 @@ impl QueryThreads {
         }
         let idle = self.idle.lock().pop();
         match idle {
-            Some(idle) => {
-                idle.jobs.send(job).map_err(|_| io::Error::other("the query thread has exited"))?
-            }
+            Some(idle) => idle.jobs.send(job).map_err(|_| {
+                io::Error::other("cannot run the query because its worker thread has exited")
+            })?,
             None => {
                 let threads = self.clone();
                 thread::Builder::new().name("query".into()).spawn(move || threads.serve(job))?;

@@ -83,7 +83,7 @@ impl RowWrite<'_> {
                 }
             }
         }
-        Err(Problem::internal("the retry loop always returns").into())
+        Err(Problem::internal("the retry loop of an insert exited unexpectedly").into())
     }
 
     /// `rows` with the defaults of `columns`, by which rows that are there are found. As in SQL, a

@@ -339,7 +339,10 @@ async fn built(
     };
     match wait_until_done(state, revision, look).await? {
         Some(info) => info.try_into(),
-        None => Err(Problem::new(Code::IndexNotFound, "the index was dropped during the request")),
+        None => Err(Problem::new(
+            Code::IndexNotFound,
+            "the index was dropped while this request was waiting for it to be built",
+        )),
     }
 }
 

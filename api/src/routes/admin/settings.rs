@@ -374,7 +374,7 @@ fn settings(
     if drop_schema && change.validation.is_some() {
         return Err(Problem::parameter(
             "/validation",
-            "requires a `schema`, but the collection would have none",
+            "requires a `schema`, but this request removes the collection's schema",
         ));
     }
     let schema = change.schema.flatten();

@@ -96,7 +96,8 @@ fn parts<W: Write>(
     for (name, bytes, path) in state.chain(content).skip(from) {
         if !is_allowed() {
             return Err(io::Error::other(
-                "the node is shutting down, or the API key is no longer valid",
+                "the backup was aborted because the node is shutting down or the API key is no \
+                 longer valid",
             ));
         }
         writer.add(&name, bytes, ThrottledFile { file: File::open(path)?, pace: &mut pace })?;

@@ -53,6 +53,9 @@ impl ReportSender {
 
     /// Ends the response with an error, so that the client does not take it for complete.
     pub(super) async fn abort(&self) {
-        let _ = self.lines.send(Err(io::Error::other("the insert report was truncated"))).await;
+        let _ = self
+            .lines
+            .send(Err(io::Error::other("the insert was aborted, so its report is incomplete")))
+            .await;
     }
 }

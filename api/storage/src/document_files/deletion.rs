@@ -28,7 +28,9 @@ const USERS_MAX: usize = 1_000;
 pub(crate) fn delete(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOutcome> {
     async move {
         let Ok(lost) = serde_json::from_value::<LostFiles>(job.data) else {
-            return JobOutcome::Hopeless("the job does not contain any files".to_owned());
+            return JobOutcome::Hopeless(
+                "cannot delete the files because their queued job cannot be decoded".to_owned(),
+            );
         };
         match lost.delete(&state).await {
             Ok(()) => JobOutcome::Done,

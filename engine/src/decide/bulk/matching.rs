@@ -169,10 +169,11 @@ fn since_the_look(
     let meter = WorkMeter::with_limit(writer.limits.command_steps_max / RECHECK_SHARE);
     let mut matches = |body: &[u8]| match matcher.matches_within(body, &meter) {
         // The node searches again, where the cost does not delay other writes.
-        Err(DecideError::Refused(_)) => {
-            Err(refusal("prepared_too_early", "too many changes since the request was prepared")
-                .into())
-        }
+        Err(DecideError::Refused(_)) => Err(refusal(
+            "prepared_too_early",
+            "too many documents changed after the request was prepared: retry the request",
+        )
+        .into()),
         result => result,
     };
     let (mut matching, mut changed) = (BTreeSet::new(), HashSet::new());

@@ -310,5 +310,5 @@ fn history_id(key: &[u8]) -> Result<&[u8], Error> {
 }
 
 fn damaged() -> Error {
-    Error::malformed("an earlier version", "corrupt key")
+    Error::malformed("an earlier version of a document", "corrupt key")
 }

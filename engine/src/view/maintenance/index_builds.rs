@@ -111,6 +111,7 @@ impl StateView {
     ) -> Result<WalkProgress, QueryError> {
         let bytes =
             self.snapshot.get(META, &keys::walk_progress(collection, index))?.unwrap_or_default();
-        Ok(WalkProgress::decode(&*bytes).map_err(|e| Error::malformed("an index's progress", e))?)
+        Ok(WalkProgress::decode(&*bytes)
+            .map_err(|e| Error::malformed("the progress record of an index", e))?)
     }
 }

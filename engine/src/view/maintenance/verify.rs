@@ -94,7 +94,11 @@ impl StateView {
             let claimed: Vec<_> =
                 found.keys().filter_map(values).filter(|values| index.claims(values)).collect();
             let twice = claimed.windows(2).filter(|pair| pair[0] == pair[1]);
-            problems.extend(twice.map(|pair| format!("two documents own {:02x?}", pair[0])));
+            problems.extend(
+                twice.map(|pair| {
+                    format!("two documents have the same unique value {:02x?}", pair[0])
+                }),
+            );
         }
         Ok(problems)
     }

@@ -146,7 +146,7 @@ impl<'v> DifferenceWalk<'v> {
         loop {
             self.compared += 1;
             if self.compared.is_multiple_of(COMPARED_PER_CHECK) && (self.expired)() {
-                return Err(QueryError::TooExpensive("the comparison timed out".into()));
+                return Err(QueryError::TooExpensive("the snapshot comparison timed out".into()));
             }
             let (found, order) = match (self.before.document()?, self.now.document()?) {
                 (None, None) => return Ok(None),

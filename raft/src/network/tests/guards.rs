@@ -37,14 +37,16 @@ fn peer_messages_for_another_node_are_refused_with_the_reason() {
     assert_eq!(refused(target(0)), "the node at 127.0.0.1:7502 is node 2, not node 0");
     assert_eq!(
         refused(proto::Target { group: 1, ..target(2) }),
-        "node 2 at 127.0.0.1:7502 is not a member of Raft group 1"
+        "the request is for Raft group 1, but node 2 at 127.0.0.1:7502 is not a member of that \
+         group"
     );
     let other = proto::Target { cluster_id: "there".to_owned(), ..target(2) };
     assert_eq!(refused(other.clone()), "node 2 at 127.0.0.1:7502 belongs to another cluster");
     let twin = proto::Target { from: 2, ..target(2) };
     assert_eq!(
         refused(twin.clone()),
-        "a peer claims to be node 2, which is the node at 127.0.0.1:7502"
+        "a peer claims to be node 2, but that ID belongs to the node at 127.0.0.1:7502: give each \
+         node a unique ID"
     );
     me.check(Some(&twin)).unwrap();
     assert_eq!(me.check(None).unwrap_err().code(), Code::InvalidArgument);

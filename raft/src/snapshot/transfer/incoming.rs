@@ -27,7 +27,7 @@ pub(crate) enum SnapshotReceiveError {
     #[error("unknown or expired snapshot transfer {0}")]
     Superseded(String),
     /// A snapshot is being installed.
-    #[error("another snapshot is being installed")]
+    #[error("cannot accept the snapshot because another snapshot is being installed")]
     Busy,
     /// A piece is not the next one, or was damaged on its way: offer again.
     #[error("{0}")]
@@ -345,7 +345,9 @@ impl IncomingTransfer {
         let index = chunk.file as usize;
         let (Some(file), Some(part)) = (self.manifest.files.get(index), self.files.get(index))
         else {
-            return Err(SnapshotReceiveError::Invalid(format!("invalid file index {index}")));
+            return Err(SnapshotReceiveError::Invalid(format!(
+                "a snapshot chunk refers to file index {index}, which is not in the manifest"
+            )));
         };
         let length = chunk.data.len();
         if length > CHUNK_BYTES_MAX {

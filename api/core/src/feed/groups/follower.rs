@@ -284,9 +284,10 @@ impl GroupFollower {
             Err(error) => error.into(),
             Ok(view) => match self.groups.iter().try_for_each(|group| confirm(group, &view)) {
                 Err(problem) => problem,
-                Ok(()) => {
-                    Problem::new(Code::CollectionNotFound, "a subscribed collection was dropped")
-                }
+                Ok(()) => Problem::new(
+                    Code::CollectionNotFound,
+                    "the change feed ended because one of its collections was dropped",
+                ),
             },
         }
     }

@@ -45,7 +45,7 @@ fn adaptive_page_costs_at_most_twice_the_better_path() {
         );
         // To gather 400 ids costs 200, and to fetch 11 documents 44.
         let note = if switched {
-            "after examining 244 non-matching documents, which happened in this run"
+            "after examining 244 non-matching documents; the switch occurred in this execution"
         } else {
             "non-matching documents"
         };

@@ -126,7 +126,7 @@ enum AerodbCommand {
     /// Create, deploy, invoke and monitor functions
     #[command(subcommand)]
     Function(function::FunctionCommand),
-    /// Compile a component for a node
+    /// Compile a WebAssembly component (used internally by nodes)
     #[command(name = function::COMPILE, hide = true)]
     CompileFunction(function::CompileCommand),
     /// Search the request logs, server logs and events of all nodes
@@ -143,7 +143,7 @@ enum AerodbCommand {
     /// Create, compare and restore snapshots
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
-    /// Verify a backup on behalf of a node
+    /// Verify a backup (used internally by nodes)
     #[command(name = backup::PROVE, hide = true)]
     ProveBackup,
     /// Run a load test against a cluster

@@ -84,7 +84,7 @@ async fn full_disk_makes_a_node_wait_for_room() {
         cluster.client(victim).get("/health/live").await.is_err(),
         "it must not serve anything"
     );
-    assert!(!log().contains("disk space is available: starting"));
+    assert!(!log().contains("disk space is available again; starting"));
 
     disk.empty();
     cluster.wait_converged(LATER).await.unwrap();

@@ -85,7 +85,7 @@ async fn tls_refuses_foreign_nodes_and_heartbeats_go_on() {
     let mut plain = TcpStream::connect(&port).unwrap();
     plain.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
     let _ = plain.read(&mut [0; 64]);
-    logged(&cluster, &log, "it is not using TLS").await;
+    logged(&cluster, &log, "the peer is not using TLS").await;
 
     // A node of another CA, which trusts this one.
     let foreign = cluster.folder().join("foreign");
@@ -105,7 +105,7 @@ async fn tls_refuses_foreign_nodes_and_heartbeats_go_on() {
         ],
         &foreign.join("log"),
     );
-    logged(&cluster, &log, "its certificate is not signed by a CA in ca.crt").await;
+    logged(&cluster, &log, "the certificate is not signed by a CA in ca.crt").await;
     drop(stranger);
 
     // A node that comes back gets in past 1,000 connections that never finish the handshake. A

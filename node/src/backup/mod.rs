@@ -69,14 +69,14 @@ pub(crate) enum BackupCommand {
 #[derive(Debug, Args)]
 pub(crate) struct BackupCreateCommand {
     /// Output file, a directory (for a timestamped file name), or - for standard output. The file
-    /// appears only when complete; rerun the command to resume an interrupted backup
+    /// appears only when the backup is complete; rerun the command to resume an interrupted backup
     file: PathBuf,
     /// Encrypt to this age public key (age1…), or to the keys in this file. Any one recipient can
     /// decrypt the backup
     #[arg(long, value_name = "KEY", env = "AERODB_BACKUP_RECIPIENT", value_delimiter = ',')]
     recipient: Vec<String>,
-    /// Number of this cluster's backups to keep in the directory. Older ones are deleted after the
-    /// new backup completes
+    /// Number of this cluster's backups to keep in the directory. Older backups are deleted after
+    /// the new backup completes
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     keep: Option<u64>,
     /// Back up a node even if it cannot reach a quorum. The backup may lack recent writes
@@ -102,7 +102,7 @@ pub(crate) struct VerifyCommand {
     file: Option<PathBuf>,
     #[command(flatten)]
     target: TargetArgs,
-    /// Verify only the checksums, which requires no disk space or key
+    /// Verify only the checksums. This requires no disk space and no decryption key
     #[arg(long)]
     checksums: bool,
     /// Directory for the test restore; needs space for the whole backup [default: the system's
@@ -138,7 +138,7 @@ pub(crate) struct RestoreCommand {
     /// Name for the restored collection [default: the original name]
     #[arg(long = "as", value_name = "NAME", requires = "into")]
     name: Option<String>,
-    /// Directory for unpacking when restoring one collection; needs space for the whole backup
+    /// Temporary directory used when restoring one collection; needs space for the whole backup
     /// [default: the system's temporary directory]
     #[arg(long, value_name = "DIR", requires = "into")]
     scratch: Option<PathBuf>,
@@ -175,8 +175,8 @@ impl BackupCommand {
         Err(UserError::usage(format!("{option} cannot be used with {}", path.display()))
             .why("this option applies only to scheduled backups (`aerodb backup schedule`)")
             .remedy(format!(
-                "omit it, or specify the backup destination: aerodb backup {verb} --from DESTINATION \
-                 {option} …"
+                "omit the option, or specify the backup destination: aerodb backup {verb} \
+                 --from DESTINATION {option} …"
             )))
     }
 }

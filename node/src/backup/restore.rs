@@ -172,7 +172,7 @@ fn check_empty(dir: &Path) -> Result<(), UserError> {
             })?;
         } else if !KEPT.iter().any(|kept| name == *kept) {
             return Err(UserError::usage(format!("{} is not empty", dir.display()))
-                .why(format!("it contains {}", name.display()))
+                .why(format!("the directory contains {}", name.display()))
                 .remedy("specify an empty directory; a restore never overwrites data"));
         }
     }

@@ -29,8 +29,8 @@ pub(crate) struct ScheduleCommand {
     /// The time zone of --cron, such as Europe/Oslo (initially UTC)
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
-    /// The number of recent backups to keep (initially 7); point-in-time recovery reaches back to
-    /// the oldest of them
+    /// Number of recent backups to keep (initially 7). The oldest of them is the earliest point
+    /// available for point-in-time recovery
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     keep_last: Option<u64>,
     /// The number of daily backups to keep (initially 7)

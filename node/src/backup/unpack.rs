@@ -48,7 +48,7 @@ pub(super) fn open(path: &Path) -> Result<(BackupReader, aerodb_proto::BackupSum
     let level = reader.header().feature_level;
     if level > FEATURE_LEVEL {
         return Err(wrong(format!(
-            "it was created by AeroDB {}, which is newer than this binary",
+            "the backup was created by AeroDB {}, which is newer than this binary",
             reader.header().version
         ))
         .remedy("use that version or a newer one"));
@@ -150,7 +150,7 @@ impl UnpackOptions<'_> {
         let part = backup.part()?.filter(|part| Some(part) == entry.part.as_ref());
         let part = part.ok_or_else(|| Error::Damaged {
             place: "its directory".to_owned(),
-            what: "a part has an unexpected location".to_owned(),
+            what: "a part of the backup is not at its recorded offset".to_owned(),
         })?;
         let path = match part.name.strip_prefix(STATE).filter(|name| is_plain(name)) {
             Some(name) => Some(files.join(name)),

@@ -46,7 +46,7 @@ pub(crate) struct BenchCommand {
     /// Number of connections, distributed across the nodes in --url
     #[arg(long, short, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     connections: u32,
-    /// Target requests per second (open loop) [default: as fast as the cluster responds]
+    /// Target requests per second (open-loop load) [default: as fast as the cluster responds]
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
     /// Duration of the measurement

@@ -33,12 +33,12 @@ const QUERY_WAIT: Duration = Duration::from_secs(15);
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct ConnectArgs {
-    /// URL of any node. Specify several for failover [default: this machine's node, or local ports
-    /// 7400 to 7403]
+    /// URL of a cluster node. Specify several URLs for failover [default: this machine's node, or
+    /// local ports 7400 to 7403]
     #[arg(long, env = "AERODB_URL", value_name = "URL", value_delimiter = ',')]
     pub(crate) url: Vec<String>,
-    /// Configuration file of the local node. Supplies its URL, its CA and, without --url, the
-    /// service key [default: /etc/aerodb/aerodb.toml, if readable]
+    /// Configuration file of the local node. Provides the node's URL and CA certificate, and also
+    /// the service key unless --url is set [default: /etc/aerodb/aerodb.toml, if readable]
     #[arg(long, env = "AERODB_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
     /// Access token or API key [default: the AERODB_TOKEN or AERODB_SERVICE_KEY environment

@@ -151,7 +151,7 @@ impl Problem {
             ),
             403 => Some("use a token with the required permission, such as a service key"),
             409 if self.code.as_deref() == Some("policy_exists") => {
-                Some("use --replace to replace it")
+                Some("use --replace to overwrite the existing policy")
             }
             _ => None,
         }

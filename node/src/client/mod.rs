@@ -108,7 +108,7 @@ impl ClusterClient {
             && !secret::is_header_safe(token.expose())
         {
             return Err(UserError::usage("invalid token")
-                .why("it must contain only printable ASCII characters and no spaces"));
+                .why("the token must contain only printable ASCII characters and no spaces"));
         }
         // A node is talked to directly: the proxy of a browser has no business with the keys of a
         // database, and a redirect would send them to another address.

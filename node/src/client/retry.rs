@@ -83,7 +83,8 @@ pub(super) fn root_cause(error: &reqwest::Error) -> String {
     }
     match tls(cause) {
         Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "its certificate is signed by an untrusted CA: specify the CA with --ca".to_owned()
+            "the node's certificate is signed by an untrusted CA: specify the CA with --ca"
+                .to_owned()
         }
         Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
             "the server does not support HTTPS: use an http:// URL".to_owned()

@@ -34,7 +34,8 @@ pub(crate) enum AdminCommand {
     ResetPassword(AdminArgs),
     /// Rotate the keys that sign tokens, email links and signed URLs
     RotateKeys(RotateKeysArgs),
-    /// Create a service key without an existing key. Run this as root on a node's machine
+    /// Create a service key without authenticating, for example after losing all keys. Run this
+    /// command as root on a node's host
     NewServiceKey(NewServiceKeyArgs),
 }
 

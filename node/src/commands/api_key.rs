@@ -53,7 +53,7 @@ pub(crate) struct ApiKeyCreateCommand {
 /// Kind of a key.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum ApiKeyKindArg {
-    /// For web pages and apps; grants only anonymous access
+    /// Public key for web pages and apps; grants only anonymous access
     Publishable,
     /// Restricted to specific collections and operations
     Scoped,

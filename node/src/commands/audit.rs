@@ -20,7 +20,7 @@ const KEY_ID_CHARS_SHOWN: usize = 12;
 pub(crate) enum AuditCommand {
     /// List audit log entries, newest first
     List(AuditListCommand),
-    /// Verify that no entry has been modified or removed, starting from the oldest
+    /// Verify that no audit log entry has been modified or removed
     Verify {
         #[command(flatten)]
         connect: ConnectArgs,
@@ -45,7 +45,7 @@ pub(crate) struct AuditListCommand {
     /// Show entries before this time
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Maximum number of entries to show, counting from the newest
+    /// Maximum number of entries to show; the most recent entries are selected
     #[arg(long, default_value_t = 50, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000))]
     limit: u64,
     #[command(flatten)]

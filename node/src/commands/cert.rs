@@ -34,8 +34,8 @@ pub(crate) enum CertCommand {
 /// Where the certificates of a cluster are made.
 #[derive(Debug, Args)]
 struct CertFolderArgs {
-    /// Directory for the CA and the per-node subdirectories. Do not copy it to the nodes: anyone
-    /// with ca.key can join the cluster
+    /// Directory for the CA and the per-node subdirectories. Do not copy the whole directory to the
+    /// nodes: anyone with ca.key can join the cluster
     #[arg(long, value_name = "DIR", default_value = DIR_DEFAULT)]
     dir: PathBuf,
 }
@@ -64,7 +64,7 @@ pub(crate) struct CaCommand {
 #[derive(Debug, Args)]
 pub(crate) struct CertNodeCommand {
     /// Name of each node, with the IP addresses and additional host names at which other nodes
-    /// reach it: db1=10.0.0.1 db2=10.0.0.2,db2.example
+    /// reach it, such as db1=10.0.0.1 db2=10.0.0.2,db2.example
     #[arg(required = true, value_name = "NAME=HOST")]
     nodes: Vec<CertificateSubject>,
     #[command(flatten)]

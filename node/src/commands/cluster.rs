@@ -22,7 +22,8 @@ const PROMOTE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) enum ClusterClientCommand {
     /// Show the leader, the quorum and the state of each node
     Status {
-        /// Exit with 1 if a node is not healthy, and with 3 if there is no leader or no quorum
+        /// Exit with code 1 if a node is not healthy, or with code 3 if there is no leader or no
+        /// quorum
         #[arg(long)]
         check: bool,
         #[command(flatten)]

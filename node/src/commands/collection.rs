@@ -78,7 +78,7 @@ pub(crate) struct CollectionUpdateCommand {
     /// Remove all references
     #[arg(long, conflicts_with = "references")]
     no_references: bool,
-    /// Allow full collection scans again
+    /// Allow queries that require a full collection scan
     #[arg(long, conflicts_with = "no_full_scans")]
     full_scans: bool,
     #[command(flatten)]

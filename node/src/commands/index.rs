@@ -333,7 +333,7 @@ async fn same(
             new.name
         ))
         .why(format!(
-            "its {member} is {}, but {} was requested",
+            "the existing index's {member} is {}, but {} was requested",
             there.pointer(&format!("/{member}")).unwrap_or(&Value::Null),
             wanted.pointer(&format!("/{member}")).unwrap_or(&Value::Null)
         ))
@@ -435,8 +435,8 @@ mod tests {
         };
         assert_eq!(same(&client, "c", &new(false, None)).await.unwrap()["state"], "ready");
         let error = same(&client, "c", &new(true, None)).await.unwrap_err().to_string();
-        assert!(error.contains("its unique is false, but true was requested"), "{error}");
+        assert!(error.contains("index's unique is false, but true was requested"), "{error}");
         let error = same(&client, "c", &new(false, Some(60))).await.unwrap_err().to_string();
-        assert!(error.contains("its ttl_seconds is null, but 60 was requested"), "{error}");
+        assert!(error.contains("index's ttl_seconds is null, but 60 was requested"), "{error}");
     }
 }

@@ -56,7 +56,7 @@ pub(crate) struct LogsCommand {
     /// Show entries before this time
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<RecordTime>,
-    /// Maximum number of entries to show, counting from the newest
+    /// Maximum number of entries to show; the most recent entries are selected
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: u64,
     #[command(flatten)]

@@ -34,9 +34,9 @@ pub(crate) enum PolicyCommand {
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Test policies against a file of expected results. Exits with code 1 if a result differs
+    /// Test policies against a file of expected results. Exits with code 1 if any test fails
     Test {
-        /// Policy test file. Policies that it does not define are read from the cluster
+        /// Policy test file. Policies not defined in the file are read from the cluster
         file: PathBuf,
         #[command(flatten)]
         connect: ConnectArgs,

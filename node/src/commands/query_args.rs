@@ -18,7 +18,7 @@ use crate::units;
 pub(crate) enum ConsistencyArg {
     /// Reflects every previously acknowledged write.
     Linearizable,
-    /// Reflects at least a previously observed revision.
+    /// Reflects all writes up to a previously observed revision.
     Session,
     /// Reads the node's local state and reports its staleness.
     Stale,
@@ -66,7 +66,7 @@ pub(crate) struct QueryArgs {
     /// Pagination cursor (next_cursor from the previous page)
     #[arg(long, value_name = "CURSOR")]
     cursor: Option<String>,
-    /// Also count all matching documents; exact by default
+    /// Also count all matching documents. The count is exact by default
     #[arg(long, value_name = "MODE", num_args = 0..=1, require_equals = true, default_missing_value = "exact")]
     count: Option<CountArg>,
     /// Comma-separated fields to group by, such as city,address.street
@@ -76,7 +76,7 @@ pub(crate) struct QueryArgs {
     /// count, sum, avg, min and max (repeatable)
     #[arg(long, short, value_name = "NAME=FUNCTION:FIELD", value_parser = figure)]
     aggregate: Vec<AggregateArg>,
-    /// Return the distinct combinations of these fields
+    /// Return the distinct combinations of values in these fields
     #[arg(long, value_name = "FIELDS", value_delimiter = ',', conflicts_with_all = ["group_by", "aggregate"])]
     distinct: Vec<String>,
     /// Read consistency level [default: linearizable]

@@ -62,7 +62,7 @@ pub(crate) struct RateLimitRuleArgs {
     /// Callers that the rule applies to (repeatable) [default: all except service keys]
     #[arg(long = "caller", value_name = "KIND", value_parser = ["anonymous", "user", "scoped_key", "service_key"])]
     callers: Vec<String>,
-    /// Key by which requests are counted
+    /// How to group requests when counting them toward the limit
     #[arg(long, value_name = "KEY", default_value = "user", value_parser = ["user", "api_key", "ip"])]
     per: String,
     /// Requests allowed per period, on each node

@@ -24,10 +24,10 @@ pub(crate) struct ScrubCommand {
     /// The node ID [default: all nodes]
     #[arg(value_name = "NODE")]
     node: Option<u64>,
-    /// Wait for the scrub and any repair to finish, and exit with 1 if corruption remains
+    /// Wait for the scrub and any repair to finish, and exit with code 1 if corruption remains
     #[arg(long)]
     wait: bool,
-    /// How long --wait waits; the scrub continues afterwards
+    /// Timeout for --wait. The scrub keeps running after the timeout
     #[arg(long, value_name = "TIME", default_value = "24h", requires = "wait")]
     #[arg(value_parser = units::parse_duration)]
     timeout: Duration,

@@ -31,11 +31,11 @@ pub(crate) struct NewServiceKeyArgs {
     /// Data directory of a node running on this machine [default: from the configuration file]
     #[arg(long, env = "AERODB_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Configuration file of that node. The key is also written to its service_key_file [default:
-    /// /etc/aerodb/aerodb.toml]
+    /// Configuration file of the local node. The key is also written to its service_key_file
+    /// [default: /etc/aerodb/aerodb.toml]
     #[arg(long, env = "AERODB_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// How long to wait for the node
+    /// How long to wait for the node to create the key
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = units::parse_duration)]
     timeout: Duration,
 }

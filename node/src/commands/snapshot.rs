@@ -21,7 +21,7 @@ const ASK_EVERY: Duration = Duration::from_millis(300);
 pub(crate) enum SnapshotCommand {
     /// Create a named snapshot of the current state without copying data
     Create(SnapshotCreateCommand),
-    /// List snapshots and the storage that each retains
+    /// List snapshots and the storage that each snapshot retains
     List {
         #[command(flatten)]
         connect: ConnectArgs,
@@ -30,7 +30,7 @@ pub(crate) enum SnapshotCommand {
     Diff(SnapshotDiffCommand),
     /// Restore collections from a snapshot while the cluster stays online
     Restore(SnapshotRestoreCommand),
-    /// Delete a snapshot and free the storage that only it retains
+    /// Delete a snapshot and free the storage that no other snapshot uses
     Delete {
         /// Snapshot name
         name: String,
@@ -76,7 +76,7 @@ pub(crate) struct SnapshotRestoreCommand {
     /// Collection to restore (repeatable) [default: all in the snapshot]
     #[arg(long = "collection", short, value_name = "NAME")]
     collections: Vec<String>,
-    /// Restore the collection under this name and keep the existing one
+    /// Restore the collection under this name and keep the existing collection
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
     #[command(flatten)]

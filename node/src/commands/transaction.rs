@@ -34,7 +34,8 @@ pub(crate) struct TransactionCommand {
     /// JSON file that contains the operations, or - for standard input
     #[arg(value_name = "FILE", required_unless_present = "read", conflicts_with = "read")]
     file: Option<PathBuf>,
-    /// Document that the operations depend on. All are read at the same revision (repeatable)
+    /// Document that the operations depend on. All such documents are read at the same revision
+    /// (repeatable)
     #[arg(long, value_name = "COLLECTION/ID", value_parser = place, requires = "build")]
     read: Vec<DocumentAddress>,
     /// Shell command that reads {"revision", "documents": [{"collection", "id", "document"}]} from
@@ -42,13 +43,13 @@ pub(crate) struct TransactionCommand {
     /// once
     #[arg(long, value_name = "COMMAND", requires = "read")]
     build: Option<String>,
-    /// Maximum number of retries after a conflict. A file is retried only when an if, if_exists or
-    /// if_absent condition fails, and never if it specifies a revision [default: 0 with a file, 10
-    /// with --build]
+    /// Maximum number of retries after a conflict. A transaction from a file is retried only when
+    /// an `if`, `if_exists` or `if_absent` condition fails, and never if the file specifies a
+    /// revision [default: 0 with a file, 10 with --build]
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
-    /// Idempotency key; repeating the command with it returns the original response [default:
-    /// random]
+    /// Idempotency key. Repeating the command with the same key returns the original response
+    /// [default: random]
     #[arg(long, value_name = "KEY", conflicts_with = "read")]
     idempotency_key: Option<String>,
     #[command(flatten)]

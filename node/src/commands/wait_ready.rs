@@ -18,7 +18,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Arguments of `aerodb wait-ready`.
 #[derive(Debug, Args)]
 pub(crate) struct WaitReadyCommand {
-    /// How long to wait
+    /// How long to wait for the cluster to become ready
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = units::parse_duration)]
     timeout: Duration,
     /// The number of nodes that must be ready [default: all members, or all nodes in --url if there

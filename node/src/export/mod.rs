@@ -36,8 +36,8 @@ pub(crate) struct ExportCommand {
     /// Output format
     #[arg(long, short, value_enum, default_value = "jsonl")]
     format: ExportFormat,
-    /// Output file. It appears only when complete; rerun the command to resume an interrupted
-    /// export [default: standard output]
+    /// Output file. The file appears only when the export is complete; rerun the command to resume
+    /// an interrupted export [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Start over instead of resuming an interrupted export

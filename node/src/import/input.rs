@@ -64,7 +64,7 @@ impl ImportInput {
                     "cannot determine the format of {}",
                     command.file.display()
                 ))
-                .why("its name does not end in .jsonl, .ndjson, .json, .csv or .tsv")
+                .why("the file name does not end in .jsonl, .ndjson, .json, .csv or .tsv")
                 .remedy("specify --format jsonl, json or csv"));
             }
         };
@@ -110,7 +110,11 @@ impl ImportInput {
             }
             (None, Some(PipedInput::Once(text))) => {
                 let text = text.lock().unwrap_or_else(PoisonError::into_inner).take();
-                Box::new(text.ok_or_else(|| io::Error::other("a pipe can be read only once"))?)
+                Box::new(text.ok_or_else(|| {
+                    io::Error::other(
+                        "cannot read the input again, because a pipe can be read only once",
+                    )
+                })?)
             }
             (None, None) => Box::new(io::empty()),
         })
@@ -136,7 +140,7 @@ impl FileFacts {
         let path = path.canonicalize()?;
         let metadata = std::fs::metadata(&path)?;
         if metadata.is_dir() {
-            return Err(io::Error::other("it is a directory"));
+            return Err(io::Error::other("the path is a directory, not a file"));
         }
         if !metadata.is_file() {
             return Ok(None);

@@ -30,7 +30,7 @@ pub(super) const BATCH_RECORDS_MAX: i64 = 1_000;
 pub(crate) enum OnError {
     /// Stop the import; earlier records remain imported
     Stop,
-    /// Report the record and continue
+    /// Report the rejected record and continue
     Skip,
 }
 
@@ -149,7 +149,7 @@ impl ImportCommand {
         match options.iter().find(|(_, is_given)| *is_given) {
             Some((name, _)) => {
                 Err(UserError::usage(format!("{name} applies only to CSV, but the input is JSON"))
-                    .remedy("omit it, or specify --format csv if the file is CSV"))
+                    .remedy("omit the option, or specify --format csv if the file is CSV"))
             }
             None => Ok(()),
         }

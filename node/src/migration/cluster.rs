@@ -114,7 +114,10 @@ fn conflict(
         let (here, there) =
             (value(known.description.get(setting)), value(planned.definition.get(setting)));
         if here != there {
-            let text = format!("`{setting}` is {here} instead of {there} and cannot be changed");
+            let text = format!(
+                "`{setting}` is {here} in the cluster but {there} in the source, and it cannot \
+                 be changed"
+            );
             let advice = format!(
                 "run `aerodb collection drop {name}`, or skip the collection with --without {name}"
             );
@@ -126,8 +129,10 @@ fn conflict(
             "already contains {} from another source",
             units::plural(known.documents, "document")
         );
-        let advice =
-            format!("use --merge to add to them, or --without {name} to skip the collection");
+        let advice = format!(
+            "use --merge to add to the existing documents, or --without {name} to skip the \
+                 collection"
+        );
         return conflict(text, advice, true);
     }
     let (here, there) = (known.description.get("schema"), planned.definition.get("schema"));

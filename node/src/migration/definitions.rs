@@ -186,8 +186,8 @@ pub(super) async fn set_policies(
             }
         }
         if is_first && !is_open {
-            let why = "they are not created until the restrictive policies are; until then, users \
-                 cannot access the collection";
+            let why = "these policies were not created, because a restrictive policy could not be \
+                 created; users cannot access the collection until that is fixed";
             result.refuse(format!("other policies of {}", planned.name), why);
             return Ok(());
         }

@@ -28,7 +28,7 @@ const CONFLICTS_MAX: u32 = 10;
 /// Statuses that say that something is wrong with what was sent: parts may fare better.
 const REFUSALS_OF_CONTENT: [u16; 5] = [400, 409, 412, 413, 422];
 /// Why a row does not come whose id stands for something else here.
-const ID_TAKEN: &str = "its ID is already used by a document created in the cluster";
+const ID_TAKEN: &str = "the document's ID is already used by a document created in the cluster";
 
 /// A document with its id.
 #[derive(Clone, Debug)]
@@ -125,7 +125,7 @@ pub(super) fn read_documents(
     }
     if let Some(mut refused) = held {
         // It may have been the last one, or the source may have ended early.
-        refused.why.push_str("; nothing after it could be read");
+        refused.why.push_str("; the rest of the source could not be read");
         drop(batches.blocking_send(ReadDocuments::Refused(refused)));
     }
     Ok(())
@@ -419,7 +419,7 @@ mod tests {
         };
         let document = Ok(r#"{"id":"a"}"#);
         check(&[document, Err(false), document], "bad, 2", true);
-        check(&[document, Err(false)], "1, bad; nothing after it could be read", true);
+        check(&[document, Err(false)], "1, bad; the rest of the source could not be read", true);
         check(&[document, Err(true)], "", false);
     }
 

@@ -39,8 +39,8 @@ pub(crate) struct MoveCommand {
     /// Migrate everything except these collections
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(super) without: Vec<String>,
-    /// Apply the policies and grants of these PostgreSQL schemas, as for `public`. By default,
-    /// users cannot access tables in other schemas
+    /// Migrate the policies and grants of these PostgreSQL schemas in addition to `public`. By
+    /// default, users cannot access tables in other schemas
     #[arg(long, value_name = "SCHEMA", value_delimiter = ',')]
     pub(super) expose_schema: Vec<String>,
     /// Print the report and exit without migrating
@@ -49,7 +49,7 @@ pub(crate) struct MoveCommand {
     /// Migrate without asking for confirmation
     #[arg(long, short)]
     pub(super) yes: bool,
-    /// Add to collections that already contain documents from another source
+    /// Allow migrating into collections that already contain documents from another source
     #[arg(long)]
     pub(super) merge: bool,
     /// Overwrite data that was modified in the cluster since an earlier migration, and restore

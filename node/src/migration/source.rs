@@ -131,7 +131,10 @@ fn of_folder(folder: &Path) -> Result<ProjectSource, UserError> {
         files.into_iter().filter(|file| is_named(file, "sql") && file.is_file()).collect();
     if dumps.is_empty() {
         return Err(UserError::usage(format!("no project found in {}", folder.display()))
-            .why("it contains no .sql files, PocketBase data.db, or mongodump .bson files")
+            .why(
+                "the directory contains no .sql files, PocketBase data.db, or mongodump .bson \
+                 files",
+            )
             .remedy("specify the dump file or the directory that contains it"));
     }
     // Tables come before their rows.
@@ -187,7 +190,7 @@ fn of_file(file: &Path) -> Result<ProjectSource, UserError> {
         [0x1f, 0x8b, ..] => is_dump(),
         text if is_utf16 || !text.contains(&0) => is_dump(),
         _ => Err(UserError::usage(format!("{} is not a supported source", file.display()))
-            .why("it is neither SQL nor a PocketBase database")
+            .why("the file is neither SQL nor a PocketBase database")
             .remedy("specify a pg_dump dump, a pb_data directory, or a mongodump directory")),
     }
 }

@@ -211,9 +211,12 @@ impl ProjectTransfer {
                 let why = match self.taken.referred(&group.collection, &group.references, &document)
                 {
                     Some(row) => {
-                        format!("it references {row} in the source, which was not migrated")
+                        format!(
+                            "the document references {row} in the source, which was not \
+                             migrated"
+                        )
                     }
-                    None => "it references a document that does not exist".to_owned(),
+                    None => "the referenced document does not exist".to_owned(),
                 };
                 self.result.refuse(place, why);
             }
@@ -324,7 +327,7 @@ impl StreamTotals {
             let bytes = self.waiting_bytes + document.json.len();
             if bytes > WAITING_BYTES_MAX {
                 self.counts.refused += 1;
-                let why = "it references a document that does not exist yet: migrate again";
+                let why = "the referenced document does not exist yet: migrate again";
                 result.refuse(format!("document {}", document.id), why);
             } else {
                 self.waiting_bytes = bytes;

@@ -46,7 +46,7 @@ pub(super) fn read_users(
                 continue;
             }
             Ok((_, user)) => {
-                let why = "its metadata is too large".to_owned();
+                let why = "the user's metadata is too large".to_owned();
                 RefusedRecord { place: format!("user {}", user.id), why }
             }
             Err(error) if error.ends_reading => return Err(error),

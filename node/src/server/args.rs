@@ -15,8 +15,8 @@ use crate::secret::Secret;
 #[derive(Debug, Default, Args, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct ConfigLayer {
-    /// ID of this node in the cluster, starting at 1 [default: its position in --peers, matched by
-    /// its certificate]
+    /// ID of this node in the cluster, starting at 1 [default: the position of the --peers entry
+    /// that matches the node's certificate]
     #[arg(long, env = "AERODB_NODE_ID", value_name = "N")]
     pub(crate) node_id: Option<u64>,
     /// Data directory [default: ./aerodb-data]
@@ -45,7 +45,8 @@ pub(crate) struct ConfigLayer {
     /// Join as a non-voting read replica; requires --join
     #[arg(long, env = "AERODB_LEARNER", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub(crate) learner: Option<bool>,
-    /// Node to replace, which is removed once this node has caught up; requires --join
+    /// ID of the node to replace. That node is removed once this node has caught up; requires
+    /// --join
     #[arg(long, env = "AERODB_REPLACE", value_name = "NODE")]
     pub(crate) replace: Option<u64>,
     /// Directory that contains ca.crt, node.crt and node.key for mutual TLS between nodes. Create
@@ -111,16 +112,16 @@ pub(crate) struct ConfigLayer {
     /// Interval between leader heartbeats, in milliseconds [default: 200]
     #[arg(long, env = "AERODB_HEARTBEAT_MS", value_name = "MS")]
     pub(crate) heartbeat_ms: Option<u64>,
-    /// Minimum delay before a node starts an election, after election-max-ms without a heartbeat
-    /// [default: 250]
+    /// Minimum random delay before a node starts an election, in milliseconds. The delay begins
+    /// after --election-max-ms without a heartbeat [default: 250]
     #[arg(long, env = "AERODB_ELECTION_MIN_MS", value_name = "MS")]
     pub(crate) election_min_ms: Option<u64>,
-    /// Maximum delay before a node starts an election, and the time without a heartbeat that
-    /// precedes the delay [default: 400]
+    /// Maximum random delay before a node starts an election, in milliseconds. Also sets how long a
+    /// node waits for a heartbeat before the delay begins [default: 400]
     #[arg(long, env = "AERODB_ELECTION_MAX_MS", value_name = "MS")]
     pub(crate) election_max_ms: Option<u64>,
-    /// Time to keep serving while reporting not ready before a shutdown or drain, so that load
-    /// balancers can react [default: 0]
+    /// How long a node keeps serving requests after it starts failing readiness checks during a
+    /// shutdown or drain, so that load balancers can stop routing to it [default: 0]
     #[arg(long, env = "AERODB_DRAIN_WAIT_MS", value_name = "MS")]
     pub(crate) drain_wait_ms: Option<u64>,
     /// Override a limit, such as query_ms_max=60000 or query_bytes_max=134217728; --print-config

@@ -83,7 +83,7 @@ pub(super) async fn wait_for_free_space(dir: &Path) {
     while free(dir).is_some_and(|free| free < wanted(dir)) {
         sleep(LOOK).await;
     }
-    tracing::info!("disk space is available: starting");
+    tracing::info!("disk space is available again; starting the node");
 }
 
 fn free(dir: &Path) -> Option<u64> {

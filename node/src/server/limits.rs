@@ -42,7 +42,7 @@ pub(crate) struct Limits {
     /// From 1 MiB to 1 TiB.
     pub(crate) cache_bytes_max: u64,
     /// Maximum total memory for function invocations; a quarter of the machine's memory by default.
-    /// When it is exhausted, invocations return 503 `overloaded`.
+    /// When this memory is exhausted, invocations return 503 `overloaded`.
     pub(crate) function_memory_bytes_max: u64,
     /// Maximum total size of idempotency keys and their responses, in bytes. When it is exceeded,
     /// requests with new keys return 503.
@@ -51,13 +51,14 @@ pub(crate) struct Limits {
     pub(crate) history_seconds: u64,
     /// Retention period for changes that a trigger has not yet delivered.
     pub(crate) trigger_history_seconds: u64,
-    /// Maximum history retained per collection for undelivered trigger changes, in bytes.
+    /// Maximum size of the history that each collection retains for changes that triggers have not
+    /// yet delivered, in bytes.
     pub(crate) trigger_history_bytes_max: u64,
     /// Retention period for file content that is no longer referenced.
     pub(crate) unused_content_seconds: u64,
-    /// Raft log growth, in bytes, that triggers a snapshot and log compaction.
+    /// Number of bytes appended to the Raft log that triggers a snapshot and log compaction.
     pub(crate) snapshot_log_bytes: u64,
-    /// Raft log growth, in entries, that triggers a snapshot and log compaction.
+    /// Number of entries appended to the Raft log that triggers a snapshot and log compaction.
     pub(crate) snapshot_log_entries: u64,
     /// Raft log entries retained after a snapshot, so that a slightly lagging node can catch up
     /// without a snapshot.
@@ -68,7 +69,8 @@ pub(crate) struct Limits {
     pub(crate) scrub_interval_seconds: u64,
     /// The rate at which a scrub reads data.
     pub(crate) scrub_bytes_per_second: u64,
-    /// The maximum number of automatic repairs per hour. At the limit, the node waits at startup.
+    /// The maximum number of automatic repairs per hour. When the limit is reached, the node waits
+    /// at startup before it repairs again.
     pub(crate) repairs_per_hour_max: u64,
 }
 
@@ -119,7 +121,7 @@ impl Limits {
         if let Some((name, _)) = named.iter().find(|(_, value)| **value == 0) {
             return Err(UserError::usage(format!("the limit '{name}' must not be 0"))
                 .why("a limit of 0 would reject everything")
-                .remedy("omit it to use the default"));
+                .remedy("omit the limit to use the default"));
         }
         if let Some(bytes) =
             named.get("cache_bytes_max").filter(|bytes| !CACHE_BYTES.contains(bytes))

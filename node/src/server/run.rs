@@ -376,8 +376,8 @@ fn not_started(error: StartError, mode: NodeMode) -> anyhow::Error {
                     .to_owned()
             }
             NodeMode::Server => format!(
-                "start it with --node-id {id}, or omit --node-id and --peers to use the ID \
-                 stored in the data directory"
+                "start the node with --node-id {id}, or omit --node-id and --peers to use the \
+                 ID stored in the data directory"
             ),
         }),
         StartError::Listen { .. } => {
@@ -390,7 +390,8 @@ fn not_started(error: StartError, mode: NodeMode) -> anyhow::Error {
             ))
         }
         StartError::OlderProgram(_) => advice.remedy(
-            "install the version that last ran here, or a newer one; the data is unchanged",
+            "install the version that last used this data directory, or a newer one; the data \
+             is unchanged",
         ),
         StartError::Refused(_) => advice.with_exit(Exit::Usage),
         StartError::Options(_) | StartError::Raft(_) => advice,

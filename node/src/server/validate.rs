@@ -121,7 +121,7 @@ fn check_addresses(config: &ServerConfig) -> Result<(), UserError> {
             config.http_addr
         ))
         .why("client and peer traffic use different protocols and need separate ports")
-        .remedy("change the port of one of them"));
+        .remedy("use different ports for http_addr and peer_addr"));
     }
     for (key, addr) in
         [("advertise_http", &config.advertise_http), ("advertise_peer", &config.advertise_peer)]
@@ -319,7 +319,7 @@ pub(super) fn check_limits(limits: &Limits) -> Result<(), UserError> {
         }
         false => Ok(()),
     };
-    let carried = "a command is replicated as a single message";
+    let carried = "each Raft log command must fit in a single replication message";
     beyond("command_bytes_max", limits.command_bytes_max, COMMAND_BYTES_MAX, carried)?;
     let within = "a document must fit in one command: also raise command_bytes_max";
     beyond("document_bytes_max", limits.document_bytes_max, limits.command_bytes_max, within)?;
@@ -333,7 +333,7 @@ pub(super) fn check_limits(limits: &Limits) -> Result<(), UserError> {
         "query_bytes_max",
         limits.query_bytes_max,
         QUERY_BYTES_MAX,
-        "many queries can run concurrently",
+        "the limit applies to each query, and many queries can run concurrently",
     )?;
     beyond(
         "scrub_interval_seconds",
@@ -428,7 +428,7 @@ fn check_service_key(config: &ServerConfig) -> Result<(), UserError> {
     if key.expose().is_empty() || !secret::is_header_safe(key.expose()) {
         return Err(UserError::usage("invalid service key")
             .why("a key must contain only printable ASCII characters and no spaces")
-            .remedy("omit it on the first start to generate a key"));
+            .remedy("omit the service key on the first start to have one generated"));
     }
     if key.expose().len() > KEY_BYTES_MAX {
         return Err(UserError::usage(format!(

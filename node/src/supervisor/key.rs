@@ -22,7 +22,7 @@ impl ServiceKeySource {
             Some(key) if !secret::is_header_safe(key.expose()) => {
                 Err(UserError::usage("invalid AERODB_SERVICE_KEY")
                     .why("a key must contain only printable ASCII characters and no spaces")
-                    .remedy("unset it to generate a key"))
+                    .remedy("unset AERODB_SERVICE_KEY to generate a key"))
             }
             Some(key) => Ok(Self::Given(key)),
             None if initialised => Ok(Self::Kept),

@@ -58,7 +58,7 @@ pub(crate) struct UpCommand {
     /// Do not restart nodes that exit
     #[arg(long, env = "AERODB_NO_RESTART")]
     no_restart: bool,
-    /// Time to wait before reporting that nodes are not ready
+    /// How long to wait for the nodes to become ready before reporting a delay
     #[arg(long, env = "AERODB_READY_TIMEOUT", value_name = "TIME", default_value = "60s", value_parser = units::parse_duration)]
     ready_timeout: Duration,
     #[command(flatten)]
@@ -228,7 +228,7 @@ impl ClusterSupervisor {
                 "node {id} failed to start and will not be retried"
             ))
             .why(if tail.is_empty() {
-                "it produced no output".to_owned()
+                "the node produced no output".to_owned()
             } else {
                 tail.join("\n       ")
             })

@@ -68,7 +68,8 @@ impl ClusterLayout {
         for (flag, given, kept) in given {
             if let Some(given) = given.filter(|given| *given != kept) {
                 return Err(UserError::usage(format!(
-                    "{flag} is {given}, but the cluster in this directory was created with {kept}"
+                    "{flag} is set to {given}, but the cluster in this directory was created \
+                     with {kept}"
                 ))
                 .why("the nodes' addresses are stored in their data")
                 .remedy(format!("omit {flag}, or choose another directory with --dir")));
@@ -79,8 +80,8 @@ impl ClusterLayout {
 
     fn check(self) -> Result<Self, UserError> {
         if self.nodes == 0 || self.nodes > NODES_MAX {
-            return Err(UserError::usage(format!("--nodes is {}", self.nodes))
-                .why(format!("a local cluster has 1 to {NODES_MAX} nodes"))
+            return Err(UserError::usage(format!("invalid --nodes value {}", self.nodes))
+                .why(format!("a local cluster must have 1 to {NODES_MAX} nodes"))
                 .remedy("use 3 nodes to tolerate the failure of one"));
         }
         let (http, peer) = (u32::from(self.http_port), u32::from(self.peer_port));
@@ -178,7 +179,7 @@ mod tests {
         );
         let error = ClusterLayout::merge_flags(found, Some(5), None, None).unwrap_err().to_string();
         assert!(
-            error.contains("--nodes is 5")
+            error.contains("--nodes is set to 5")
                 && error.contains("created with 3")
                 && error.contains("--dir"),
             "{error}"

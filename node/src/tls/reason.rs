@@ -1,4 +1,4 @@
-//! Why TLS failed, in words for an operator. "It" is the other side, or a certificate of one's own.
+//! Explains TLS failures to an operator, for both peer certificates and this node's own.
 
 use std::io;
 
@@ -14,21 +14,21 @@ pub(crate) fn handshake_reason(error: &io::Error) -> Option<String> {
 pub(crate) fn reason(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(certificate) => about_certificate(certificate),
-        Error::NoCertificatesPresented => "it presented no certificate".to_owned(),
+        Error::NoCertificatesPresented => "the peer presented no certificate".to_owned(),
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "it is not using TLS: configure certificates on all nodes".to_owned()
+            "the peer is not using TLS: configure certificates on all nodes".to_owned()
         }
         Error::AlertReceived(alert) => match alert {
             AlertDescription::CertificateExpired => {
-                "it reports that this node's certificate has expired".to_owned()
+                "the peer reports that this node's certificate has expired".to_owned()
             }
             AlertDescription::UnknownCA => {
-                "it does not trust the CA of this node's certificate".to_owned()
+                "the peer does not trust the CA of this node's certificate".to_owned()
             }
             AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-                "it rejected this node's certificate".to_owned()
+                "the peer rejected this node's certificate".to_owned()
             }
-            other => format!("it aborted the handshake ({other:?})"),
+            other => format!("the peer aborted the handshake ({other:?})"),
         },
         other => other.to_string(),
     }
@@ -50,13 +50,13 @@ pub(super) fn is_about_time(error: &Error) -> bool {
 fn about_certificate(error: &CertificateError) -> String {
     match error {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "its certificate has expired".to_owned()
+            "the certificate has expired".to_owned()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "its certificate is not valid yet: check the clocks of both machines".to_owned()
+            "the certificate is not valid yet: check the clocks of both machines".to_owned()
         }
         CertificateError::UnknownIssuer => {
-            "its certificate is not signed by a CA in ca.crt".to_owned()
+            "the certificate is not signed by a CA in ca.crt".to_owned()
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
             // They come as `DnsName("db1")`.
@@ -66,11 +66,11 @@ fn about_certificate(error: &CertificateError) -> String {
             };
             let presented: Vec<_> = presented.iter().map(bare).collect();
             format!(
-                "its certificate is for {}, not for {}",
+                "the certificate is for {}, not for {}",
                 presented.join(", "),
                 expected.to_str()
             )
         }
-        other => format!("its certificate was rejected: {other}"),
+        other => format!("the certificate was rejected: {other}"),
     }
 }

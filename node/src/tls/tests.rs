@@ -74,7 +74,7 @@ async fn tls_accepts_only_a_certificate_for_the_dialled_name() {
     let listener = one.listen("127.0.0.1:0").await.unwrap();
     let refused = two.connect(&listener.local_addr, Traffic::Raft).await.unwrap_err();
     let why = reason::handshake_reason(&refused).unwrap();
-    assert_eq!(why, "its certificate is for db1, 127.0.0.2, not for 127.0.0.1");
+    assert_eq!(why, "the certificate is for db1, 127.0.0.2, not for 127.0.0.1");
 }
 
 /// Checks that `client` is refused with `why`.
@@ -114,8 +114,12 @@ async fn tls_refuses_strangers_with_the_reason() {
             .unwrap()
             .with_root_certificates(roots)
     };
-    refused(&tls, client(trusting().with_no_client_auth()), Some("it presented no certificate"))
-        .await;
+    refused(
+        &tls,
+        client(trusting().with_no_client_auth()),
+        Some("the peer presented no certificate"),
+    )
+    .await;
 
     let stranger = TlsFixture::new();
     let foreign = stranger.issue("db2=127.0.0.1");
@@ -127,18 +131,19 @@ async fn tls_refuses_strangers_with_the_reason() {
             <PrivateKeyDer<'_> as rustls::pki_types::pem::PemObject>::from_pem_slice(&key).unwrap();
         trusting().with_client_auth_cert(chain, key).unwrap()
     };
-    refused(&tls, client(own(&foreign)), Some("its certificate is not signed by a CA in ca.crt"))
+    refused(&tls, client(own(&foreign)), Some("the certificate is not signed by a CA in ca.crt"))
         .await;
 
     let expired =
         cluster.authority.issue_expired(cluster.folder.path(), &"old=127.0.0.1".parse().unwrap());
-    refused(&tls, client(own(&expired)), Some("its certificate has expired")).await;
+    refused(&tls, client(own(&expired)), Some("the certificate has expired")).await;
 
     let plain = |mut stream: TcpStream| async move {
         stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
         let _ = stream.read(&mut [0; 64]).await;
     };
-    refused(&tls, plain, Some("it is not using TLS: configure certificates on all nodes")).await;
+    refused(&tls, plain, Some("the peer is not using TLS: configure certificates on all nodes"))
+        .await;
     refused(&tls, |stream| async move { drop(stream) }, None).await;
 }
 

@@ -189,7 +189,7 @@ fn a_local_cluster_says_which_port_is_taken_and_starts_nothing() {
         &[&port, "--http-port"],
         &[],
     );
-    check(&[], &["cluster", "up", "--nodes=0"], 2, &["--nodes is 0"], &[]);
+    check(&[], &["cluster", "up", "--nodes=0"], 2, &["invalid --nodes value 0"], &[]);
     let quickstart = ["quickstart", "--http-port", &port, "--peer-port", peer];
     check(&[], &quickstart, 1, &[&port, "--http-port"], &[]);
 }

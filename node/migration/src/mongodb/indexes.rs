@@ -105,7 +105,8 @@ fn definition(
             Some(_) => {
                 return Err((
                     "a geospatial index must have exactly one field",
-                    "create it with `aerodb index create COLLECTION --geo FIELD`",
+                    "create a geospatial index with `aerodb index create COLLECTION --geo \
+                     FIELD`",
                 ));
             }
             None => number_of(order).unwrap_or(1.0),
@@ -181,7 +182,7 @@ fn text_index(index: &IndexMetadata) -> Result<Value, IndexDifference> {
     let Some(weights) = weights else {
         return Err((
             "a text index must have 1 to 8 named fields",
-            "create it with `aerodb index create COLLECTION --text FIELDS`",
+            "create a text index with `aerodb index create COLLECTION --text FIELDS`",
         ));
     };
     let fields = weights.iter().map(|(path, weight)| {

@@ -170,7 +170,7 @@ fn other_kind(collection: &MongoCollection) -> Option<PlanNote> {
     let (text, advice) = match (&options.view_on, &options.timeseries) {
         (Some(source), _) => {
             let pipeline = options.pipeline.as_ref().map(ToString::to_string).unwrap_or_default();
-            let text = format!("it is a view of `{source}`: {pipeline}");
+            let text = format!("the collection is a view of `{source}`: {pipeline}");
             (text, "query with `filter`, `group_by` and `aggregates`".to_owned())
         }
         (None, Some(_)) => {
@@ -180,7 +180,12 @@ fn other_kind(collection: &MongoCollection) -> Option<PlanNote> {
                  `aerodb import {name}.json --collection {}`",
                 dumped.database, collection.target
             );
-            ("time series collections are dumped in an internal format".to_owned(), advice)
+            (
+                "time series collections cannot be migrated from a dump, because mongodump \
+                 writes them in an internal format"
+                    .to_owned(),
+                advice,
+            )
         }
         // The documents of a time series, which has a description of its own.
         (None, None) => return None,

@@ -103,7 +103,8 @@ pub(super) fn close_guarded(plan: &mut CollectionPlan, id: &str, hooks: &[GuardH
             subject: format!("hook {}", hook.name),
             place: hook.place.clone(),
             text: format!(
-                "it can reject or alter requests and is not migrated, so no policy allows {}",
+                "the hook can reject or alter requests and is not migrated, so no policy allows \
+                 {}",
                 hook.operations.join(" or ")
             ),
             advice: "write a policy that enforces the same rule, or use a function".to_owned(),

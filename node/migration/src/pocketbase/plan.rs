@@ -79,8 +79,8 @@ fn collection_plan(
     }
     let is_renewed = |field: &&ProjectField| field.kind == FieldKind::AutoDate { on_update: true };
     if let Some(field) = collection.fields.iter().find(is_renewed) {
-        let text = "it is not updated automatically, and users can write it; `_updated_at` holds the \
-             time of the last update";
+        let text = "the field is no longer updated automatically, and users can write to it; \
+             `_updated_at` holds the time of the last update";
         let subject = format!("field `{}`", field.name);
         notes.push(note(NoteKind::Differs, collection, &subject, text, "use `_updated_at`"));
     }

@@ -57,8 +57,8 @@ pub(super) fn references(
         let on_delete = match (cascade, field.multiple, field.required) {
             (true, false, _) => "cascade",
             (true, true, _) => {
-                let text =
-                    "a record is not deleted when the last record in its relation list is deleted";
+                let text = "records are no longer deleted automatically when the last record that \
+                    they reference is deleted";
                 note(NoteKind::Differs, text.to_owned(), "");
                 "set_null"
             }

@@ -26,8 +26,8 @@ pub(super) fn definition(
                 subject: format!("field `{}`", field.name),
                 place: format!("data.db: {}", collection.name),
                 text: format!(
-                    "{count} documents violate the field's constraints, so they are omitted from \
-                     the schema"
+                    "{count} documents violate the field's constraints, so the constraints are \
+                     omitted from the schema"
                 ),
                 advice: "fix the documents, then add the field to the schema".to_owned(),
             });

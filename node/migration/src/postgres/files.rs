@@ -24,7 +24,9 @@ pub(crate) fn bucket_plans(
                 kind: NoteKind::Missing,
                 subject: format!("bucket {id}"),
                 place: String::new(),
-                text: "it contains analytics or vector tables, not files".to_owned(),
+                text: "the bucket is not migrated, because it contains analytics or vector tables \
+                     instead of files"
+                    .to_owned(),
                 advice: String::new(),
             });
             continue;

@@ -27,7 +27,7 @@ pub(crate) fn large_ids_as_texts(schema: &mut DatabaseSchema, rows: &TableRows) 
             kind: NoteKind::Differs,
             subject: format!("column {key} of {}.{}", table.schema, table.name),
             place: table.place.clone(),
-            text: "its values exceed 53 bits and are stored as strings".to_owned(),
+            text: "the column's values exceed 53 bits and are stored as strings".to_owned(),
             advice: "compare them as strings in the app, which also preserves their precision"
                 .to_owned(),
         });

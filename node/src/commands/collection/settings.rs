@@ -24,7 +24,8 @@ pub(super) struct CollectionSettingsArgs {
     /// Maximum size of the retained history in bytes, or none for no limit
     #[arg(long, value_name = "BYTES", value_parser = bound)]
     history_bytes: Option<OptionalBound>,
-    /// Reject writes that would grow the documents beyond this many bytes, or none for no quota
+    /// Reject writes that would increase the total size of the documents beyond this many bytes, or
+    /// none for no quota
     #[arg(long, value_name = "BYTES", value_parser = bound)]
     quota_bytes: Option<OptionalBound>,
     /// File that contains the JSON Schema (2020-12) for documents, or - for standard input
@@ -65,7 +66,7 @@ enum Validation {
     Strict,
     /// Accept the write and return a warning
     Warn,
-    /// Do not validate
+    /// Do not validate documents
     Off,
 }
 

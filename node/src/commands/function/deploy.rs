@@ -49,7 +49,7 @@ pub(super) struct FunctionSettingsArgs {
     /// Function name [default: the file or directory name]
     #[arg(long)]
     name: Option<String>,
-    /// Allowed callers: public, key, user, or roles separated by commas
+    /// Who can invoke the function: public, key, user, or a comma-separated list of roles
     #[arg(long, value_name = "WHO")]
     access: Option<String>,
     /// Set an environment variable (repeatable)

@@ -29,7 +29,7 @@ pub(crate) enum ProjectCommand {
         #[command(flatten)]
         project: ProjectArgs,
     },
-    /// Show what push would change. Exits with code 1 if there are differences
+    /// Show the changes that push would apply. Exits with code 1 if there are differences
     Diff {
         #[command(flatten)]
         project: ProjectArgs,

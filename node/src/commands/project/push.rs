@@ -24,7 +24,8 @@ const SECRET: &str = "AERODB_SECRET_";
      $AERODB_SECRET_MAIL_PASSWORD. If a variable is not set, the cluster keeps its current value."
 )]
 pub(crate) struct PushChoiceArgs {
-    /// Delete resources that have no file, including their data. Settings are kept
+    /// Delete resources that are not defined in the project directory, including their data.
+    /// Settings are kept
     #[arg(long)]
     delete: bool,
     /// Exclude a file or directory, such as settings/auth or webhooks (repeatable)

@@ -50,10 +50,12 @@ pub(super) async fn ask(command: &str, seen: &ReadSet) -> Result<String, UserErr
     };
     let (printed, status) = run.await.map_err(|error| failed(error.to_string()))?;
     match status {
-        None => Err(failed(format!("its output exceeds {}", units::bytes(BYTES_MAX)))),
-        Some(status) if !status.success() => Err(failed(format!("it terminated with {status}"))),
+        None => Err(failed(format!("the command's output exceeds {}", units::bytes(BYTES_MAX)))),
+        Some(status) if !status.success() => {
+            Err(failed(format!("the command terminated with {status}")))
+        }
         Some(_) => String::from_utf8(printed)
-            .map_err(|error| failed(format!("its output is not valid UTF-8: {error}"))),
+            .map_err(|error| failed(format!("the command's output is not valid UTF-8: {error}"))),
     }
 }
 

@@ -113,7 +113,8 @@ impl<'a> RuleScope<'a> {
             "id" if is_relation => "id",
             _ if is_relation => return through_relation(self, field, rest, (sign, any, value)),
             _ => {
-                let reason = "paths into JSON mean more here: they also enter lists";
+                let reason = "the rule uses a path into a JSON field, which could grant more \
+                    access in AeroDB because paths also match array elements";
                 return Err(UntranslatedClause::new(reason, "write the policy manually"));
             }
         };
@@ -139,7 +140,7 @@ impl<'a> RuleScope<'a> {
             }
             _ => Err(UntranslatedClause::new(
                 &format!("filters do not support this comparison with the user's `{name}`"),
-                "look it up with `$from` in a policy",
+                "look up the user's field with `$from` in a policy",
             )),
         }
     }
@@ -174,7 +175,7 @@ fn caller_test(left: &RuleValue, sign: RuleSign, right: &RuleValue) -> Translate
         (Some(is_equal), RuleSign::Equal) => Ok(RuleAccess::when(is_equal)),
         (Some(is_equal), RuleSign::NotEqual) => Ok(RuleAccess::when(!is_equal)),
         _ => Err(UntranslatedClause::new(
-            "it depends only on the user, but a policy must filter documents",
+            "the rule depends only on the user, but a policy must filter documents",
             "assign these users a role, and list it in the policy's `roles`",
         )),
     }

@@ -36,7 +36,7 @@ impl FieldComparison<'_> {
             }
             other => Err(UntranslatedClause::new(
                 &format!("the `:{other}` modifier is not supported"),
-                "store the value in the form in which it is compared",
+                "store the value to compare in a separate field, and use that field in a policy",
             )),
         }
     }
@@ -54,7 +54,7 @@ impl FieldComparison<'_> {
             RuleValue::Number(count) if count >= 0.0 && count.fract() == 0.0 => count,
             _ => {
                 return Err(UntranslatedClause::new(
-                    "it compares a length with a non-numeric value",
+                    "the rule compares a length with a value that is not a non-negative integer",
                     "",
                 ));
             }
@@ -86,8 +86,8 @@ impl FieldComparison<'_> {
                 Ok(self.where_is(json!("$auth.uid")))
             }
             _ => Err(UntranslatedClause::new(
-                "it compares a whole list with a single value, which never matches in PocketBase \
-                 either",
+                "the rule compares a whole list with a single value, which never matches in \
+                 PocketBase either",
                 &format!(
                     "to match any element of the list, use the filter \
                      {{\"{target}\":\"$auth.uid\"}}"
@@ -101,7 +101,7 @@ impl FieldComparison<'_> {
             (RuleValue::Absent, RuleSign::Equal) => Ok(RuleAccess::Nothing),
             (RuleValue::Empty | RuleValue::Absent, _) | (_, RuleSign::NotEqual) => {
                 Err(UntranslatedClause::new(
-                    "its result for an empty list depends on the PocketBase version",
+                    "the rule's result for an empty list depends on the PocketBase version",
                     "use `$ne` or `$size` in a policy",
                 ))
             }
@@ -122,7 +122,8 @@ impl FieldComparison<'_> {
         let is_relation = matches!(self.field.kind, FieldKind::Relation { .. });
         if matches!(self.field.kind, FieldKind::Json | FieldKind::GeoPoint | FieldKind::File { .. })
         {
-            let reason = "it compares a value that has no plain form";
+            let reason = "the rule compares an entire JSON, geo point or file field, which is not \
+                 supported";
             return Err(UntranslatedClause::new(
                 reason,
                 "write a policy with a path to the nested value",
@@ -164,14 +165,21 @@ impl FieldComparison<'_> {
                     false => test,
                 }))
             }
-            _ => Err(UntranslatedClause::new("it compares strings by sort order", "")),
+            _ => Err(UntranslatedClause::new(
+                "the rule compares strings by sort order, which cannot be converted to a policy",
+                "",
+            )),
         }
     }
 
     fn of_emptiness(self) -> Translated {
         let is_number = matches!(self.field.kind, FieldKind::Number { .. } | FieldKind::Bool);
         if is_number {
-            return Err(UntranslatedClause::new("a number or boolean is never empty", ""));
+            return Err(UntranslatedClause::new(
+                "the rule tests whether a number or boolean field is empty, but such fields \
+                 always have a value",
+                "",
+            ));
         }
         let is_text = !self.field.is_nullable();
         Ok(self.where_is(match (self.sign, is_text) {

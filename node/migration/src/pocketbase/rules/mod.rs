@@ -137,8 +137,8 @@ pub(super) fn policies(
             continue;
         }
         if name == "update rule" && !hidden.is_empty() {
-            let text =
-                "users cannot write hidden fields in PocketBase, but a policy would allow it";
+            let text = "users cannot write hidden fields in PocketBase, but a policy would make \
+                them writable";
             let advice = "move hidden fields to a separate collection, then create the policy";
             note(NoteKind::Missing, name, text, advice);
             continue;
@@ -150,7 +150,7 @@ pub(super) fn policies(
             continue;
         }
         if is_account && name == "delete rule" {
-            let text = "it deletes accounts, but a policy would delete only profiles";
+            let text = "the rule allows deleting accounts, but a policy would delete only profiles";
             note(NoteKind::Missing, name, text, "delete the user in a function");
             continue;
         }
@@ -169,10 +169,10 @@ pub(super) fn policies(
     }
     let rules = &collection.rules;
     if let Some(view) = rules.view.as_deref().filter(|_| rules.view != rules.list) {
-        let text =
-            "the same policies govern listing and reading by ID, so only the list rule is migrated";
-        let advice =
-            "add a `select` policy if lists may include the documents that this rule allows";
+        let text = "AeroDB applies the same policies to listing and reading by ID, so only the \
+            list rule is migrated";
+        let advice = "add a `select` policy if the documents that this rule allows may also appear \
+            in lists";
         note(NoteKind::Differs, &format!("view rule `{view}`"), text, advice);
     }
     if rules.list.is_none() && (rules.update.is_some() || rules.delete.is_some()) {

@@ -53,7 +53,7 @@ impl RuleValue {
             }
             RuleOperand::Call(_) => {
                 return Err(UntranslatedClause::new(
-                    "it calls a function",
+                    "the rule calls a function, which policies do not support",
                     "write a function that enforces this rule",
                 ));
             }
@@ -74,7 +74,7 @@ impl RuleValue {
             ("@now", _) => Ok(Self::Now),
             (_, Some(field)) if is_insert => Ok(Self::Document(field.to_owned())),
             (_, Some(_)) => Err(UntranslatedClause::new(
-                "it compares the request body with the stored record",
+                "the rule compares the request body with the stored record",
                 "store fields that users must not change in a separate collection",
             )),
             (path, _) if path.starts_with('@') => Err(UntranslatedClause::new(
@@ -116,7 +116,7 @@ impl RuleValue {
         };
         json.ok_or_else(|| {
             UntranslatedClause::new(
-                "it compares values of different types",
+                "the rule compares values of different types",
                 "compare values of the same type",
             )
         })

@@ -76,7 +76,8 @@ impl<'a> ForeignRecords<'a> {
         record.text.push_str(&test.text);
         let Some(sign) = sign.filter(|_| test.any) else {
             record.problem = Some(UntranslatedClause::new(
-                "it requires all records to match, not just one",
+                "the rule requires all related records to match, but a policy can test only \
+                 whether any record matches",
                 "if one match is enough, write the policy with `$from`",
             ));
             return true;
@@ -120,7 +121,7 @@ impl<'a> ForeignRecord<'a> {
         }
         let (field, document) = self.link.ok_or_else(|| {
             UntranslatedClause::new(
-                "it depends only on the user, but a policy must filter documents",
+                "the rule depends only on the user, but a policy must filter documents",
                 "assign these users a role, and list it in the policy's `roles`",
             )
         })?;
@@ -148,7 +149,8 @@ pub(super) fn through_relation(
     let asks_for_one = matches!(sign, RuleSign::Equal | RuleSign::Like) && !is_list;
     if !asks_for_one || matches!(value, RuleValue::Empty | RuleValue::Absent) {
         return Err(UntranslatedClause::new(
-            "it also matches documents whose relation is empty",
+            "the rule also matches documents whose relation is empty, so it cannot be converted \
+             automatically",
             "write the policy with `$from`",
         ));
     }
@@ -172,7 +174,7 @@ fn membership(
     let text = filter.to_string();
     if text.contains("\"$from\"") {
         return Err(UntranslatedClause::new(
-            "it traverses more than one relation",
+            "the rule traverses more than one relation, but a policy supports only one",
             "copy the related field into the documents",
         ));
     }
@@ -180,7 +182,7 @@ fn membership(
     if !text.contains("\"$auth.") {
         return Err(UntranslatedClause::new(
             "a condition on related records must refer to the authenticated user",
-            "copy the tested field into the documents",
+            "copy the field that the condition uses into this collection's documents",
         ));
     }
     let values = json!({ "$from": collection.target, "field": field, "where": filter });

@@ -36,7 +36,9 @@ impl SignInRule {
         let condition = RuleExpression::parse(rule).ok();
         let condition = condition.and_then(|rule| condition_of(collection, &rule));
         let what = match condition.as_deref() {
-            Some("1") => "this requires an SMTP server, and `autoconfirm` must be off",
+            Some("1") => {
+                "email verification requires an SMTP server, and `autoconfirm` must be off"
+            }
             Some(_) => "all other users are banned, even if their records change later",
             None => "the rule cannot be evaluated, so all users are banned",
         };

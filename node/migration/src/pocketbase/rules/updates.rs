@@ -34,7 +34,7 @@ pub(super) fn update_access(
         let Some(field) = kept else {
             let mut texts = Vec::new();
             item.each_test(&mut |test| texts.push(test.text.as_str()));
-            let reason = "it compares what a request writes with what was there";
+            let reason = "the rule compares the request body with the stored record";
             let advice = "store fields that users must not change in a separate collection";
             return Err(UntranslatedClause::new(reason, advice).of(&texts.join(" … ")));
         };

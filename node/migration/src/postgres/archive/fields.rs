@@ -67,12 +67,16 @@ impl<R: Read> FieldReader<R> {
 }
 
 pub(crate) fn damaged(problem: &str) -> SourceError {
-    SourceError::new(format!("the archive is corrupt: {problem}"))
-        .advise("copy it again and compare its checksum with the original, or dump again")
+    SourceError::new(format!("the archive is corrupt: {problem}")).advise(
+        "copy the archive again and compare its checksum with the original, or create a new \
+             dump",
+    )
 }
 
 /// The archive has an end where more should follow.
 pub(crate) fn truncated(error: impl std::fmt::Display) -> SourceError {
-    SourceError::new(format!("the archive is truncated: {error}"))
-        .advise("copy it again and compare its size with the original, or dump again")
+    SourceError::new(format!("the archive is truncated: {error}")).advise(
+        "copy the archive again and compare its size with the original, or create a new \
+             dump",
+    )
 }

@@ -124,7 +124,7 @@ impl<'s> FieldDefinitions<'s> {
         let consequence = if is_required {
             "new documents must provide a value"
         } else {
-            "it is null in new documents"
+            "the field is null in new documents"
         };
         if column.counts_up {
             let text = format!("only IDs can auto-increment; {consequence}");
@@ -137,13 +137,15 @@ impl<'s> FieldDefinitions<'s> {
         }
         let Some(default) = &column.default else { return };
         if column.generated {
-            let text =
-                format!("it is no longer generated from other fields: {}", readable(default));
+            let text = format!(
+                "the column is no longer generated from other fields: {}",
+                readable(default)
+            );
             return self.note(
                 column,
                 NoteKind::Missing,
                 &text,
-                "set it in the app or a trigger, or select it in a stored query",
+                "compute the value in the app, in a trigger or in a stored query",
             );
         }
         match default_value(default, &field.kind) {
@@ -169,16 +171,17 @@ impl<'s> FieldDefinitions<'s> {
         let (text, advice) = match name.split('(').next().unwrap_or_default() {
             "citext" => ("comparisons become case-sensitive", "store the values in lowercase"),
             "tsvector" => (
-                "it is stored as a string; full-text search uses a text index on the source \
-                 fields instead",
-                "create it with `aerodb index create COLLECTION --text FIELDS`",
+                "the column is stored as a string; full-text search uses a text index on the \
+                 source fields instead",
+                "create a text index with `aerodb index create COLLECTION --text FIELDS`",
             ),
             "vector" | "halfvec" | "sparsevec" => (
-                "it is stored as a string, which a vector index can read",
-                "create it with `aerodb index create COLLECTION --vector FIELD:DIMENSIONS`",
+                "the column is stored as a string, which a vector index can read",
+                "create a vector index with `aerodb index create COLLECTION --vector \
+                 FIELD:DIMENSIONS`",
             ),
             "geometry" | "geography" => (
-                "it is stored as a string, which a geospatial index cannot read",
+                "the column is stored as a string, which a geospatial index cannot read",
                 "store points as `[longitude, latitude]`, and create an index with `--geo`",
             ),
             "numeric" if *kind == ColumnKind::Number => {
@@ -211,10 +214,10 @@ impl<'s> FieldDefinitions<'s> {
             subject: format!("check {}", check.name),
             place: check.place.clone(),
             text: format!(
-                "it cannot be expressed in a JSON Schema: {}",
+                "the constraint cannot be expressed in a JSON Schema: {}",
                 readable(&check.expression)
             ),
-            advice: "enforce it in a function that performs the write".to_owned(),
+            advice: "enforce the constraint in a function that performs the write".to_owned(),
         });
     }
 
@@ -225,8 +228,8 @@ impl<'s> FieldDefinitions<'s> {
         let (kind, text, advice) = match (key, id) {
             (RowKey::Absent, _) => (
                 NoteKind::Differs,
-                "it has no primary key: IDs are derived from the row values, so a later migration \
-                 imports a changed row as an additional document"
+                "the table has no primary key: IDs are derived from the row values, so a later \
+                 migration imports a changed row as an additional document"
                     .to_owned(),
                 "",
             ),

@@ -146,10 +146,7 @@ fn outcome(
     if fields.len() > FIELDS_MAX {
         if index.unique {
             return IndexOutcome::Lost(
-                format!(
-                    "it has {} fields, but an index can have at most {FIELDS_MAX}",
-                    fields.len()
-                ),
+                format!("the index has {} fields, but the maximum is {FIELDS_MAX}", fields.len()),
                 "concatenate the values into one field, and create a unique index on it",
             );
         }
@@ -169,8 +166,11 @@ fn outcome(
             Some(filter) => drop(body.insert("filter".to_owned(), filter.to_filter())),
             None if index.unique => {
                 return IndexOutcome::Lost(
-                    format!("its condition has no equivalent: {}", readable(condition)),
-                    "create it with an equivalent `filter`",
+                    format!(
+                        "the index condition has no equivalent filter: {}",
+                        readable(condition)
+                    ),
+                    "create the index with an equivalent `filter`",
                 );
             }
             // Without it the index has more entries, and serves the same queries.
@@ -208,10 +208,11 @@ fn path_of(text: &str, table: &TableSchema, columns: &[CollectionColumn]) -> Opt
 /// How to create the index that searches vectors or words, in the place of one by this method.
 fn search_index(method: &str) -> Option<&'static str> {
     match method {
-        "hnsw" | "ivfflat" => {
-            Some("create it with `aerodb index create COLLECTION --vector FIELD:DIMENSIONS`")
-        }
-        "gin" => Some("create it with `aerodb index create COLLECTION --text FIELDS`"),
+        "hnsw" | "ivfflat" => Some(
+            "create a vector index with `aerodb index create COLLECTION --vector \
+                 FIELD:DIMENSIONS`",
+        ),
+        "gin" => Some("create a text index with `aerodb index create COLLECTION --text FIELDS`"),
         _ => None,
     }
 }

@@ -112,12 +112,13 @@ fn query_of(statement: &Statement, facts: &DatabaseFacts<'_>) -> Option<(String,
 type Description = (String, &'static str, &'static str);
 
 const QUERY: (&str, &str) = (
-    "it becomes a stored query, which runs with the caller's permissions, so policies apply",
+    "the definition becomes a stored query, which runs with the caller's permissions, so \
+     policies apply",
     "check that users are allowed to read the underlying documents",
 );
 const VIEW: (&str, &str) = (
-    "it is not available to `from(…)`: only views that select columns or grouped aggregates from \
-     one table with simple conditions are migrated",
+    "the view is not available to `from(…)`: only views that select columns or grouped \
+     aggregates from one table with simple conditions are migrated",
     "create a stored query with `PUT /admin/queries/NAME`; stored queries can embed other \
      collections",
 );
@@ -128,25 +129,28 @@ const TRIGGER: (&str, &str) = (
 );
 const SIGN_UP: (&str, &str) = (
     "SQL triggers do not run when users sign up or are updated",
-    "if it creates a profile for each new user, send \
+    "if the trigger creates a profile for each new user, send \
      `{\"profiles\":{\"collection\":\"profiles\",\"fields\":[\"full_name\"]}}` to `PATCH \
      /admin/settings/auth`; otherwise create a trigger on `_users` that calls a function",
 );
 const SIGN_UP_GUARD: (&str, &str) = (
-    "IT CAN REJECT SIGN-UPS OR ACCOUNT CHANGES, and it does not run in AeroDB",
+    "THE TRIGGER CAN REJECT SIGN-UPS OR ACCOUNT CHANGES, but it does not run in AeroDB",
     "disable `signup` in `/admin/settings/auth` before you connect the app, and create users in a \
      function that makes the same checks",
 );
 const CHANGE_TIME: (&str, &str) = (
-    "it no longer sets the modification time, which each document has in `_updated_at`",
+    "the trigger no longer sets the modification time; each document stores that time in \
+     `_updated_at`",
     "select `_updated_at` in the app, or set the field in the app",
 );
 const FUNCTION: (&str, &str) = (
-    "it is not available to `rpc`: only functions that select rows from one table are migrated",
+    "the function is not available to `rpc`: only functions that select rows from one table are \
+     migrated",
     "if the app calls it, create a stored query or a function with the same name",
 );
 const CONDITION: (&str, &str) = (
-    "its checks are inlined into the policies that call it, but it is not available to `rpc`",
+    "the function's checks are inlined into the policies that call it, but the function is not \
+     available to `rpc`",
     "if the app also calls it directly, create a function with the same name",
 );
 
@@ -243,16 +247,19 @@ fn described(statement: Statement, schema: &DatabaseSchema) -> Option<Descriptio
                     "scheduled jobs are not migrated",
                     "create a scheduled trigger that calls a function",
                 ),
-                "vector" => ("its functions are not available", "use `$near` with a vector index"),
+                "vector" => (
+                    "the extension's functions are not available",
+                    "use `$near` with a vector index",
+                ),
                 "postgis" => (
-                    "its functions are not available",
+                    "the extension's functions are not available",
                     "use `$near` and `$within` for geospatial queries",
                 ),
                 "pg_trgm" | "fuzzystrmatch" | "unaccent" => (
                     "trigram similarity search is not supported",
                     "search with `ilike` or `imatch`",
                 ),
-                _ => ("it has no equivalent in AeroDB", "check whether the app uses it"),
+                _ => ("the extension has no equivalent in AeroDB", "check whether the app uses it"),
             };
             (format!("extension {name}"), text, advice)
         }

@@ -59,7 +59,9 @@ pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
                     kind: NoteKind::Missing,
                     subject: format!("policies of {of}.{name}"),
                     place: table.place.clone(),
-                    text: "AeroDB has its own access rules for this service".to_owned(),
+                    text: "these policies are not migrated, because AeroDB has its own access \
+                         rules for this service"
+                        .to_owned(),
                     advice: match of {
                         "realtime" => "set policies on the collection `_messages`",
                         _ => {

@@ -72,7 +72,7 @@ fn reference<'s>(
     let Some(collection) = collection_of(named, &key.table) else {
         return Err((
             format!("{target} is not migrated to a collection"),
-            "enforce it in a function that performs the write",
+            "enforce the foreign key in a function that performs the write",
         ));
     };
     let referred =
@@ -85,7 +85,7 @@ fn reference<'s>(
     if id.len() != 1 || !(key.referred.is_empty() || key.referred == id) {
         return Err((
             format!(
-                "it references {} of {target}, but a reference must point to an ID",
+                "the foreign key references {} of {target}, but a reference must point to an ID",
                 key.referred.join(", ")
             ),
             "store the other document's ID in the field, or enforce the key in a function that \

@@ -75,7 +75,8 @@ fn unknown_columns(table: &TableSchema, parts: &[RowPart]) -> Vec<PlanNote> {
         kind: NoteKind::Missing,
         subject: format!("column {name}"),
         place,
-        text: "it is not migrated, because it is not in any table definition that could be parsed"
+        text: "the column is not migrated, because it does not appear in any parsed table \
+             definition"
             .to_owned(),
         advice: "dump the schema and the data at the same time".to_owned(),
     };

@@ -93,7 +93,7 @@ impl InputFile {
             unpacked = Some(to_temporary(&mut reader)?);
         }
         Err(SourceError::new("the file has too many layers of compression")
-            .advise("extract it first"))
+            .advise("decompress the file, then specify the decompressed file"))
     }
 
     /// Reads from a position on.
@@ -118,7 +118,7 @@ fn to_temporary(reader: &mut dyn Read) -> Result<TempPath, SourceError> {
         )
         .advise("set TMPDIR to another directory"),
         io::ErrorKind::UnexpectedEof => SourceError::new("the compressed file is truncated")
-            .advise("copy it again, and compare its size with the original"),
+            .advise("copy the file again, and compare its size with the original"),
         _ => SourceError::new(format!("cannot read the file: {error}")),
     })?;
     Ok(file.into_temp_path())
@@ -131,7 +131,8 @@ fn kind_of(start: &[u8]) -> Result<FileKind, SourceError> {
     if start.get(TAR_MARK..).is_some_and(|rest| rest.starts_with(b"ustar")) {
         return match start.starts_with(b"toc.dat\0") {
             true => Ok(FileKind::Tar),
-            false => Err(no_dump("a TAR archive of other files").advise("extract it first")),
+            false => Err(no_dump("a TAR archive of other files")
+                .advise("decompress the file, then specify the decompressed file")),
         };
     }
     let others: [(&[u8], &str); 7] = [
@@ -146,7 +147,11 @@ fn kind_of(start: &[u8]) -> Result<FileKind, SourceError> {
     if let Some((_, what)) = others.iter().find(|(mark, _)| start.starts_with(mark)) {
         let error = no_dump(what);
         let is_packed = what.starts_with("compressed") || what.starts_with("a ZIP");
-        return Err(if is_packed { error.advise("extract it first") } else { error });
+        return Err(if is_packed {
+            error.advise("decompress the file, then specify the decompressed file")
+        } else {
+            error
+        });
     }
     // A backup of a running server's files is no dump, and neither is anything else in binary.
     if start.contains(&0) { Err(no_dump("a binary file")) } else { Ok(FileKind::Script) }

@@ -180,7 +180,7 @@ impl ScriptReader {
                 kind: NoteKind::Missing,
                 subject: "an INSERT".to_owned(),
                 place: place.clone(),
-                text: "its rows are not literal values and are not migrated".to_owned(),
+                text: "the statement's rows are not literal values and are not migrated".to_owned(),
                 advice: "load the file into a database, then migrate from its connection string"
                     .to_owned(),
             });

@@ -37,7 +37,7 @@ impl RuleScope<'_> {
                     expression,
                     "access tokens do not include this claim",
                 )
-                .advise("store it in each user's app_metadata")));
+                .advise("store the value in each user's app_metadata")));
             }
         }))
     }

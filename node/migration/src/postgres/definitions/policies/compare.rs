@@ -145,7 +145,7 @@ impl RuleScope<'_> {
                 Err(Refusal::new(whole, "a policy cannot compare a field with another field")
                     .advise("store the result of the comparison in a separate field"))
             }
-            _ => Err(Refusal::new(whole, "it has no policy equivalent")),
+            _ => Err(Refusal::new(whole, "the expression has no policy equivalent")),
         }
     }
 }

@@ -157,7 +157,9 @@ impl RuleScope<'_> {
                 self.decide(value, !expected, row)
             }
             _ => Err(Refusal::new(value, "a policy cannot test whether this claim is missing")
-                .advise("store it in every user's app_metadata, and compare with that value")),
+                .advise(
+                    "store the claim in every user's app_metadata, and compare with that value",
+                )),
         }
     }
 
@@ -259,7 +261,7 @@ impl RuleScope<'_> {
                 let may_lack = matches!(value, PolicyOperand::Variable(_, true));
                 Ok(Formula::Test(FieldCondition { field: column.field, test, may_lack }))
             }
-            _ => Err(Refusal::new(whole, "it has no policy equivalent")),
+            _ => Err(Refusal::new(whole, "the expression has no policy equivalent")),
         }
     }
 

@@ -94,14 +94,19 @@ impl DenialSearch<'_> {
         let (schema, role, tokens) = (self.facts.schema, self.role, tokenize(sql));
         let lacks_usage = |name: &str| {
             (is_body && !may_use_schema(schema, name, role)).then(|| {
-                format!("it requires `USAGE` on schema {name}, which `{role}` does not have")
+                format!(
+                    "the policy requires `USAGE` on schema {name}, which `{role}` does not have"
+                )
             })
         };
         for called in TokenCursor(&tokens).calls() {
             let routines = find_routines(schema, &called);
             let Some(routine) = routines.first() else { continue };
             if !routines.iter().any(|routine| may_execute(schema, routine, role)) {
-                return Some(format!("it calls {}, which `{role}` may not execute", called.name));
+                return Some(format!(
+                    "the policy calls {}, which `{role}` may not execute",
+                    called.name
+                ));
             }
             let denial = lacks_usage(&routine.name.0).or_else(|| {
                 let query = invoker_query(&self.facts.functions, &routine.name)?;
@@ -121,7 +126,10 @@ impl DenialSearch<'_> {
             if !access.has_privilege(role, "select")
                 && !access.column_grants.contains(&(role.to_owned(), "select"))
             {
-                return Some(format!("it reads {}, which is not granted to `{role}`", table.name));
+                return Some(format!(
+                    "the policy reads {}, which is not granted to `{role}`",
+                    table.name
+                ));
             }
             let denial = lacks_usage(&table.schema).or_else(|| {
                 self.visit(&name, depth)?;

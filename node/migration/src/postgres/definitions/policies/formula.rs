@@ -146,8 +146,8 @@ impl Formula {
         let tests = self.tests();
         (tests > TESTS_MAX).then(|| {
             format!(
-                "it has {tests} comparisons and list values, but a policy can have at most \
-                 {TESTS_MAX}"
+                "the condition has {tests} comparisons and list values, but a policy can have \
+                 at most {TESTS_MAX}"
             )
         })
     }

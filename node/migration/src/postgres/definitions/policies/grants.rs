@@ -166,7 +166,8 @@ pub(in crate::postgres::definitions) fn open_table(
                 "ROW-LEVEL SECURITY IS OFF: {} all documents, as in the source",
                 who.join("; ")
             ),
-            "write policies for it, then delete those whose names start with \"granted\"",
+            "write policies for the collection, then delete those whose names start with \
+             \"granted\"",
         )
     };
     let subject = format!("table {}.{}", table.schema, table.name);

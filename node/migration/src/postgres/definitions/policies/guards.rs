@@ -65,7 +65,7 @@ pub(super) fn guard_triggers(
         let subject = format!("{kind} {}", trigger.name);
         for operation in &trigger.operations {
             let Some(effect) = guard_effect(facts, table, trigger, operation) else { continue };
-            let reason = format!("{effect}, and it is not migrated");
+            let reason = format!("{effect}, but it is not migrated");
             match restrictions.last_mut().filter(|it| it.subject == subject && it.reason == reason)
             {
                 Some(known) => known.operations.push(operation),
@@ -93,7 +93,7 @@ pub(super) fn guard_checks(table: &TableSchema) -> Vec<AccessRestriction> {
             operations: vec!["insert", "update"],
             role: None,
             subject: format!("check {}", check.name),
-            reason: "it depends on the caller, and it is not migrated".to_owned(),
+            reason: "the constraint depends on the caller and is not migrated".to_owned(),
             advice: "write a policy whose `check` enforces the same rule".to_owned(),
             place: check.place.clone(),
         })
@@ -108,7 +108,7 @@ fn guard_effect(
     operation: &str,
 ) -> Option<String> {
     let TriggerAction::Function(name) = &trigger.action else {
-        return Some("it replaces the write".to_owned());
+        return Some("the rule replaces the write".to_owned());
     };
     if !is_app_schema(&name.0) {
         return None;
@@ -117,18 +117,18 @@ fn guard_effect(
     let routine = routines.find(|routine| routine.name == *name && routine.arguments == 0);
     let Some(routine) = routine.filter(|it| it.language == "plpgsql" && !it.is_uncertain) else {
         return (!HARMLESS_FUNCTIONS.contains(&name.1.as_str()))
-            .then(|| format!("the behavior of its function {} is unknown", name.1));
+            .then(|| format!("the behavior of the trigger function {} is unknown", name.1));
     };
     let tokens = reachable_code(&tokenize(&routine.body), operation);
     let body = TokenCursor(&tokens);
     if raises_error(facts.schema, &tokens) {
-        return Some("it can reject the write".to_owned());
+        return Some("the trigger can reject the write".to_owned());
     }
     if !trigger.is_before_row {
         return None;
     }
     if body.contains("return null") || (operation == "update" && body.contains("return old")) {
-        return Some("it can skip the write".to_owned());
+        return Some("the trigger can skip the write".to_owned());
     }
     if operation == "delete" {
         return None;
@@ -139,8 +139,8 @@ fn guard_effect(
     };
     let (column, _) = assignments(body).into_iter().find(is_guarded)?;
     Some(match column {
-        "" => "it replaces the row that the caller writes".to_owned(),
-        column => format!("it overrides what the caller writes to {column}"),
+        "" => "the trigger replaces the row that the caller writes".to_owned(),
+        column => format!("the trigger overrides what the caller writes to {column}"),
     })
 }
 

@@ -148,14 +148,17 @@ impl<'s> RuleScope<'s> {
         let table = schema.tables.iter().find(|it| (&it.schema, &it.name) == (&table.0, &table.1));
         let (Some(table), Some(collection)) = (table, collection.filter(|name| name != "_users"))
         else {
-            return Err(refused("it reads a table that is not migrated to a collection")
+            return Err(refused("the subquery reads a table that is not migrated to a collection")
                 .advise("use `$auth` for the user's ID, email address, role and metadata"));
         };
         let takes_first = takes_first(query, select).ok_or_else(|| {
             refused("a policy cannot determine which of several rows the subquery selects")
         })?;
         if link.is_none() && select.projection.iter().any(is_call) {
-            return Err(refused("a function call can return a result even when no row matches"));
+            return Err(refused(
+                "the subquery selects a function call, which can return a result even when no \
+                 row matches",
+            ));
         }
         let inner = self.last_row + 1;
         if inner > ROWS_MAX {
@@ -170,7 +173,7 @@ impl<'s> RuleScope<'s> {
             let [SelectItem::UnnamedExpr(value) | SelectItem::ExprWithAlias { expr: value, .. }] =
                 &select.projection[..]
             else {
-                return Err(refused("it does not select exactly one column"));
+                return Err(refused("the subquery does not select exactly one column"));
             };
             let listed = scope.operand(value)?;
             is_never_null = [&listed, linked].into_iter().all(|value| match value {
@@ -180,7 +183,8 @@ impl<'s> RuleScope<'s> {
             });
             if !wanted && *linked == PolicyOperand::Null {
                 return Err(refused(
-                    "it evaluates `NULL NOT IN`, which is true only for an empty list",
+                    "the condition evaluates `NULL NOT IN`, which is true only for an empty \
+                     list",
                 ));
             }
             scope.add(&mut found, value, (linked, comparison, &listed), (inner, row))?;
@@ -204,7 +208,7 @@ impl<'s> RuleScope<'s> {
         let has_rows = !found.conditions.contains(&Formula::NEVER);
         if link.is_some() && takes_first && has_rows && !found.is_one_row(table, of_link) {
             return Err(refused(
-                "it selects one of several rows, but a policy would use all of them",
+                "the subquery selects one of several rows, but a policy would use all of them",
             )
             .advise("add a unique constraint on the queried columns, or remove the limit"));
         }
@@ -222,8 +226,10 @@ impl<'s> RuleScope<'s> {
         }
         let may_read = || TableAccess::of(table, schema).allows(self.caller.role(), "select");
         if !self.is_definer && !may_read() {
-            return Err(refused("it reads a table that is not granted to these callers")
-                .advise("read it in a function with `security definer`"));
+            return Err(refused(
+                "the subquery reads a table that these callers have no privilege to read",
+            )
+            .advise("read the table in a function with `security definer`"));
         }
         if has_none {
             return Ok(Formula::ALWAYS);
@@ -248,8 +254,9 @@ impl<'s> RuleScope<'s> {
             [(field, listed)] => (field.clone(), listed.clone()),
             [] => (
                 "$auth.uid".to_owned(),
-                own_field(&conditions)
-                    .ok_or_else(|| refused("it depends on neither the document nor the user ID"))?,
+                own_field(&conditions).ok_or_else(|| {
+                    refused("the subquery depends on neither the document nor the user ID")
+                })?,
             ),
             _ => {
                 return Err(refused("a policy can compare only one field with another collection")
@@ -313,7 +320,8 @@ impl<'s> RuleScope<'s> {
                 "the rows that the caller can see in that table depend on its own policies",
             )
             .advise(
-                "read it in a function with `security definer`, or write a simpler policy for it",
+                "read the table in a function with `security definer`, or write a simpler \
+                 policy for it",
             )
         };
         if self.depth >= DEPTH_MAX {

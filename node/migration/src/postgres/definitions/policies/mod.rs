@@ -129,10 +129,10 @@ pub(super) fn policies(
             kind: NoteKind::Differs,
             subject: format!("policies of {}", table.name),
             place: table.place.clone(),
-            text: "nothing on the table is granted to the app's callers, so its policies allow no \
+            text: "the app's callers have no privileges on the table, so its policies allow no \
                  access"
                 .to_owned(),
-            advice: "write policies for it if users need access".to_owned(),
+            advice: "write policies for the collection if users need access".to_owned(),
         });
     }
     if bodies.len() > POLICIES_MAX {
@@ -256,7 +256,8 @@ fn callers(policy: &PolicyStatement, notes: &mut Vec<PlanNote>) -> Vec<CallerCla
                 callers.push(users);
             }
             let text = format!(
-                "it applies to the role {role:?}, which is not a valid user role in AeroDB"
+                "the policy applies to the role {role:?}, which is not a valid user role in \
+                 AeroDB"
             );
             notes.push(note(
                 policy,
@@ -302,7 +303,7 @@ fn translated(
     let too_many = || {
         Refusal::of(
             &policy.name,
-            "it has too many conditions on variables that a caller may not have, such as metadata",
+            "the policy has too many conditions on optional user attributes, such as metadata",
         )
     };
     let branches = |rule: Option<Formula>| match rule {

@@ -50,7 +50,7 @@ pub(in crate::postgres::definitions) struct ColumnOperand {
 
 impl RuleScope<'_> {
     pub(super) fn operand(&self, expression: &Expr) -> Result<PolicyOperand, Refusal> {
-        let unknown = || Refusal::new(expression, "it has no policy equivalent");
+        let unknown = || Refusal::new(expression, "the expression has no policy equivalent");
         if let Some(claim) = self.claim(expression) {
             return claim;
         }

@@ -28,7 +28,8 @@ pub(in crate::postgres::definitions) fn restricted_access(
                 found.extend(denied_policies(facts, table, &access, role));
             } else {
                 let reason = format!("`{role}` has no `USAGE` on it");
-                let restriction = of_schema(table, reason, "write policies if they need access");
+                let restriction =
+                    of_schema(table, reason, "write policies if these callers need access");
                 found.push(AccessRestriction { role: Some(role.to_owned()), ..restriction });
             }
         }
@@ -115,7 +116,8 @@ fn pre_request_check(table: &TableSchema, schema: &DatabaseSchema) -> Option<Acc
         operations: ROW_OPERATIONS.to_vec(),
         role: None,
         subject: format!("function {}", setting.text),
-        reason: "`pgrst.db_pre_request` runs it before each request, and it can reject them"
+        reason: "`pgrst.db_pre_request` runs this function before each request, and the function \
+             can reject requests"
             .to_owned(),
         advice: "write policies that make the same checks, or reset the setting and migrate again"
             .to_owned(),

@@ -50,7 +50,10 @@ impl SchemaReader {
                 };
                 policy.may_be_dropped |= is_dependent;
                 if is_dependent && !policy.restrictive {
-                    policy.unknown = Some("`CASCADE` drops it with an object that it uses".into());
+                    policy.unknown = Some(
+                        "`CASCADE` drops the policy together with an object that it depends on"
+                            .into(),
+                    );
                     policy.place.clone_from(&source.place);
                 }
             }

@@ -34,7 +34,8 @@ impl SchemaReader {
             self.note(
                 source,
                 &subject,
-                "its columns come from another table or a query and cannot be determined",
+                "the table's columns come from another table or a query and cannot be \
+                 determined",
                 "use a dump of the database, which lists the columns",
             );
         }
@@ -44,8 +45,8 @@ impl SchemaReader {
                 source,
                 &subject,
                 &format!(
-                    "it is a partition or child table of {schema}.{parent} and becomes a separate \
-                     collection"
+                    "the table is a partition or child table of {schema}.{parent} and becomes a \
+                     separate collection"
                 ),
                 "copy its documents into the parent collection if the app reads them from it",
             );
@@ -168,7 +169,7 @@ impl SchemaReader {
                 source,
                 &format!("table {}.{}", table.schema, table.name),
                 &format!("a constraint is not migrated: {}", readable(&other.to_string())),
-                "enforce it in a function that performs the write",
+                "enforce the constraint in a function that performs the write",
             ),
         }
     }

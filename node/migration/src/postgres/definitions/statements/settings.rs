@@ -39,7 +39,7 @@ impl SchemaReader {
         } else if statement.eat("alter table") {
             let table = altered_table(&mut statement)?.resolve();
             let schema = statement.eat("set schema").then(|| statement.name())??;
-            let reason = format!("it is moved to the schema {schema}");
+            let reason = format!("the table is moved to the schema {schema}");
             close_table(self.table_named(&table)?, &reason, source);
         }
         Some(())

@@ -120,8 +120,8 @@ impl SchemaReader {
             }
         } else if let Some(change) = PrivilegeChange::parse(statement) {
             for table in self.change_privileges(&change, &skipped.candidates) {
-                let text = "a statement that was skipped may revoke privileges on it, so they are \
-                            treated as revoked";
+                let text = "a statement that was skipped may revoke privileges on the table, so \
+                    they are treated as revoked";
                 self.note_on_table(&table, source, "privileges", text);
             }
         } else if statement.starts_with("alter default privileges") && statement.contains("revoke")
@@ -188,17 +188,19 @@ impl SchemaReader {
         let only = ROW_OPERATIONS.into_iter().find(|one| options.contains(one));
         for table in tables {
             if is_applied {
-                let text = "a statement that was skipped may create it, so it is enforced";
+                let text = "a statement that was skipped may create this policy, so it is enforced";
                 self.note_on_table(&table, source, &subject, text);
             } else if !is_restrictive {
-                let text = "a statement that was skipped creates it, so it allows no access";
+                let text = "a statement that was skipped creates this policy, so the policy allows \
+                    no access";
                 self.note_on_table(&table, source, &subject, text);
             } else if let Some(table) = self.table_or_objects(&table, &source.place) {
                 table.restrictions.push(AccessRestriction {
                     operations: only.map_or(ROW_OPERATIONS.to_vec(), |one| vec![one]),
                     role: None,
                     subject: subject.clone(),
-                    reason: "it is restrictive, and the statement that creates it was skipped"
+                    reason: "the policy is restrictive, and the statement that creates it was \
+                         skipped"
                         .to_owned(),
                     advice: USE_DUMP.to_owned(),
                     place: source.place.clone(),
@@ -240,8 +242,8 @@ impl SchemaReader {
             let Some(table) = self.table_named(&table) else { continue };
             table.row_security |= statement.contains("enable row level security");
             if is_renamed {
-                let reason = "a statement that was skipped may rename it or move it to another \
-                              schema";
+                let reason = "a statement that was skipped may rename the table or move it to \
+                    another schema";
                 close_table(table, reason, skipped.source);
             }
         }

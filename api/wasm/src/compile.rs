@@ -26,12 +26,12 @@ const CORE_MODULE: [u8; 4] = [1, 0, 0, 0];
 pub(crate) fn compile(engine: &Engine, component: &[u8]) -> Result<Vec<u8>, InvalidComponent> {
     if !component.starts_with(MAGIC) {
         return Err(InvalidComponent(
-            "this is no WebAssembly: it does not begin with \\0asm".to_owned(),
+            "the file is not WebAssembly: it does not start with \\0asm".to_owned(),
         ));
     }
     if component.get(4..8) == Some(&CORE_MODULE) {
-        let advice = "this is a core module, and a function is a component: `wasm-tools component new`, or `jco new`, makes \
-                      one of it";
+        let advice = "the file is a core module, but a function must be a component; convert it with \
+                      `wasm-tools component new` or `jco new`";
         return Err(InvalidComponent(advice.to_owned()));
     }
     let compiled = Component::new(engine, component);
@@ -41,11 +41,12 @@ pub(crate) fn compile(engine: &Engine, component: &[u8]) -> Result<Vec<u8>, Inva
     let linker = linker(engine).map_err(|error| InvalidComponent(format!("{error:#}")))?;
     let linked = linker.instantiate_pre(&compiled).map_err(|error| {
         InvalidComponent(format!(
-            "it imports what functions are not offered (all of WASI 0.2 is): {error:#}"
+            "the component has an unsupported import (functions can import all of WASI 0.2): {error:#}"
         ))
     })?;
     ProxyPre::new(linked).map_err(|error| {
-        let advice = "it exports no `wasi:http/incoming-handler` 0.2: build it for the world `wasi:http/proxy`";
+        let advice = "the component does not export `wasi:http/incoming-handler` 0.2; build it for \
+                      the `wasi:http/proxy` world";
         InvalidComponent(format!("{advice} ({error:#})"))
     })?;
     compiled.serialize().map_err(|error| InvalidComponent(format!("{error:#}")))
@@ -84,7 +85,7 @@ mod tests {
     fn invalid_component_is_refused_with_advice() {
         let engine = engine().unwrap();
         for (component, advice) in [
-            (&b"hello"[..], "no WebAssembly"),
+            (&b"hello"[..], "not WebAssembly"),
             (b"\0asm\x01\0\0\0", "wasm-tools component new"),
             (b"\0asm\x0d\0\x01\0", "wasi:http/incoming-handler"),
             (b"\0asm\x0d\0\x01\0x", "cannot be compiled"),

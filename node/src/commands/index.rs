@@ -67,8 +67,8 @@ pub(crate) struct IndexCreateCommand {
     /// Index only documents that match this filter (a partial index), such as '{"active": true}'
     #[arg(long, short, value_name = "JSON")]
     filter: Option<String>,
-    /// Delete documents this long after the indexed timestamp, such as 30d. Requires a single field
-    /// with ISO 8601 timestamps such as 2026-01-02T03:04:05Z
+    /// Time to live, such as 30d, measured from the indexed timestamp. Expired documents are
+    /// deleted. Requires a single field with ISO 8601 timestamps such as 2026-01-02T03:04:05Z
     #[arg(long, value_name = "TIME", value_parser = units::parse_seconds)]
     ttl: Option<u64>,
     /// Wait until the index is ready, and fail if the build fails

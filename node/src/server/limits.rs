@@ -21,8 +21,8 @@ pub(crate) struct Limits {
     pub(crate) body_bytes_max: u64,
     /// Maximum size of a document. Larger documents return 413.
     pub(crate) document_bytes_max: u64,
-    /// Maximum size of a Raft log command, which holds all changes of one request. Larger commands
-    /// return 413.
+    /// Maximum size of a Raft log command, which holds all changes of one request. Requests that
+    /// exceed this limit return 413.
     pub(crate) command_bytes_max: u64,
     /// Maximum time to process a request before returning 503 or 504.
     pub(crate) request_ms_max: u64,

@@ -4421,7 +4421,7 @@ export interface components {
          *     - `test_failed` (409): The JSON Patch `test` operation at `index` failed, and nothing was written. Read the document again and retry.
          *     - `too_many_affected` (409): More documents match than `max_affected` allows. Nothing was changed.
          *     - `unique_violation` (409): Another document has the same values in a unique index. `document_id` identifies the rejected document.
-         *     - `reference_violation` (409): The document references one that does not exist, or cannot be deleted because others reference it. `detail` identifies both documents, `document_id` the one being written or deleted, and `errors` the field.
+         *     - `reference_violation` (409): The document references one that does not exist, or cannot be deleted because others reference it. `detail` identifies both documents. `document_id` is the ID of the document being written or deleted, and `errors` identifies the field.
          *     - `reference_failed` (409): The reference is not enforced because existing documents violate it. `detail` identifies one of them.
          *     - `too_many_references` (409): A collection can have at most 32 outgoing and 32 incoming references.
          *     - `collection_referenced` (409): The collection named in `detail` references this one. Change its `references` first.

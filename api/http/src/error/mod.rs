@@ -113,7 +113,7 @@ codes! {
     TestFailed "test_failed" 409 "Test failed": "The JSON Patch `test` operation at `index` failed, and nothing was written. Read the document again and retry.";
     TooManyAffected "too_many_affected" 409 "Too many documents affected": "More documents match than `max_affected` allows. Nothing was changed.";
     UniqueViolation "unique_violation" 409 "Unique index violation": "Another document has the same values in a unique index. `document_id` identifies the rejected document.";
-    ReferenceViolation "reference_violation" 409 "Reference violation": "The document references one that does not exist, or cannot be deleted because others reference it. `detail` identifies both documents, `document_id` the one being written or deleted, and `errors` the field.";
+    ReferenceViolation "reference_violation" 409 "Reference violation": "The document references one that does not exist, or cannot be deleted because others reference it. `detail` identifies both documents. `document_id` is the ID of the document being written or deleted, and `errors` identifies the field.";
     ReferenceFailed "reference_failed" 409 "Reference failed": "The reference is not enforced because existing documents violate it. `detail` identifies one of them.";
     TooManyReferences "too_many_references" 409 "Too many references": "A collection can have at most 32 outgoing and 32 incoming references.";
     CollectionReferenced "collection_referenced" 409 "Collection is referenced": "The collection named in `detail` references this one. Change its `references` first.";

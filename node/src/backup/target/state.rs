@@ -174,7 +174,7 @@ impl StateAssembly<'_> {
                 Ok(())
             }
             (_, Some(next)) => {
-                Err(UserError::usage("that point in time falls in a gap in the log")
+                Err(UserError::usage("the requested point in time falls in a gap in the log")
                     .why(format!(
                         "the backup destination was unavailable after {}",
                         describe(&last)
@@ -183,7 +183,7 @@ impl StateAssembly<'_> {
                     .into())
             }
             (_, None) if has_gap => {
-                Err(UserError::usage("that point in time is after a gap in the log")
+                Err(UserError::usage("the requested point in time is after a gap in the log")
                     .why(format!(
                         "no backup has been created since the gap, which begins after {}",
                         describe(&last)

@@ -132,7 +132,7 @@ fn kind_of(start: &[u8]) -> Result<FileKind, SourceError> {
         return match start.starts_with(b"toc.dat\0") {
             true => Ok(FileKind::Tar),
             false => Err(no_dump("a TAR archive of other files")
-                .advise("decompress the file, then specify the decompressed file")),
+                .advise("extract the archive, then specify the extracted dump")),
         };
     }
     let others: [(&[u8], &str); 7] = [

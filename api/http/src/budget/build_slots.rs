@@ -119,7 +119,7 @@ impl MemoryBudgets {
         let _of_caller = share.acquire_owned().await.map_err(Problem::internal)?;
         // A response that the budget would reject is not worth building. This wait comes before
         // the node's slot, so that it delays no other caller.
-        self.responses.open(caller).grow(1).await?;
+        self.responses.wait_for_share(&caller).await;
         let of_node = self.build_slots.all.clone().acquire_owned().await;
         Ok(BuildSlot { _of_node: of_node.map_err(Problem::internal)?, _of_caller })
     }
@@ -201,11 +201,15 @@ mod tests {
         assert_eq!(waiting.remove(0).await.err().unwrap().code(), Code::Overloaded);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn nothing_is_built_while_the_response_share_is_full() {
         let budgets = budgets();
         let unread = budgets.responses.open(user("ann"));
         unread.try_grow(4 << 20).unwrap();
+        unread.await_client();
+        let rejected = read(&budgets, user("ann"), &[LARGE]).await;
+        assert_eq!(rejected.err().unwrap().code(), Code::Overloaded);
+        assert!(!unread.is_cut(), "the earlier response can still be read");
         let mut waiting = Box::pin(read(&budgets, user("ann"), &[LARGE]));
         assert!((&mut waiting).now_or_never().is_none());
         assert_eq!(budgets.build_slots.all.available_permits(), 4);

@@ -161,6 +161,17 @@ impl MemoryBudget {
         if self.is_share_full(caller) { Err(self.refuse(Shortage::Share)) } else { Ok(()) }
     }
 
+    /// Waits until `caller` is below its share. It aborts no transfer, and has no timeout.
+    pub(super) async fn wait_for_share(&self, caller: &BudgetCaller) {
+        loop {
+            let released = self.released.notified();
+            if !self.is_share_full(caller) {
+                return;
+            }
+            let _ = timeout(SCAN_INTERVAL, released).await;
+        }
+    }
+
     pub(super) fn count_refusal(&self) {
         self.metrics.refused.inc();
     }

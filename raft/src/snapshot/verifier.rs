@@ -19,7 +19,7 @@ impl SnapshotVerifier {
     /// Checks that all files exist, and reads all blocks unless this process has done so before.
     /// Blocks on the disk.
     pub(crate) fn verify(&self, snapshot: &SnapshotDir) -> io::Result<()> {
-        if planted!("snapshot-not-verified") {
+        if planted!("snapshot-not-verified") || planted!("checksum-ignored") {
             return Ok(());
         }
         let dir = snapshot.path();

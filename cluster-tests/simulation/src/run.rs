@@ -22,8 +22,9 @@ use crate::nemesis::Nemesis;
 use crate::node;
 use crate::plan::{SimOptions, SimPlan, SimWorkload, name};
 use crate::scratch;
+use crate::store::SimStoreRole;
 use crate::trace;
-use crate::world::SimWorld;
+use crate::world::{SimHost, SimWorld};
 
 /// After everything is healed the cluster must be whole again within this time, simulated.
 pub const DEADLINE: Duration = Duration::from_secs(60);
@@ -154,12 +155,17 @@ fn play(world: &Arc<SimWorld>) -> Duration {
     }
 }
 
+/// The checks read a node's whole state, which would find damage on the node's behalf.
+fn hosts_with_intact_state(world: &SimWorld) -> impl Iterator<Item = &Arc<SimHost>> {
+    world.places.values().filter(|place| !place.disk.is_damaged(SimStoreRole::State))
+}
+
 /// All that a node has, earlier versions and the feed too, must be what the others had at the same
 /// applied index.
 fn compare(world: &SimWorld) {
-    for place in world.places.values() {
+    for place in hosts_with_intact_state(world) {
         let Some(handle) = place.handle.lock().clone() else { continue };
-        // Data damaged by a bit flip has no digest; the node notices when it reads it.
+        // A read can fail on a faulty disk.
         let Some(digest) = handle.local_view().ok().and_then(|view| view.digest().ok()) else {
             continue;
         };
@@ -169,9 +175,9 @@ fn compare(world: &SimWorld) {
 
 /// The entries of each index on each node must be those that its documents have there.
 fn verify_indexes(world: &SimWorld) {
-    for place in world.places.values() {
+    for place in hosts_with_intact_state(world) {
         let Some(handle) = place.handle.lock().clone() else { continue };
-        // Data damaged by a bit flip cannot be read; the node notices by itself.
+        // A read can fail on a faulty disk.
         let Some((_, problems)) =
             handle.local_view().ok().and_then(|view| call::indexes(&view).ok())
         else {

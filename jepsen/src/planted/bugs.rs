@@ -3,7 +3,21 @@
 use super::{BugTrap, PlantedBug};
 
 const fn simulated(name: &'static str, models: &'static str, within_s: u64) -> PlantedBug {
-    PlantedBug { name, models, caught_by: BugTrap::Simulation { from: 1 }, within_s }
+    PlantedBug {
+        name,
+        models,
+        caught_by: BugTrap::Simulation { from: 1, corruption: false },
+        within_s,
+    }
+}
+
+const fn corrupted(name: &'static str, models: &'static str, within_s: u64) -> PlantedBug {
+    PlantedBug {
+        name,
+        models,
+        caught_by: BugTrap::Simulation { from: 1, corruption: true },
+        within_s,
+    }
 }
 
 const fn run(
@@ -107,18 +121,18 @@ pub const BUGS: &[PlantedBug] = &[
         "a node that lost its disk votes as if it had forgotten nothing",
         300,
     ),
-    simulated(
+    corrupted(
         "torn-log-votes",
         "a node that dropped the tail of its log votes as if it had lost nothing",
         300,
     ),
-    simulated(
+    corrupted(
         "damaged-log-votes",
         "a node whose damaged log was quarantined votes before it has caught up",
         300,
     ),
-    simulated("snapshot-not-verified", "a snapshot is used without verifying its blocks", 300),
-    simulated("checksum-ignored", "checksums of snapshots are looked at by nobody", 300),
+    corrupted("snapshot-not-verified", "a snapshot is used without verifying its blocks", 300),
+    corrupted("checksum-ignored", "checksums of snapshots are looked at by nobody", 300),
     run(
         "feed-splits-a-revision",
         "a page of the change feed ends within a revision",

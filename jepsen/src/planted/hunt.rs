@@ -51,7 +51,9 @@ pub fn hunt(bug: &PlantedBug, planted: bool, build: &PlantedBuild, runs: &Path) 
     let (mut caught, mut tries) = (None, 0);
     while caught.is_none() && began.elapsed() < within {
         caught = match bug.caught_by {
-            BugTrap::Simulation { from } => simulate(from + tries, bug, planted, build)?,
+            BugTrap::Simulation { from, corruption } => {
+                simulate(from + tries, corruption, bug, planted, build)?
+            }
             BugTrap::Cell { workload, nemesis, time_s, seed } => {
                 run([workload, nemesis], time_s, seed + tries, bug, planted, build, runs)?
             }
@@ -72,6 +74,7 @@ pub fn hunt(bug: &PlantedBug, planted: bool, build: &PlantedBuild, runs: &Path) 
 /// Runs some seeds of the simulation; the first violation, if there is one.
 fn simulate(
     from: u64,
+    corruption: bool,
     bug: &PlantedBug,
     planted: bool,
     build: &PlantedBuild,
@@ -85,6 +88,7 @@ fn simulate(
         "--seeds",
         &SEEDS_AT_ONCE.to_string(),
     ]);
+    command.args(corruption.then_some("--corruption"));
     if planted {
         command.env(VARIABLE, bug.name);
     }

@@ -38,6 +38,8 @@ pub enum BugTrap {
     Simulation {
         /// The first seed.
         from: u64,
+        /// Whether every seed has corruption among its faults.
+        corruption: bool,
     },
     /// A run of real processes; if it sees nothing, another one with the next seed.
     Cell {
@@ -55,7 +57,10 @@ pub enum BugTrap {
 impl std::fmt::Display for BugTrap {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Simulation { from } => write!(f, "simulation from seed {from}"),
+            Self::Simulation { from, corruption } => {
+                let faults = if *corruption { " with corruption" } else { "" };
+                write!(f, "simulation{faults} from seed {from}")
+            }
             Self::Cell { workload, nemesis, time_s, seed } => {
                 write!(f, "{workload} × {nemesis}, {time_s} s, seed {seed}")
             }

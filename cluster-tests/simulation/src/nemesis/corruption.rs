@@ -44,7 +44,13 @@ impl Nemesis {
                 self.damage_file(id, &dir.join("integrity"));
             }
             _ if !self.may_spoil(id) => {}
-            3..6 => self.damage_store(id, role, SimStoreDamage::Block),
+            3..6 => {
+                self.damage_store(id, role, SimStoreDamage::Block);
+                // A follower that falls behind may need a snapshot of the damaged state.
+                if role == SimStoreRole::State && id != any {
+                    self.crash(sim, now, any, false);
+                }
+            }
             6..9 => self.isolate_minority(sim, now),
             9..11 => {
                 self.crash(sim, now, id, true);

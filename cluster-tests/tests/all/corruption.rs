@@ -24,8 +24,9 @@ use serde_json::json;
 const FAILOVER_MAX: Duration = Duration::from_millis(2_500);
 /// A scheduling delay of this length shows that the machine was overloaded, which excuses a stall.
 const MACHINE_STALL_MIN: Duration = Duration::from_millis(50);
-/// The errors that clients may see during a failover.
-const FAILOVER_ERRORS: [&str; 7] = [
+/// The errors that clients may see during a failover, or from the damaged node before it exits.
+const FAILOVER_ERRORS: [&str; 8] = [
+    "fenced",
     "connect",
     "broken",
     "starting",

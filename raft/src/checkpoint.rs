@@ -50,6 +50,8 @@ impl Checkpoint {
     /// # Errors
     /// When the copy is damaged.
     pub fn digest(&self, pause: &mut dyn FnMut()) -> Result<String, aerodb_engine::Error> {
+        // The digest does not read the system collections.
+        self.engine.verify_copy(self.folder.path(), None)?;
         self.engine.digest_of_copy(self.folder.path(), pause)
     }
 }

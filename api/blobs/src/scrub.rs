@@ -97,7 +97,7 @@ async fn verify_chunk(
 
 /// Fetches a corrupted chunk from another node. Returns false if the chunk is needed and is still
 /// corrupted.
-async fn repair_chunk(
+pub(super) async fn repair_chunk(
     shared: &Arc<ContentState>,
     upload: UploadId,
     hash: ChunkHash,

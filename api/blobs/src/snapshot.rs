@@ -7,8 +7,9 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::OwnedRwLockReadGuard;
 
+use super::names::{ChunkHash, UploadId};
 use super::store::{ChunkFile, ChunkStore};
-use super::{ContentService, ContentState, garbage_collection};
+use super::{ContentService, ContentState, garbage_collection, scrub};
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics;
 
@@ -27,6 +28,23 @@ pub struct ContentFile {
     pub path: PathBuf,
     /// The file's length.
     pub bytes: u64,
+    upload: UploadId,
+    hash: ChunkHash,
+}
+
+impl ContentFile {
+    /// Reads the chunk and verifies its hash, so that no backup gets a corrupted copy. Blocks.
+    ///
+    /// # Errors
+    /// Of the kind `InvalidData` if the chunk is corrupted.
+    pub fn read_verified(&self) -> io::Result<Vec<u8>> {
+        let content = std::fs::read(&self.path)?;
+        if *blake3::hash(&content).as_bytes() == self.hash {
+            return Ok(content);
+        }
+        let detail = format!("file chunk {} is corrupted; run `aerodb cluster scrub`", self.name);
+        Err(io::Error::new(io::ErrorKind::InvalidData, detail))
+    }
 }
 
 impl ContentService {
@@ -35,6 +53,25 @@ impl ContentService {
         ContentSnapshot {
             shared: self.0.clone(),
             _unremoved: self.0.removal.clone().read_owned().await,
+        }
+    }
+
+    /// Reads a chunk for a backup. A corrupted one is first fetched from another node.
+    ///
+    /// # Errors
+    /// If the chunk cannot be read, or is corrupted and cannot be repaired.
+    pub async fn read_for_backup(&self, file: &ContentFile) -> io::Result<Vec<u8>> {
+        let read = || {
+            let file = file.clone();
+            panics::spawn_blocking(move || file.read_verified())
+        };
+        match read().await? {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                // The second read reports a failed repair.
+                drop(scrub::repair_chunk(&self.0, file.upload, file.hash).await);
+                read().await?
+            }
+            result => result,
         }
     }
 
@@ -89,5 +126,6 @@ fn list(store: &ChunkStore, revision: u64) -> io::Result<Vec<ContentFile>> {
 fn describe(shard: u8, entry: ChunkFile) -> io::Result<ContentFile> {
     let file = entry.path.file_name().unwrap_or_default().to_string_lossy();
     let name = format!("{shard:02x}/{file}");
-    Ok(ContentFile { name, bytes: entry.path.metadata()?.len(), path: entry.path })
+    let ChunkFile { upload, hash, path } = entry;
+    Ok(ContentFile { name, bytes: path.metadata()?.len(), path, upload, hash })
 }

@@ -168,7 +168,7 @@ async fn update(
         }
         position.looked_at = Instant::now();
     }
-    position.send_files(files, begun).await?;
+    position.send_files(state, files, begun).await?;
     if !has_entries {
         return position.bridge_gap(state).await;
     }
@@ -254,6 +254,7 @@ impl ArchivePosition {
     /// they were looked for.
     async fn send_files(
         &mut self,
+        state: &ApiState,
         files: Vec<ContentFile>,
         begun: SystemTime,
     ) -> Result<(), Error> {
@@ -264,7 +265,7 @@ impl ArchivePosition {
             // A former leader may have sent it.
             let name = ObjectKind::Files.object(self.target.sealer.folder(), &file.name);
             if self.target.place.find(&name).await?.is_none() {
-                send_file(&self.target, file).await?;
+                send_file(state, &self.target, file).await?;
             }
             // At once: a round that fails later does not send it again.
             self.files.insert(file.name.clone());
@@ -301,8 +302,12 @@ pub(super) async fn begin_log(state: &ApiState, target: &OpenedTarget) -> Result
 }
 
 /// Sends a file of users; how many bytes that took.
-pub(super) async fn send_file(target: &OpenedTarget, file: &ContentFile) -> Result<u64, Error> {
-    let content = match tokio::fs::read(&file.path).await {
+pub(super) async fn send_file(
+    state: &ApiState,
+    target: &OpenedTarget,
+    file: &ContentFile,
+) -> Result<u64, Error> {
+    let content = match state.content().read_for_backup(file).await {
         Ok(content) => content,
         // No document refers to it any more.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(0),

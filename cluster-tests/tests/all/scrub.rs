@@ -106,3 +106,15 @@ async fn scheduled_scrub_repairs_a_chunk_without_an_operator() {
     };
     cluster.wait_until(LATER, "the chunk to be repaired", is_repaired).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_fails_instead_of_copying_a_corrupted_chunk() {
+    let cluster = start_with_files("scrub_interval_seconds=86400", 1).await;
+    let file = cluster.folder().join("backup.aerodb");
+    let command = format!("backup create {}", file.display());
+    cluster.ids().for_each(|id| flip_bit(&cluster, id));
+    run_command(&cluster, 1, &command, 1, &["is corrupted"]).await.unwrap();
+    assert!(!file.exists());
+    cluster.ids().for_each(|id| flip_bit(&cluster, id));
+    run_command(&cluster, 1, &command, 0, &[]).await.unwrap();
+}

@@ -86,20 +86,21 @@ fn parts<W: Write>(
     revision: &RevisionSource,
 ) -> io::Result<String> {
     let state = backup.checkpoint.files.iter();
-    let state =
-        state.map(|(name, bytes)| (format!("state/{name}"), *bytes, backup.checkpoint.path(name)));
+    let state = state
+        .map(|(name, bytes)| (format!("state/{name}"), *bytes, backup.checkpoint.path(name), None));
     let content = backup
         .files
         .iter()
-        .map(|file| (format!("content/{}", file.name), file.bytes, file.path.clone()));
+        .map(|file| (format!("content/{}", file.name), file.bytes, file.path.clone(), Some(file)));
     let mut pace = CpuThrottle::new(revision.clone());
-    for (name, bytes, path) in state.chain(content).skip(from) {
+    for (name, bytes, path, chunk) in state.chain(content).skip(from) {
         if !is_allowed() {
             return Err(io::Error::other(
                 "the backup was aborted because the node is shutting down or the API key is no \
                  longer valid",
             ));
         }
+        chunk.map(|chunk| chunk.read_verified()).transpose()?;
         writer.add(&name, bytes, ThrottledFile { file: File::open(path)?, pace: &mut pace })?;
     }
     if let Some(known) = backup.digest.lock().clone() {

@@ -221,7 +221,7 @@ impl BackupMaker<'_> {
             let is_there =
                 |found: StoredObject| is_kept(&found, self.state.now_ms()) && self.trusts_target;
             if !found.is_some_and(is_there) {
-                sent_bytes += send_file(&self.state, target, file).await?;
+                sent_bytes += send_file(self.state, target, file).await?;
             }
         }
         Ok((lists, sent_bytes))

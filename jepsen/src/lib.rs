@@ -2,9 +2,9 @@
 //! injected, and checkers verify the history that the clients recorded. The crate uses only the
 //! binary, its data files and its HTTP API, and does not link the server's crates.
 //!
-//! `runner` coordinates a run: `world` starts the nodes, `workload` sends requests through `client`,
-//! and `nemesis` injects faults. `history` records the events, `checker` verifies them, and `report`
-//! presents the result.
+//! `runner` coordinates a run: `world` starts the nodes, `workload` sends requests through
+//! `client`, and `nemesis` injects faults. `history` records the events, `checker` verifies them,
+//! and `report` presents the result.
 
 // A test tool stands outside of what is decided alike on every node: it may read clocks.
 #![allow(clippy::disallowed_methods)]

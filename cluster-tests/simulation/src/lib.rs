@@ -2,8 +2,8 @@
 //! with a simulated network and simulated disks. One seed determines the schedule, the clients and
 //! the faults, which include crashes, partitions and disk corruption.
 //!
-//! [`run::seed`] runs one seed, and [`soak`] runs many, each in its own process. README.md describes
-//! the model and its limits.
+//! [`run::seed`] runs one seed, and [`soak`] runs many, each in its own process. README.md
+//! describes the model and its limits.
 
 // The simulation stands outside of what it simulates: it measures real time too.
 #![allow(clippy::disallowed_methods)]

@@ -329,8 +329,13 @@ async fn survives_its_majority(mut cluster: Cluster) {
     let before = accounts(&cluster.client(1), "").await;
     cluster.wait_converged(SOON).await.unwrap();
     let data = cluster.node(1).data_dir().to_str().unwrap().to_owned();
-    check(&cluster, &["cluster", "recover", "--data-dir", &data, "--yes"], 1, &["is unchanged"])
-        .await;
+    check(
+        &cluster,
+        &["cluster", "recover", "--data-dir", &data, "--yes"],
+        1,
+        &["was not modified"],
+    )
+    .await;
     for node in cluster.nodes() {
         node.kill().unwrap();
     }

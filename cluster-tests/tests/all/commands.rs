@@ -102,7 +102,7 @@ async fn cli_manages_indexes_and_shows_plans_and_statistics() {
         .check(
             &[&create[..], &["--if-not-exists", "--unique"]].concat(),
             1,
-            &["its unique is false"],
+            &["but true was requested"],
         )
         .await;
     operator
@@ -268,7 +268,7 @@ async fn cli_changes_collection_settings() {
     let write = |text: &str| std::fs::write(file, text).unwrap();
     let set = ["collection", "update", "c", "--schema", file, "--validation", "warn"];
     write(r#"{"properties":{"mail":{"format":"emial"}}}"#);
-    operator.check(&set, 1, &["invalid_schema", r#""emial" is no format"#, "idn-email"]).await;
+    operator.check(&set, 1, &["invalid_schema", r#"unknown format "emial""#, "idn-email"]).await;
     write("{");
     operator.check(&set, 2, &["is not valid JSON"]).await;
     write(r#"{"required":["n"]}"#);

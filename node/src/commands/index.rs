@@ -333,7 +333,7 @@ async fn same(
             new.name
         ))
         .why(format!(
-            "the existing index's {member} is {}, but {} was requested",
+            "the existing index has {member} set to {}, but {} was requested",
             there.pointer(&format!("/{member}")).unwrap_or(&Value::Null),
             wanted.pointer(&format!("/{member}")).unwrap_or(&Value::Null)
         ))

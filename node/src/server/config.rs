@@ -449,7 +449,7 @@ mod tests {
         refused(&["--node-id=2"], &both, &["insecure", "certificates"]);
         refused(&["--https-cert=a.crt"], "", &["https_key"]);
         let domain = "https_domain = 'db.example.com'\nhttps_cert = 'a.crt'\nhttps_key = 'a.key'";
-        refused(&[], domain, &["https_domain", "https_cert", "leave"]);
+        refused(&[], domain, &["https_domain", "https_cert", "remove either"]);
         refused(&["--https-domain=db.example.com", "--insecure"], "", &["insecure"]);
     }
 

@@ -62,9 +62,9 @@ impl LogStore {
         self.shared.state.lock().last()
     }
 
-    /// Makes the log consistent with a state that has applied `applied`, which is newer than the log
-    /// if it was copied from another node: raises the vote to its term, and drops the uncommitted
-    /// entries if they contradict it.
+    /// Makes the log consistent with a state that has applied `applied`, which is newer than the
+    /// log if it was copied from another node: raises the vote to its term, and drops the
+    /// uncommitted entries if they contradict it.
     ///
     /// # Errors
     /// When the log has failed.

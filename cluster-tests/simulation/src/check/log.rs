@@ -279,8 +279,8 @@ impl InvariantChecker {
         node.in_doubt.clear();
     }
 
-    /// A damaged log may have lost entries and its vote. The node's acknowledgements still count, so
-    /// election safety and leader completeness must hold without them.
+    /// A damaged log may have lost entries and its vote. The node's acknowledgements still count,
+    /// so election safety and leader completeness must hold without them.
     fn forget_damaged_log(
         &mut self,
         id: u64,

@@ -151,8 +151,8 @@ impl Nemesis {
         }
     }
 
-    /// Flips a bit in a real file, zeroes a block of it, truncates it or deletes it. Returns whether
-    /// the file has changed.
+    /// Flips a bit in a real file, zeroes a block of it, truncates it or deletes it. Returns
+    /// whether the file has changed.
     fn damage_file(&mut self, id: u64, path: &Path) -> bool {
         let Some(intact) = fs::read(path).ok().filter(|bytes| !bytes.is_empty()) else {
             return false;

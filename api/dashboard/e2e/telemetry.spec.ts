@@ -51,7 +51,9 @@ test('the slowest query gets its index and is faster', async ({ signedIn: page }
 
 test('logs of all nodes are searched, and charts show any metric', async ({ signedIn: page }) => {
   await page.goto(`${pages()}/logs?name=leader_elected`);
-  await expect(page.getByRole('log').getByText('this node is now the leader').first()).toBeVisible();
+  await expect(
+    page.getByRole('log').getByText('this node is now the leader').first(),
+  ).toBeVisible();
   await page.getByRole('combobox', { name: 'Search' }).fill('nothing says this');
   await expect(page.getByText('No log entries found')).toBeVisible();
 

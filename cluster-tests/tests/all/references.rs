@@ -354,7 +354,13 @@ async fn references_say_what_is_wrong() {
     assert_eq!((bad.status.as_u16(), bad.code()), (409, Some("reference_violation")), "{bad}");
     assert_eq!((&bad.body["document_id"], &bad.body["index"]), (&json!("b"), &json!(1)), "{bad}");
     assert_eq!(bad.body["errors"][0]["path"], "/1/author_id", "{bad}");
-    assert!(bad.body["detail"].as_str().unwrap().contains("\"u1\" in \"users\""), "{bad}");
+    assert!(
+        bad.body["detail"]
+            .as_str()
+            .unwrap()
+            .contains("\"u1\" does not exist in collection \"users\""),
+        "{bad}"
+    );
     client.put("/api/users/u1", &json!({})).await.unwrap().expect_status(201).unwrap();
     let posts = json!([{"id": "a", "author_id": "u1"}, {"id": "b", "parent": "a"}, {"id": "c", "parent": ["b"]}]);
     client.post("/api/posts", &posts).await.unwrap().expect_status(201).unwrap();

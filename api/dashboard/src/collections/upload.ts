@@ -84,9 +84,7 @@ export async function legacyEncoding(file: Blob): Promise<string | undefined> {
 
 /** Advice without the options of the command line, which a page has as controls. */
 export const withoutOptions = (text: string): string =>
-  text
-    .replace(/(?:;|:|,)[^;:]*(?<![\w-])--[a-z].*$/s, '')
-    .replace(/ \(request parameters.*$/s, '');
+  text.replace(/(?:;|:|,)[^;:]*(?<![\w-])--[a-z].*$/s, '').replace(/ \(request parameters.*$/s, '');
 
 /** A JSON file may hold an array or an object over several lines: each record becomes a line. */
 export async function prepare(file: File): Promise<Upload> {

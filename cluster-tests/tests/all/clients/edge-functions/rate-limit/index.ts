@@ -1,9 +1,10 @@
-// Lets each address call it twice a minute, counted in Redis.
+// Lets each address call it twice, counted in Redis. The window is long, so that a test rarely
+// crosses into the next one.
 import { Ratelimit } from "npm:@upstash/ratelimit"
 import { Redis } from "npm:@upstash/redis"
 
 const redis = new Redis({ url: `${Deno.env.get("SERVICES")}/redis`, token: "token" })
-const limits = new Ratelimit({ redis, limiter: Ratelimit.fixedWindow(2, "60 s"), analytics: false })
+const limits = new Ratelimit({ redis, limiter: Ratelimit.fixedWindow(2, "20 d"), analytics: false })
 
 Deno.serve(async (request) => {
   const address = request.headers.get("x-forwarded-for")?.split(",")[0] ?? "anonymous"

@@ -163,7 +163,7 @@ async fn backup_names_each_object_that_is_at_fault() {
     let found = faults(&place, &manifest).await.unwrap();
     let found: Vec<_> = found.iter().map(ToString::to_string).collect();
     assert!(found.len() == 2 && found[0].contains(&names[0]), "{found:?}");
-    assert_eq!(found[1], format!("{} is missing", names[1]));
+    assert_eq!(found[1], format!("{} is missing from the backup destination", names[1]));
 }
 
 #[test]

@@ -350,7 +350,10 @@ mod tests {
         let dated = "id;born\n1;31.12.1999\n2;\n3;1.2.2000 7:30\n";
         let (kept, notes) = read(dated.as_bytes(), &TableOptions::default()).unwrap();
         assert_eq!(kept[0], r#"{"id":"1","born":"31.12.1999"}"#);
-        assert!(notes.contains("31.12.1999") && notes.contains("; --dates day-first"), "{notes}");
+        assert!(
+            notes.contains("31.12.1999") && notes.contains("; use --dates day-first"),
+            "{notes}"
+        );
         let options = TableOptions { dates: Some(DateOrder::DayFirst), ..TableOptions::default() };
         let dates = [
             r#"{"id":"1","born":"1999-12-31"}"#,

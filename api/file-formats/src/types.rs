@@ -502,14 +502,14 @@ mod tests {
             None,
             &["12E5", "7E2"],
             Ok(POINT),
-            "12E5 becomes the number 1200000; --type c=text",
+            "12E5 becomes the number 1200000; use --type c=text",
         );
         check(
             b',',
             None,
             &["3.9", "3.10"],
             Ok(POINT),
-            "3.10 becomes the number 3.1; --type c=text",
+            "3.10 becomes the number 3.1; use --type c=text",
         );
         check(b',', None, &["1", "2", "n/a"], Ok(ColumnFormat::Text), "'n/a' on line 4");
         check(b',', None, &["1", "2", "about 3"], Ok(ColumnFormat::Text), "'about 3' on line 4");

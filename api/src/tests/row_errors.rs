@@ -106,8 +106,8 @@ async fn refusals_suggest_names() {
             "people?orders.id=eq.1",
             400,
             "PGRST108",
-            "Verify that 'orders' is included in the 'select' query parameter. A path within a \
-             column is written `data->city`.",
+            "Verify that 'orders' is included in the 'select' query parameter. For a path within a \
+             column, use `data->city`.",
         ),
     ] {
         let refused = api.expect_refusal(path, status, code).await;

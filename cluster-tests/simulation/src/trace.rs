@@ -128,7 +128,8 @@ impl Trace {
 }
 
 /// Lines by which the product says that it found itself in the wrong.
-const ALARMS: [&str; 2] = ["voided although no earlier entry was rejected", "state_diverged"];
+const ALARMS: [&str; 2] =
+    ["an entry was voided although no earlier entry was rejected", "state_diverged"];
 
 /// Keeps the nodes' log lines among the last events. They are no part of the hash: words may
 /// change, behaviour not.

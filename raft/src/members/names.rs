@@ -146,8 +146,8 @@ mod tests {
         assert_eq!(shared.check(Some("db3.example"), 3, false), Ok(()));
         assert_eq!(shared.check_new("db3.example", "t0"), Ok(()));
         for (wrong, why) in [
-            (shared.check(Some("web"), 9, false), "list web in peer_names"),
-            (shared.check_new("web", "t0"), "list web in peer_names"),
+            (shared.check(Some("web"), 9, false), "add web to peer_names"),
+            (shared.check_new("web", "t0"), "add web to peer_names"),
             (shared.check_new("db3.example", ""), "join token"),
             (shared.check_new("db3.example", "t1"), "join token"),
         ] {

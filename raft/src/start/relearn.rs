@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn there_is_no_floor_while_a_voter_is_silent() {
         let nodes = [status(LogLoss::TornTail, (1, 5)), status(LogLoss::None, (1, 4))];
-        assert!(floor(&nodes).unwrap_err().ends_with("node 3"));
+        assert!(floor(&nodes).unwrap_err().contains("node 3"));
     }
 
     #[test]

@@ -305,7 +305,7 @@ fn referenced_collections_cannot_be_dropped() {
         r#"[{"field":"a.b","collection":"c"},{"field":"a_b","collection":"c"}]"#,
     ));
     let words = detail(&mut leader, &crate::testing::drop("c"));
-    assert_eq!(words, r#""p" refers to "c" at "a.b": drop that reference first"#);
+    assert_eq!(words, r#"collection "p" references "c" in field "a.b": drop that reference first"#);
     let names: Vec<_> = leader
         .node
         .view()

@@ -235,7 +235,7 @@ fn what_differs_in_rows_is_noted() {
         "dump.sql:4 field `a.b`: has an invalid name",
         "dump.sql:4 column n: exceeds 64-bit precision",
         "column g: dumps do not include",
-        "dump.sql:6 an INSERT: its rows",
+        "dump.sql:6 an INSERT: the statement's rows",
     ] {
         assert!(notes.iter().any(|note| note.contains(wanted)), "{wanted}: {notes:#?}");
     }

@@ -253,7 +253,7 @@ end if; end $do$;
 -- case: restrictive policy created dynamically
 -- anon: select insert delete
 -- users: select insert delete
--- note: it is restrictive
+-- note: the policy is restrictive
 do $$ begin execute 'create policy no on docs as restrictive for update using (false)'; end $$;
 
 -- case: restrictive policy created conditionally

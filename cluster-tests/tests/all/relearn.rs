@@ -81,7 +81,6 @@ impl HalfReplicatedWrite {
     /// back.
     async fn the_write_survives(&self) {
         self.cluster.node(self.leader).kill().unwrap();
-        self.cluster.heal();
         // They must not agree on a leader. That they do not cannot be waited for, only watched.
         let one_leads = || async {
             let leader = self.cluster.leader().await;
@@ -96,6 +95,8 @@ impl HalfReplicatedWrite {
             wrong.unwrap()
         );
 
+        // Only now: healing delivers the held write, and a node that has it may be elected.
+        self.cluster.heal();
         self.cluster.node(self.leader).start().unwrap();
         self.cluster.wait_ready(LATER).await.unwrap();
         for id in self.cluster.ids() {

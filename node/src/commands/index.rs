@@ -47,7 +47,7 @@ pub(crate) struct IndexCreateCommand {
     #[arg(long, value_name = "PATH[:WEIGHT]", value_delimiter = ',', value_parser = text_field, conflicts_with_all = ["fields", "unique", "ttl"])]
     text: Vec<TextFieldArg>,
     /// Field to index for geospatial queries with $near and $within
-    #[arg(long = "geo", alias = "place", value_name = "PATH", conflicts_with_all = ["fields", "text", "unique", "ttl"])]
+    #[arg(long, visible_alias = "geo", value_name = "PATH", conflicts_with_all = ["fields", "text", "unique", "ttl"])]
     place: Option<String>,
     /// Field and number of dimensions to index for vector search with $near, such as embedding:384
     #[arg(long, value_name = "PATH:DIMENSIONS", value_parser = vector_field, conflicts_with_all = ["fields", "text", "place", "unique", "ttl"])]

@@ -168,7 +168,7 @@ async fn cli_manages_indexes_and_shows_plans_and_statistics() {
         .check(
             &["query", "large", "-f", r#"{"n":1}"#],
             1,
-            &["full_scan_forbidden", "create an index for the filter"],
+            &["full_scan_forbidden", "create an index on a filtered field"],
         )
         .await;
     operator.check(&["query", "large"], 0, &["0 documents"]).await;

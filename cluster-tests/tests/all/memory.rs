@@ -123,12 +123,9 @@ async fn unread_answers_take_bounded_memory() {
     }
     let addr = node.url().trim_start_matches("http://").to_owned();
     let (mut kept, mut refused) = (Vec::new(), 0);
-    // All at once, because a request waits for memory before it is refused.
-    let mut streams = Vec::new();
-    for _ in 0..ANSWERS {
-        streams.push(unread(&addr, "/api/c?limit=1000").await);
-    }
-    for mut stream in streams {
+    // A request waits for memory before it is refused, so one refusal has to do.
+    while refused == 0 && kept.len() < ANSWERS {
+        let mut stream = unread(&addr, "/api/c?limit=1000").await;
         let mut status = [0; 12];
         stream.read_exact(&mut status).await.unwrap();
         match &status {

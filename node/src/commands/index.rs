@@ -437,6 +437,6 @@ mod tests {
         let error = same(&client, "c", &new(true, None)).await.unwrap_err().to_string();
         assert!(error.contains("has unique set to false, but true was requested"), "{error}");
         let error = same(&client, "c", &new(false, Some(60))).await.unwrap_err().to_string();
-        assert!(error.contains("index's ttl_seconds is null, but 60 was requested"), "{error}");
+        assert!(error.contains("has ttl_seconds set to null, but 60 was requested"), "{error}");
     }
 }

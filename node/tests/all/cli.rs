@@ -158,9 +158,9 @@ fn geospatial_index_flag_has_an_alias() {
     for flag in ["--geo", "--place"] {
         // The conflict shows that both spellings are the same argument.
         let args = ["index", "create", "c", flag, "at", "--unique"];
-        check(&[], &args, 2, &["--geo", "cannot be used with"], &["--place"]);
+        check(&[], &args, 2, &["--place", "cannot be used with"], &[]);
     }
-    check(&[], &["index", "create", "--help"], 0, &["--geo"], &["--place"]);
+    check(&[], &["index", "create", "--help"], 0, &["--geo", "--place"], &[]);
 }
 
 #[test]

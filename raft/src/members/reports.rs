@@ -78,6 +78,17 @@ pub(crate) async fn ask(node: Arc<RaftNode>, id: u64) {
         if let Some(problem) = bootstrap::too_new(&status) {
             return node.storage.fence.fence(&problem);
         }
+        let is_news = || {
+            node.upkeep.member_report(id).is_none_or(|it| it.status.cluster_id != status.cluster_id)
+        };
+        if node.network.identity.check_cluster(&status.cluster_id).is_err() && is_news() {
+            tracing::warn!(
+                peer = id,
+                cluster = status.cluster_id,
+                "node {id} belongs to another cluster and rejects this node's messages; if that \
+                 cluster was recovered or restored, let this node join it with an empty data directory"
+            );
+        }
         if status.removed {
             return node.storage.fence.retire(bootstrap::REMOVED);
         }

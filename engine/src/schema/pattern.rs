@@ -3,7 +3,7 @@
 //! A search by the `jsonschema` crate can take the size of the pattern times the length of the
 //! string, and cannot be interrupted. `pattern` is therefore matched here. The crate also needs
 //! `patternProperties` for other keywords, so it keeps matching those, and each member name is
-//! charged the crate's worst case beforehand.
+//! charged beforehand.
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -26,6 +26,10 @@ pub(super) const PATTERN_KEYWORD: &str = "pattern";
 /// The NFA simulation of filters overstates its cost by this factor. Schemas are charged the real
 /// cost, so that no write that validates in about a second is rejected.
 const SIMULATION_DISCOUNT: usize = 8;
+
+/// A member name up to this length is charged like a search with a DFA, if the pattern has one. If
+/// the crate uses a slower engine, the length still bounds how much slower it is.
+const SHORT_NAME_BYTES_MAX: usize = 64;
 
 /// A compiled pattern.
 pub(super) struct SchemaPattern {
@@ -69,7 +73,7 @@ impl SchemaPattern {
         sources.into_iter().filter_map(|source| Self::compile(source)).collect()
     }
 
-    /// Charges the most that the crate's search in `name` can cost.
+    /// Charges the crate's search in `name`.
     pub(super) fn charge_name(
         &self,
         name: &str,
@@ -77,12 +81,24 @@ impl SchemaPattern {
     ) -> Result<(), WorkExceeded> {
         match &self.matcher {
             PatternMatcher::Scan(_) => meter.spend(name.len()),
-            PatternMatcher::Automaton { nfa, .. } => {
+            PatternMatcher::Automaton { nfa, table } => {
+                if name.len() <= SHORT_NAME_BYTES_MAX
+                    && let Some(table) = build_table_once(nfa, table)
+                {
+                    return meter.spend(table.search(name).scanned_bytes);
+                }
                 simulate_nfa(nfa, name, DiscountedMeter(meter));
                 meter.unless_exceeded(())
             }
         }
     }
+}
+
+fn build_table_once<'a>(
+    nfa: &NFA,
+    table: &'a OnceLock<Option<Box<PatternTable>>>,
+) -> Option<&'a PatternTable> {
+    table.get_or_init(|| PatternTable::build(nfa).map(Box::new)).as_deref()
 }
 
 fn compile_matcher(source: &str) -> Option<PatternMatcher> {
@@ -126,8 +142,8 @@ impl<'i> Keyword<'i, MeteredJson> for SchemaPattern {
             PatternMatcher::Scan(validator) => return validator.is_valid(instance.value),
             PatternMatcher::Automaton { nfa, table } => (nfa, table),
         };
-        if let Some(table) = table.get_or_init(|| PatternTable::build(nfa).map(Box::new)) {
-            return table.is_match(&text);
+        if let Some(table) = build_table_once(nfa, table) {
+            return table.search(&text).is_match;
         }
         let is_match = simulate_nfa(nfa, &text, DiscountedMeter(instance.run.meter));
         // Aborts if the simulation was cut short.

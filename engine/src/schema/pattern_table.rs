@@ -23,6 +23,13 @@ pub(super) struct PatternTable {
     transitions: Vec<u32>,
 }
 
+/// The result of a search.
+pub(super) struct TableSearch {
+    pub(super) is_match: bool,
+    /// How much of the text it took to find out.
+    pub(super) scanned_bytes: usize,
+}
+
 impl PatternTable {
     /// `None` if the DFA takes more than [`PATTERN_BYTES_MAX`], or the pattern has a word boundary
     /// that a DFA cannot evaluate.
@@ -60,16 +67,17 @@ impl PatternTable {
         Some(Self { classes, transitions })
     }
 
-    /// Whether the pattern is found anywhere in `text`.
-    pub(super) fn is_match(&self, text: &str) -> bool {
+    /// Searches for the pattern anywhere in `text`.
+    pub(super) fn search(&self, text: &str) -> TableSearch {
         let width = self.classes.alphabet_len();
         let mut state = 0;
-        for byte in text.bytes() {
+        for (at, byte) in text.bytes().enumerate() {
             state = self.transitions[state as usize * width + usize::from(self.classes.get(byte))];
             if state >= MATCHED {
-                return state == MATCHED;
+                return TableSearch { is_match: state == MATCHED, scanned_bytes: at + 1 };
             }
         }
-        self.transitions[state as usize * width + width - 1] == MATCHED
+        let is_match = self.transitions[state as usize * width + width - 1] == MATCHED;
+        TableSearch { is_match, scanned_bytes: text.len() }
     }
 }

@@ -265,6 +265,18 @@ fn patterns_stop_at_the_budget() {
 
 /// At 50 steps per byte, a write of 8 MiB fits the work limit.
 #[test]
+fn name_patterns_fit_the_budget_of_a_large_document() {
+    let patterns: serde_json::Map<_, _> =
+        (0..6).map(|n| (format!("[a-z]+_group{n}(_[0-9]+)?$"), json!({ "minimum": 0 }))).collect();
+    let definition = json!({ "patternProperties": patterns });
+    let document: serde_json::Map<_, _> =
+        (0..2_000).map(|n| (format!("some_long_field_name_{n}"), json!(n))).collect();
+    let document = Value::from(document);
+    assert_eq!(found_within(&definition, &document, 50 * document.to_string().len() as u64), []);
+}
+
+/// At 50 steps per byte, a write of 8 MiB fits the work limit.
+#[test]
 fn ordinary_patterns_have_a_low_and_constant_cost() {
     let text = random_letters(4_000);
     for pattern in [

@@ -1,6 +1,5 @@
-//! Tells the program which commit it is built from. Other crates get that handed in, so that a new
-//! commit compiles none of them again. Compresses the quickstart's data, too, which the program
-//! has in it.
+//! Passes the commit and the build profile to the binary, and compresses the embedded sample data.
+//! Other crates receive the commit at run time, so a new commit does not recompile them.
 
 use std::fs::File;
 use std::path::Path;
@@ -20,8 +19,22 @@ fn main() -> std::io::Result<()> {
     let (commit, seconds) = found.split_once(' ').unwrap_or_default();
     println!("cargo:rustc-env=AERODB_COMMIT={commit}");
     println!("cargo:rustc-env=AERODB_COMMIT_SECONDS={seconds}");
+    println!("cargo:rustc-env=AERODB_PROFILE={}", find_profile().unwrap_or_default());
+    println!("cargo:rustc-env=AERODB_OPT_LEVEL={}", std::env::var("OPT_LEVEL").unwrap_or_default());
     println!("cargo:rerun-if-changed={CITIES}");
     compress(CITIES, &format!("{}/cities.jsonl.gz", std::env::var("OUT_DIR").unwrap_or_default()))
+}
+
+/// The name of the Cargo profile. Cargo passes only the profile that it inherits from, so this uses
+/// the output directory, `PROFILE/build/PACKAGE/out`.
+fn find_profile() -> Option<String> {
+    let output = std::env::var("OUT_DIR").ok()?;
+    let name = match Path::new(&output).ancestors().nth(3)?.file_name()?.to_str()? {
+        "debug" => "dev",
+        "release" if std::env::var("OPT_LEVEL").ok()? == "0" => "bench",
+        name => name,
+    };
+    Some(name.to_owned())
 }
 
 /// Compresses a file, unless that was done since it changed.

@@ -10,6 +10,9 @@ use crate::output::CommandOutput;
 pub(crate) const NUMBER: &str = env!("CARGO_PKG_VERSION");
 /// Digits of the commit's hash: enough to find it.
 const COMMIT_CHARS: usize = 10;
+/// The Cargo profile of this build.
+const PROFILE: &str = env!("AERODB_PROFILE");
+const IS_OPTIMIZED: bool = matches!(env!("AERODB_OPT_LEVEL").as_bytes(), b"3");
 
 /// This program's version, as it tells other nodes.
 pub(crate) static PROGRAM: LazyLock<ProgramVersion> =
@@ -34,7 +37,7 @@ fn build(version: &ProgramVersion) -> Option<String> {
     Some(format!("{commit}, {}", time.strftime("%Y-%m-%d")))
 }
 
-/// Says which version of the program this is.
+/// Prints the version, the commit, the target and the build profile.
 pub(crate) fn run(output: CommandOutput) -> anyhow::Result<()> {
     let target = format!("{}-{}", std::env::consts::ARCH, std::env::consts::OS);
     let known = PROGRAM.build.as_ref();
@@ -43,8 +46,11 @@ pub(crate) fn run(output: CommandOutput) -> anyhow::Result<()> {
         "target": target,
         "commit": known.map(|build| &build.commit),
         "committed_at": known.map(|build| build.time.to_string()),
+        "profile": PROFILE,
+        "optimized": IS_OPTIMIZED,
     });
-    let details: Vec<_> = build(&PROGRAM).into_iter().chain([target]).collect();
+    let profile = format!("{PROFILE} profile");
+    let details: Vec<_> = build(&PROGRAM).into_iter().chain([target, profile]).collect();
     Ok(output.result(&value, || format!("aerodb {NUMBER} ({})", details.join(", ")))?)
 }
 

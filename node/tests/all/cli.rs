@@ -50,8 +50,9 @@ const NODE: [&str; 5] = [
 
 #[test]
 fn cli_exit_codes() {
-    check(&[], &["version"], 0, &["aerodb ", env!("CARGO_PKG_VERSION")], &[]);
-    check(&[], &["version", "--output", "json"], 0, &["\"version\":"], &[]);
+    check(&[], &["version"], 0, &["aerodb ", env!("CARGO_PKG_VERSION"), " profile)"], &[]);
+    let fields = ["\"version\":", "\"profile\":", "\"optimized\":"];
+    check(&[], &["version", "--output", "json"], 0, &fields, &[]);
     check(&[], &["--help"], 0, &["import", "Exit codes"], &[]);
     check(&[], &["completions", "bash"], 0, &["_aerodb"], &[]);
     check(&[], &[], 2, &["Usage"], &[]);

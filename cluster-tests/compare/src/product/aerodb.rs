@@ -1,10 +1,11 @@
 //! Nodes of AeroDB, as `aerodb server` starts them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use aerodb_load::RestApi;
 use aerodb_load::http::{HttpEndpoint, HttpTarget};
-use anyhow::{Error, Result};
+use anyhow::{Context, Error, Result};
 use cluster_tests::{Cluster, Options, SERVICE_KEY};
 
 use super::{BenchmarkMix, READY_WITHIN};
@@ -13,6 +14,23 @@ pub(crate) struct Aerodb {
     pub(crate) cluster: Cluster,
     /// The place of the leader that it began with.
     pub(crate) first_leader: usize,
+}
+
+/// Warns that figures of a development build understate the product. Released binaries do not
+/// report their profile.
+fn warn_unless_optimized(binary: &Path) -> Result<()> {
+    let output = Command::new(binary).args(["version", "--output", "json"]).output();
+    let output = output.with_context(|| format!("cannot run {}", binary.display()))?;
+    let version: serde_json::Value = serde_json::from_slice(&output.stdout)?;
+    if version["optimized"] == false {
+        eprintln!(
+            "warning: {} is not fully optimized (profile {}); measure the result of deploy/build \
+             or of `cargo build --profile profiling`",
+            binary.display(),
+            version["profile"]
+        );
+    }
+    Ok(())
 }
 
 impl Aerodb {
@@ -26,10 +44,9 @@ impl Aerodb {
         let args = args.iter().map(|arg| (*arg).to_owned()).collect();
         let options =
             Options { proxy: false, args, ready_within: Some(READY_WITHIN), ..Options::default() };
-        let cluster = match binary {
-            Some(binary) => Cluster::start_binary(binary, nodes, options).await?,
-            None => Cluster::start(nodes, options).await?,
-        };
+        let binary = binary.cloned().map_or_else(cluster_tests::binary, Ok)?;
+        warn_unless_optimized(&binary)?;
+        let cluster = Cluster::start_binary(&binary, nodes, options).await?;
         let first_leader = usize::try_from(cluster.wait_leader(READY_WITHIN).await?.id - 1)?;
         Ok(Self { cluster, first_leader })
     }

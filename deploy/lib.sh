@@ -199,19 +199,9 @@ prepare_pebble() {
 
 # --- building ------------------------------------------------------------------------------------------------------
 
-# Says how long a build will take, as far as it can be known.
+# Warns before the first build.
 say_build_time() {
-    if compgen -G "$TARGET/release/build/librocksdb-sys-*/out/librocksdb.a" >/dev/null; then
-        note "RocksDB is already built, so this takes a few minutes at most"
-    else
-        note "the first build also compiles dependencies, which takes about 25 minutes on 2 cores"
-    fi
-}
-
-# Where the newest RocksDB lies that a release build has compiled; nothing if there is none, or no such folder yet.
-built_rocksdb() {
-    { find "$TARGET/release/build" -path '*/librocksdb-sys-*/out/librocksdb.a' -printf '%T@ %h\n' 2>/dev/null || true; } |
-        sort -n | tail -n 1 | cut -d ' ' -f 2-
+    [[ -x $AERODB ]] || note "the first build takes about 20 minutes on 2 cores"
 }
 
 # shellcheck source=deploy/build-steps/rocksdb.sh

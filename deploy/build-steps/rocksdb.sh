@@ -57,9 +57,9 @@ compile_rocksdb() {
     mv "$to/librocksdb.a.new" "$to/librocksdb.a"
 }
 
-# Has the next builds link a RocksDB that was compiled here, unless one is named or cargo has compiled it already.
+# Compiles RocksDB once and makes later builds of all profiles link it, unless ROCKSDB_LIB_DIR is set.
 use_rocksdb() {
-    [[ -z ${ROCKSDB_LIB_DIR:-} && $(uname -s) == Linux && -z $(built_rocksdb) ]] || return 0
+    [[ -z ${ROCKSDB_LIB_DIR:-} && $(uname -s) == Linux ]] || return 0
     local crate to
     crate=$(crate_dir librocksdb-sys) || true
     [[ -n $crate && -r $crate/rocksdb_lib_sources.txt ]] || return 0
@@ -69,4 +69,7 @@ use_rocksdb() {
         compile_rocksdb "$crate" "$to" || { note "the unity build failed; Cargo will compile RocksDB instead"; return 0; }
     fi
     export ROCKSDB_LIB_DIR=$to ROCKSDB_STATIC=1
+    # For plain cargo commands: .cargo/config.toml includes this file from the default target directory.
+    printf '[env]\nROCKSDB_LIB_DIR = { value = "%s", relative = true }\nROCKSDB_STATIC = "1"\n' \
+        "${TARGET##*/}/${to##*/}" >"$TARGET/rocksdb.toml"
 }

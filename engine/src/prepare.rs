@@ -1,6 +1,7 @@
 //! Prepare: what the node that took a request does before anything is decided: parse, validate,
 //! make canonical. Runs in parallel on any node and reads no state.
 
+mod backup;
 mod index;
 mod plain;
 mod policy;
@@ -19,6 +20,7 @@ use crate::limits::Limits;
 use crate::order::{DISTANCE, RELEVANCE};
 use crate::update::DocumentUpdate;
 
+pub use backup::backup_document;
 pub use index::index;
 pub use policy::{defaults, policy};
 pub use reference::references;

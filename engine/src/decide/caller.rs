@@ -127,7 +127,8 @@ fn is_allowed(who: &Principal, caller: &proto::Caller, command: &Command) -> boo
         | Op::ChangeSettings(_)
         | Op::ChangePolicies(_)
         | Op::CreateSnapshot(_)
-        | Op::BeginRestore(_) => who.is_developer(),
+        | Op::BeginRestore(_)
+        | Op::RestoreDocuments(_) => who.is_developer(),
         Op::Insert(insert) => may(&insert.collection, &[AccessOperation::Insert]),
         Op::Upsert(insert) => may(&insert.collection, upsert),
         Op::Put(put) => may(&put.collection, upsert),

@@ -331,6 +331,20 @@ impl OverlayWriter<'_> {
         body: Bytes,
         existing: Option<DocumentRecord>,
     ) -> Result<WrittenDocument, DecideError> {
+        let created_ms =
+            existing.as_ref().map_or(self.stamp.time_ms, |existing| existing.created_ms);
+        self.stage_created_at(to, document, body, created_ms, existing)
+    }
+
+    /// Like [`Self::stage`], for a `body` whose creation time is `created_ms`.
+    pub(super) fn stage_created_at(
+        &mut self,
+        to: &TargetCollection,
+        document: &NewDocument,
+        body: Bytes,
+        created_ms: u64,
+        existing: Option<DocumentRecord>,
+    ) -> Result<WrittenDocument, DecideError> {
         if existing.is_none() {
             self.check_number(to, &document.id)?;
         }
@@ -340,8 +354,6 @@ impl OverlayWriter<'_> {
             self.meter.reset();
         }
         schema::check(self.overlay, to, document, self.meter)?;
-        let created_ms =
-            existing.as_ref().map_or(self.stamp.time_ms, |existing| existing.created_ms);
         if body.len() > self.limits.document_bytes_max {
             let (bytes, max) = (body.len(), self.limits.document_bytes_max);
             let detail = format!(

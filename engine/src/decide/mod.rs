@@ -8,6 +8,7 @@
 
 mod answer;
 mod audit;
+mod backup_documents;
 mod backups;
 mod bulk;
 mod caller;
@@ -56,7 +57,7 @@ use crate::error::Error;
 use crate::work::WorkMeter;
 use documents::{DecideError, OnMissing, TargetCollection};
 use guard::PolicyGuard;
-pub use numbers::{NUMBER_MAX, is_made_up, take_ids, take_ids_before, taken_ids};
+pub use numbers::{NUMBER_MAX, is_made_up, read_last_id, take_ids, take_ids_before, taken_ids};
 use overlay::Overlay;
 pub use preview::{preview_insert, preview_update};
 pub use sessions::CommandNumber;
@@ -281,6 +282,9 @@ impl Decider {
             Op::BeginRestore(begin) => restore::begin(&mut writer, begin)?,
             Op::RestoreStep(step) => restore::step(&mut writer, step)?,
             Op::EndRestore(end) => restore::end(&mut writer, end)?,
+            Op::RestoreDocuments(restore) => {
+                backup_documents::restore_documents(&mut writer, restore)?
+            }
             Op::PurgeCollection(id) => snapshots::purge(&mut writer, *id)?,
         };
         if matches!(decision, OperationDecision::Change { .. }) {

@@ -67,14 +67,22 @@ pub fn take_ids_before(
     collection_id: u32,
     next: u64,
 ) -> Result<Option<SystemWrite>, QueryError> {
+    let free = next.saturating_sub(1).saturating_sub(read_last_id(view, collection_id)?);
+    Ok((free > 0).then(|| take_ids(collection_id, free)))
+}
+
+/// The last integer ID that a collection has assigned, or 0.
+///
+/// # Errors
+/// When the storage fails.
+pub fn read_last_id(view: &StateView, collection_id: u32) -> Result<u64, QueryError> {
     let last = match view.system_collection(SEQUENCES) {
         Some(sequences) => view.get(&sequences, &collection_id.to_string())?,
         None => None,
     };
     let last =
         last.and_then(|last| json::parse(&last.body, &json::STORED).ok()?.get(LAST)?.as_u64());
-    let free = next.saturating_sub(1).saturating_sub(last.unwrap_or(0));
-    Ok((free > 0).then(|| take_ids(collection_id, free)))
+    Ok(last.unwrap_or(0))
 }
 
 /// The ids that such a write has taken; `None` if its answer came without the document.

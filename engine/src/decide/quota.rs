@@ -75,7 +75,7 @@ pub(super) fn check_staged_writes(overlay: &mut Overlay, op: &Op) -> Result<(), 
 }
 
 /// The collections in which `op` inserts or updates documents. Deletes, with what they do to
-/// referring documents, and restores are never refused.
+/// referring documents, and snapshot restores are never refused.
 fn written_collections(op: &Op) -> Vec<&str> {
     match op {
         Op::Insert(insert) | Op::Upsert(insert) => vec![insert.collection.as_str()],
@@ -87,6 +87,13 @@ fn written_collections(op: &Op) -> Vec<&str> {
         Op::Transaction(transaction) => written_by_transaction(transaction),
         Op::System(write) => {
             write.transaction.as_ref().map(written_by_transaction).unwrap_or_default()
+        }
+        Op::RestoreDocuments(restore) => {
+            let mut names: Vec<&str> =
+                restore.documents.iter().map(|saved| saved.collection.as_str()).collect();
+            names.sort_unstable();
+            names.dedup();
+            names
         }
         _ => Vec::new(),
     }

@@ -25,6 +25,7 @@ impl Decider {
 }
 
 mod audit;
+mod backup_documents;
 mod bulk;
 mod catalog_change;
 mod date_times;

@@ -52,7 +52,7 @@ pub(super) fn upsert(
 
 /// Replaced versions are held in memory and go to history: a command of a few bytes could name a
 /// thousand large documents.
-fn check_bytes(writer: &OverlayWriter<'_>) -> Result<(), DecideError> {
+pub(super) fn check_bytes(writer: &OverlayWriter<'_>) -> Result<(), DecideError> {
     let max = 2 * writer.limits.transaction_bytes_max;
     if writer.overlay.staged_bytes() <= max {
         return Ok(());

@@ -3,6 +3,7 @@
 //! that the cluster makes by itself are in `crate::backups`.
 
 mod checkpoints;
+mod documents;
 mod schedule;
 mod sending;
 mod status;
@@ -24,6 +25,7 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(status::read, status::note))
         .routes(routes!(status::release))
         .routes(routes!(stream::stream))
+        .routes(routes!(documents::restore))
         .routes(routes!(schedule::read, schedule::put, schedule::delete))
         .routes(routes!(schedule::begin))
         .layer(Extension(Arc::new(BackupRegistry::default())))

@@ -1,0 +1,99 @@
+//! Writes documents from a backup as they were: with their timestamps, and without defaults.
+//!
+//! Unlike a [snapshot restore](super::restore), this does not lock the collections, so references
+//! and unique indexes hold after every command. A reference cycle that spans several commands is
+//! restored in two steps: a document is first written without its references to
+//! [pending](proto::BackupDocument::pending) documents, and again when those exist.
+
+use std::collections::BTreeSet;
+
+use aerodb_proto as proto;
+use proto::{BackupDocument, NewDocument};
+
+use super::documents::{CREATE_IT, DecideError, OverlayWriter, TargetCollection, parse_stored};
+use super::upkeep::DONE;
+use super::upsert::check_bytes;
+use super::{OperationDecision, refusal};
+use crate::body;
+use crate::prepare::fields_of;
+use crate::state::record::DocumentRecord;
+
+pub(super) fn restore_documents(
+    writer: &mut OverlayWriter<'_>,
+    restore: &proto::RestoreDocuments,
+) -> Result<OperationDecision, DecideError> {
+    writer.overlay.require_level(proto::FEATURE_LEVEL_8, "Restoring documents from a backup")?;
+    let pending: usize = restore.documents.iter().map(|saved| saved.pending.len()).sum();
+    let max = writer.limits.reference_lookups_max;
+    if pending > max {
+        let detail = format!(
+            "the request names more than {max} pending documents: send fewer documents per request"
+        );
+        return Err(refusal("too_large", detail).into());
+    }
+    let mut collections = Vec::with_capacity(restore.documents.len());
+    for (index, saved) in restore.documents.iter().enumerate() {
+        collections.push(stage_as_saved(writer, saved).map_err(|stop| stop.with_index(index))?);
+    }
+    for (collection, saved) in collections.into_iter().zip(&restore.documents) {
+        omit_pending_references(writer, collection, saved)?;
+    }
+    writer.settle_and_finish(DONE)
+}
+
+/// Stages `saved` unless the stored document equals it. Returns the ID of its collection.
+fn stage_as_saved(
+    writer: &mut OverlayWriter<'_>,
+    saved: &BackupDocument,
+) -> Result<u32, DecideError> {
+    let to = TargetCollection::of(writer.overlay, &saved.collection, CREATE_IT)?;
+    let document = NewDocument { id: saved.id.clone(), fields: saved.fields.clone() };
+    let render =
+        |revision: u64| body::render(&document, saved.created_ms, saved.updated_ms, revision);
+    let existing = writer.overlay.document(to.id, &saved.id)?;
+    if existing.as_ref().is_some_and(|existing| existing.body == render(existing.revision)) {
+        return Ok(to.id);
+    }
+    let body = render(writer.stamp.revision);
+    writer.stage_created_at(&to, &document, body, saved.created_ms, existing)?;
+    check_bytes(writer)?;
+    Ok(to.id)
+}
+
+/// Removes the references of a staged document to pending documents that do not exist yet. The
+/// schema has been checked against the complete document, and is not checked again.
+fn omit_pending_references(
+    writer: &mut OverlayWriter<'_>,
+    collection: u32,
+    saved: &BackupDocument,
+) -> Result<(), DecideError> {
+    if saved.pending.is_empty() {
+        return Ok(());
+    }
+    let Some((_, Some(staged))) = writer.overlay.written(collection, &saved.id) else {
+        return Ok(());
+    };
+    let mut missing = Vec::new();
+    for target in &saved.pending {
+        let Some(found) = writer.overlay.catalog().get(&target.collection) else { continue };
+        if writer.overlay.document(found.id, &target.id)?.is_none() {
+            missing.push((found.id, &target.id));
+        }
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let mut value = parse_stored(&staged)?;
+    for index in writer.overlay.catalog().indexes(collection) {
+        let Some(reference) = index.reference() else { continue };
+        let targets = missing.iter().filter(|(of, _)| *of == reference.collection_id);
+        let ids: BTreeSet<String> = targets.map(|&(_, id)| id.clone()).collect();
+        index.remove_ids(&mut value, &ids);
+    }
+    let document = NewDocument { id: saved.id.clone(), fields: fields_of(value).to_bytes().into() };
+    let (revision, created_ms) = (writer.stamp.revision, saved.created_ms);
+    let body = body::render(&document, created_ms, saved.updated_ms, revision);
+    let incomplete = DocumentRecord { revision, created_ms, body };
+    writer.overlay.stage_document(collection, &saved.id, Some(staged), Some(incomplete));
+    Ok(())
+}

@@ -128,17 +128,17 @@ pub(crate) struct RestoreCommand {
     /// Data directory to restore into; must be empty or not exist
     #[arg(long, env = "AERODB_DATA_DIR", value_name = "DIR", required_unless_present = "into")]
     data_dir: Option<PathBuf>,
-    /// Restore one collection into this running cluster instead of creating a data directory
+    /// Restore collections into this running cluster instead of creating a data directory
     #[arg(long, value_name = "URL", requires = "collection")]
     into: Option<String>,
     /// Collection to restore. Its documents replace those with the same IDs; other documents are
-    /// kept
+    /// kept. Repeat the option for collections that reference each other
     #[arg(long, value_name = "NAME", requires = "into")]
-    collection: Option<String>,
+    collection: Vec<String>,
     /// Name for the restored collection [default: the original name]
     #[arg(long = "as", value_name = "NAME", requires = "into")]
     name: Option<String>,
-    /// Temporary directory used when restoring one collection; needs space for the whole backup
+    /// Temporary directory used when restoring collections; needs space for the whole backup
     /// [default: the system's temporary directory]
     #[arg(long, value_name = "DIR", requires = "into")]
     scratch: Option<PathBuf>,
@@ -191,7 +191,7 @@ pub(crate) async fn run(command: BackupCommand, output: CommandOutput) -> anyhow
             None => target::verify(command, output).await,
         },
         BackupCommand::Restore(command) => match &command.file {
-            _ if command.into.is_some() => target::bring_back(*command, output).await,
+            _ if command.into.is_some() => target::restore_collections(*command, output).await,
             Some(file) => restore::run(file, &command, output),
             None => target::restore(*command, output).await,
         },

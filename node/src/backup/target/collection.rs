@@ -1,17 +1,20 @@
-//! `aerodb backup restore --into`: one collection of a backup, back in a running cluster.
+//! `aerodb backup restore --into`: restores collections of a backup into a running cluster.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use aerodb_api::collection_files;
 use aerodb_engine::StateView;
-use aerodb_engine::view::ListQuery;
+use aerodb_engine::decide::{NUMBER_MAX, read_last_id};
+use aerodb_engine::json::FieldPath;
 use aerodb_proto::Collection;
 use anyhow::anyhow;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
+use super::document_sender::{DocumentSender, check_support};
+use super::reference_order::RestoredCollection;
 use super::replay::RestorePoint;
 use super::state::{StateAssembly, UserFiles};
 use crate::backup::files::time;
@@ -23,46 +26,106 @@ use crate::exit::UserError;
 use crate::output::CommandOutput;
 use crate::units;
 
-/// Documents of a request at most, and bytes of them, about.
-const PAGE_ITEMS: usize = 500;
-const BODY_BYTES: usize = 2 << 20;
-
-/// Restores the backup into a scratch folder, and writes the documents of one collection to a
-/// cluster.
-pub(in crate::backup) async fn bring_back(
+/// Restores the backup into a scratch directory, and writes the documents of the selected
+/// collections to a cluster.
+pub(in crate::backup) async fn restore_collections(
     mut command: RestoreCommand,
     output: CommandOutput,
 ) -> anyhow::Result<()> {
-    let name = command.collection.clone().unwrap_or_default();
+    let (mut names, new_name) = (command.collection.clone(), command.name.clone());
+    names.sort_unstable();
+    names.dedup();
+    if new_name.is_some() && names.len() > 1 {
+        return Err(UserError::usage("--as requires exactly one --collection").into());
+    }
     command.connect.url = command.into.iter().cloned().collect();
     let client = command.connect.patient_client()?;
-    let new_name = command.name.clone().unwrap_or_else(|| name.clone());
+    check_support(&client).await?;
     let scratch = command.scratch.clone().unwrap_or_else(std::env::temp_dir);
     let folder = tempfile::Builder::new().prefix("aerodb-restore-").tempdir_in(&scratch)?;
     let view = unpacked(command, folder.path().join("state"), output).await?;
-    let Some(collection) = view.collection(&name) else {
-        let known: Vec<_> = view.collections().iter().map(|known| known.name.clone()).collect();
-        return Err(UserError::usage(format!("collection {name} is not in the backup"))
-            .remedy(format!("specify one of: {}", known.join(", ")))
-            .into());
-    };
-    let definition = CollectionBodies::of(&collection)?;
-    let is_new = create(&client, &definition, &new_name).await?;
-    let documents = send_documents(&client, &view, &collection, &new_name).await?;
-    if is_new {
-        create_rest(&client, &definition, &new_name).await?;
+    let mut collections = select_collections(&view, &names, new_name.as_deref())?;
+    let targets: Vec<String> = collections.iter().map(|found| found.name.clone()).collect();
+    let mut created = Vec::new();
+    for collection in &mut collections {
+        let mut definition = CollectionBodies::of(&collection.source)?;
+        definition.rename_self_references(&collection.source.name, &collection.name);
+        if create(&client, &definition, &collection.name).await? {
+            created.push((collection.name.clone(), definition));
+        }
+        prepare_collection(&client, &view, collection, &targets).await?;
     }
+    let mut sender = DocumentSender::new(&client, &collections);
+    let counts = sender.send_all(&view).await?;
+    // A policy can depend on an index of another collection.
+    for (name, definition) in &created {
+        create_indexes(&client, definition, name).await?;
+    }
+    for (name, definition) in &created {
+        create_quota_and_policies(&client, definition, name).await?;
+    }
+    sender.check_complete()?;
+    let describe = |(name, documents): (&String, &u64)| {
+        let is_new = created.iter().any(|(new, _)| new == name);
+        json!({ "collection": name, "documents": documents, "created": is_new })
+    };
+    let results: Vec<Value> = targets.iter().zip(&counts).map(describe).collect();
+    let documents: u64 = counts.iter().sum();
     let (revision, time) = (view.revision(), time(view.time_ms()));
-    let value = json!({
-        "collection": new_name, "documents": documents, "created": is_new, "revision": revision,
-        "time": time,
+    let mut value = json!({
+        "collections": results, "documents": documents, "revision": revision, "time": time,
     });
+    if let [only] = results.as_slice() {
+        value["collection"] = only["collection"].clone();
+        value["created"] = only["created"].clone();
+    }
     Ok(output.result(&value, || {
-        let documents = units::plural(documents, "document");
-        format!(
-            "restored {documents} into {new_name} from the backup (revision {revision} at {time})"
-        )
+        let (documents, names) = (units::plural(documents, "document"), targets.join(", "));
+        format!("restored {documents} into {names} from the backup (revision {revision} at {time})")
     })?)
+}
+
+fn select_collections(
+    view: &StateView,
+    names: &[String],
+    new_name: Option<&str>,
+) -> Result<Vec<RestoredCollection>, UserError> {
+    let mut collections = Vec::new();
+    for name in names {
+        let Some(source) = view.collection(name) else {
+            let known: Vec<_> = view.collections().iter().map(|known| known.name.clone()).collect();
+            return Err(UserError::usage(format!("collection {name} is not in the backup"))
+                .remedy(format!("specify one of: {}", known.join(", "))));
+        };
+        let name = new_name.unwrap_or(name.as_str()).to_owned();
+        collections.push(RestoredCollection { source, name, references: Vec::new() });
+    }
+    Ok(collections)
+}
+
+/// Reads the collection's current references to `targets`, which may differ from those in the
+/// backup, and restores its ID counter. The counter comes first, so that concurrent inserts do not
+/// get the IDs of documents that are about to be restored.
+async fn prepare_collection(
+    client: &ClusterClient,
+    view: &StateView,
+    collection: &mut RestoredCollection,
+    targets: &[String],
+) -> anyhow::Result<()> {
+    let path = format!("/admin/collections/{}", segment(&collection.name));
+    let current: Value = client.send(&ApiRequest::get(&path)).await?.json()?;
+    for reference in current["references"].as_array().into_iter().flatten() {
+        let target = targets.iter().position(|name| reference["collection"] == name.as_str());
+        if let (Some(field), Some(target)) = (reference["field"].as_str(), target) {
+            collection.references.push((FieldPath::parse(field)?, target));
+        }
+    }
+    let last_id = read_last_id(view, collection.source.id)?;
+    if last_id > 0 && current["ids"] == "integer" {
+        let change = json!({ "next_id": (last_id + 1).min(NUMBER_MAX) });
+        client.send(&ApiRequest::patch(&path).json(&change)?).await?;
+    }
+    Ok(())
 }
 
 /// The state of the backup, made in the folder `state`.
@@ -126,6 +189,15 @@ impl CollectionBodies {
         let quota_bytes = take("quota_bytes");
         Ok(Self { settings, indexes, references, quota_bytes, policies })
     }
+
+    /// Makes the self-references of a collection that is restored under a new name point to it.
+    fn rename_self_references(&mut self, old_name: &str, new_name: &str) {
+        for reference in self.references.as_array_mut().into_iter().flatten() {
+            if reference["collection"] == old_name {
+                reference["collection"] = new_name.into();
+            }
+        }
+    }
 }
 
 /// Creates the collection with its settings, but for what would slow documents down. False: there
@@ -144,46 +216,13 @@ async fn create(
     }
 }
 
-/// Writes all documents; those with the same ids are replaced.
-async fn send_documents(
-    client: &ClusterClient,
-    view: &StateView,
-    collection: &Collection,
-    name: &str,
-) -> anyhow::Result<u64> {
-    let (mut query, mut sent) = (ListQuery::of(PAGE_ITEMS), 0);
-    loop {
-        let page = view.list(collection, &query, &|| false)?;
-        let mut documents = page.items.iter().peekable();
-        while documents.peek().is_some() {
-            let mut body = b"[".to_vec();
-            while let Some(document) = documents.next_if(|_| body.len() < BODY_BYTES) {
-                if body.len() > 1 {
-                    body.push(b',');
-                }
-                body.extend_from_slice(document);
-                sent += 1;
-            }
-            body.push(b']');
-            let request = ApiRequest::read_with_body(format!("/api/{}", segment(name)))
-                .query("upsert", "true")
-                .header("prefer", "return=minimal");
-            client.send(&request.raw_json(body)).await?;
-        }
-        query.cursor = page.next_cursor;
-        if query.cursor.is_none() {
-            return Ok(sent);
-        }
-    }
-}
-
-/// Creates the indexes, references, size quota and policies of a new collection.
-async fn create_rest(
+/// Creates the indexes and references of a new collection.
+async fn create_indexes(
     client: &ClusterClient,
     definition: &CollectionBodies,
     name: &str,
 ) -> anyhow::Result<()> {
-    let CollectionBodies { indexes, references, quota_bytes, policies, .. } = definition;
+    let CollectionBodies { indexes, references, .. } = definition;
     let path = format!("/admin/collections/{}", segment(name));
     for index in indexes.as_array().into_iter().flatten() {
         client.send(&creation(&format!("{path}/indexes"), index)?).await?;
@@ -191,6 +230,17 @@ async fn create_rest(
     if references.as_array().is_some_and(|all| !all.is_empty()) {
         client.send(&ApiRequest::patch(&path).json(&json!({ "references": references }))?).await?;
     }
+    Ok(())
+}
+
+/// Sets the size quota and the policies of a new collection.
+async fn create_quota_and_policies(
+    client: &ClusterClient,
+    definition: &CollectionBodies,
+    name: &str,
+) -> anyhow::Result<()> {
+    let CollectionBodies { quota_bytes, policies, .. } = definition;
+    let path = format!("/admin/collections/{}", segment(name));
     if !quota_bytes.is_null() {
         let change = json!({ "quota_bytes": quota_bytes });
         client.send(&ApiRequest::patch(&path).json(&change)?).await?;

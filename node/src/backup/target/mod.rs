@@ -1,9 +1,11 @@
 //! Backups that a cluster keeps in a target by itself (`api/backup-target`): restore, list, verify.
 
 mod collection;
+mod document_sender;
 mod list;
 mod log_end;
 mod proof;
+mod reference_order;
 mod replay;
 mod state;
 
@@ -24,7 +26,7 @@ use tokio::runtime::Handle;
 use crate::backup::files::restorable_time;
 use crate::exit::UserError;
 use crate::output::CommandOutput;
-pub(super) use collection::bring_back;
+pub(super) use collection::restore_collections;
 pub(super) use list::list;
 pub(super) use proof::verify;
 pub(crate) use proof::{PROVE, prove};

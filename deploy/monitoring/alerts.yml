@@ -121,6 +121,13 @@ groups:
         annotations:
           summary: The backup destination is unavailable.
 
+      - alert: AerodbBackupCleanupFailed
+        expr: max(aerodb_backup_cleanup_failed) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Expired backups could not be deleted.
+
       - alert: AerodbBackupUnproven
         expr: >
           max(aerodb_backup_proof_failed) == 1

@@ -28,10 +28,13 @@ mod ranges;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod upload;
 
 pub use error::{Error, Result};
 pub use log::{LogChain, SegmentWriter, last_stretch, read_entries, segment_name, segments};
-pub use manifest::{BackupName, backups, faults, listed_files, read_manifest, write_manifest};
+pub use manifest::{
+    BackupName, backups, faults, find_missing_object, listed_files, read_manifest, write_manifest,
+};
 pub use object::{ObjectKind, ObjectSealer, check_object, open_object};
 pub use place::{BackupPlace, BackupTarget, StoredObject};
 pub use ranges::{CutRange, ListedFile, NameList, NameLists, RangeCutter, RangePairs, read_names};

@@ -1,5 +1,7 @@
 //! Manifests: the objects that a backup consists of. Each is written when all of them are there.
 
+use std::collections::BTreeSet;
+
 use aerodb_proto::BackupManifest;
 use futures::{StreamExt, stream};
 use prost::Message;
@@ -8,10 +10,10 @@ use serde::{Deserialize, Serialize};
 use crate::error::{Error, Result};
 use crate::log::segment_name;
 use crate::object::{ObjectKind, ObjectSealer, check_object, open_object};
-use crate::place::BackupPlace;
+use crate::place::{BackupPlace, StoredObject};
 use crate::ranges::{ListedFile, read_names};
 
-const FOLDER: &str = "backups";
+pub(crate) const FOLDER: &str = "backups";
 /// Objects that are read at once while a backup is checked.
 const READS_MAX: usize = 8;
 
@@ -91,6 +93,33 @@ pub async fn listed_files(
         files.extend(read_names(&name, &open_object(&name, &place.get(&name).await?, None)?)?);
     }
     Ok(files)
+}
+
+/// Returns an object of a backup that is no longer in the target, without checking the log. This
+/// lists the objects instead of reading them.
+///
+/// # Errors
+/// When the target is unavailable.
+pub async fn find_missing_object(
+    place: &BackupPlace,
+    manifest: &BackupManifest,
+) -> Result<Option<String>> {
+    let folder = &manifest.folder;
+    let ranges = manifest.ranges.iter().map(|range| ObjectKind::Ranges.hashed(folder, &range.hash));
+    let mut missing: BTreeSet<String> = ranges.collect();
+    match listed_files(place, manifest).await {
+        Err(Error::Missing(name) | Error::Object { name, .. }) => return Ok(Some(name)),
+        files => {
+            missing.extend(files?.iter().map(|file| ObjectKind::Files.object(folder, &file.name)));
+        }
+    }
+    for kind in [ObjectKind::Ranges, ObjectKind::Files] {
+        let mark_found = |object: StoredObject| {
+            missing.remove(&object.name);
+        };
+        place.visit(&kind.folder(folder), mark_found).await?;
+    }
+    Ok(missing.pop_first())
 }
 
 /// Reads all objects of a backup, checks their checksums, and gives those that are not as they

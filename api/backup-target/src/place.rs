@@ -15,7 +15,9 @@ use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 
 use crate::error::{Error, Result};
+use crate::manifest;
 use crate::settings::TargetSettings;
+use crate::upload::StoreUploader;
 
 /// The folder of all clusters.
 const FOLDER: &str = "aerodb-backups";
@@ -26,7 +28,8 @@ const PLACE: &str = "place";
 const ROOM_BYTES: u64 = 1 << 30;
 const ROOM_PART: u64 = 10;
 
-/// How long a target may take for one object. A folder of a machine that has gone never answers.
+/// How long an operation may take: an unreachable network file system never responds. Transfers to
+/// and from an object store have their own limits.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// A target that was opened.
@@ -36,6 +39,8 @@ pub struct BackupTarget {
     root: String,
     /// The folder, if it is one.
     folder: Option<PathBuf>,
+    /// Writes the objects, if the target is an object store.
+    uploader: Option<Arc<StoreUploader>>,
 }
 
 /// An object of a cluster.
@@ -69,14 +74,15 @@ impl BackupTarget {
                 let store = LocalFileSystem::new_with_prefix(path)
                     .map_err(|error| wrong(store_error_text(&error)))?;
                 let (store, folder) = (Arc::new(store.with_fsync(true)), Some(path.clone()));
-                Ok(Self { store, root: FOLDER.to_owned(), folder })
+                Ok(Self { store, root: FOLDER.to_owned(), folder, uploader: None })
             }
             TargetSettings::Store(settings) => {
                 let store = settings
                     .open()
                     .map_err(|problem| Error::Settings(problem.detail().to_owned()))?;
                 let root = format!("{}/{FOLDER}", settings.prefix());
-                Ok(Self { store, root, folder: None })
+                let uploader = Some(Arc::new(StoreUploader::new(settings.clone())));
+                Ok(Self { store, root, folder: None, uploader })
             }
         }
     }
@@ -122,7 +128,8 @@ impl BackupTarget {
     /// What the cluster `id` has here.
     pub fn place(&self, id: &str) -> BackupPlace {
         let root = format!("{}/{id}", self.root);
-        BackupPlace { store: self.store.clone(), root, folder: self.folder.clone() }
+        let (folder, uploader) = (self.folder.clone(), self.uploader.clone());
+        BackupPlace { store: self.store.clone(), root, folder, uploader }
     }
 }
 
@@ -132,6 +139,7 @@ pub struct BackupPlace {
     store: Arc<dyn ObjectStore>,
     root: String,
     folder: Option<PathBuf>,
+    uploader: Option<Arc<StoreUploader>>,
 }
 
 impl BackupPlace {
@@ -176,13 +184,46 @@ impl BackupPlace {
     pub async fn check_mark(&self, word: &str) -> Result<()> {
         match self.get(PLACE).await {
             Ok(found) if found == word.as_bytes() => Ok(()),
-            Ok(_) | Err(Error::Missing(_)) => Err(Error::Settings(
+            Err(Error::Missing(_)) => Err(Error::Settings(format!(
+                "the marker object {} is missing from the backup destination: a lifecycle rule \
+                 deleted it, the destination is not mounted, or this node sees a different one. \
+                 Remove the cause, then run `aerodb backup schedule --to` again",
+                self.path(PLACE)
+            ))),
+            Ok(_) => Err(Error::Settings(
                 "this node sees a different backup destination than the one that was configured; \
                  all nodes must have access to the same destination"
                     .to_owned(),
             )),
             Err(error) => Err(error),
         }
+    }
+
+    /// Checks that objects can be listed and deleted, as retention requires. `token` makes the name
+    /// of the test object unique.
+    ///
+    /// # Errors
+    /// When the target rejects or ignores one of these operations.
+    pub async fn check_listing_and_deletion(&self, token: &str) -> Result<()> {
+        let name = format!("{}/check-{token}", manifest::FOLDER);
+        self.put(&name, b"AeroDB tests this backup destination.".to_vec()).await?;
+        let listed = self.list(manifest::FOLDER).await;
+        let deleted = self.delete(vec![name.clone()]).await;
+        let unusable = |action: &str, why: String| {
+            Error::Settings(format!(
+                "cannot {action} objects in the backup destination, which is required to remove \
+                 expired backups: {why}"
+            ))
+        };
+        let listed = listed.map_err(|error| unusable("list", error.to_string()))?;
+        if listed.iter().all(|object| object.name != name) {
+            return Err(unusable("list", "a test object is missing from the listing".to_owned()));
+        }
+        deleted.map_err(|error| unusable("delete", error.to_string()))?;
+        if self.find(&name).await?.is_some() {
+            return Err(unusable("delete", "a deleted test object still exists".to_owned()));
+        }
+        Ok(())
     }
 
     /// Writes an object; once this returns it is there as a whole.
@@ -195,6 +236,9 @@ impl BackupPlace {
             blocking(move || check_room(&folder, bytes)).await??;
         }
         let path = self.path(name);
+        if let Some(uploader) = &self.uploader {
+            return uploader.put(&path, object).await;
+        }
         let written = in_time(self.store.put(&path, object.into())).await?;
         written.map_err(|error| match &self.folder {
             Some(folder) => {
@@ -212,7 +256,9 @@ impl BackupPlace {
     /// When it is missing, or the target does not answer.
     pub async fn get(&self, name: &str) -> Result<Bytes> {
         let reading = async { self.store.get(&self.path(name)).await?.bytes().await };
-        in_time(reading).await?.map_err(|error| match error {
+        // The client of an object store times out on silence, so a slow download can take longer.
+        let read = if self.folder.is_some() { in_time(reading).await? } else { reading.await };
+        read.map_err(|error| match error {
             object_store::Error::NotFound { .. } => Error::Missing(name.to_owned()),
             error => unanswered(error),
         })
@@ -344,7 +390,7 @@ mod tests {
             ..ThrottleConfig::default()
         };
         let store = Arc::new(ThrottledStore::new(InMemory::new(), config));
-        let place = BackupPlace { store, root: FOLDER.to_owned(), folder: None };
+        let place = BackupPlace { store, root: FOLDER.to_owned(), folder: None, uploader: None };
         assert!(place.list("log").await.is_err());
         assert!(place.folders().await.is_err());
         assert!(place.delete(vec!["object".to_owned()]).await.is_err());

@@ -28,6 +28,8 @@ struct FolderSettings {
 }
 
 const FOLDER: &str = "folder";
+/// The environment variable that selects virtual-hosted-style requests for an S3 endpoint.
+const VIRTUAL_HOSTED_STYLE: &str = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST";
 
 impl Serialize for TargetSettings {
     fn serialize<S: Serializer>(&self, to: S) -> std::result::Result<S::Ok, S::Error> {
@@ -74,6 +76,15 @@ impl TargetSettings {
                 bucket: place,
                 region: optional(&["AWS_REGION", "AWS_DEFAULT_REGION"]),
                 endpoint: optional(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]),
+                virtual_hosted_style: match optional(&[VIRTUAL_HOSTED_STYLE]).as_deref() {
+                    None | Some("false") => false,
+                    Some("true") => true,
+                    Some(other) => {
+                        return Err(Error::Settings(format!(
+                            "invalid {VIRTUAL_HOSTED_STYLE} {other:?}: expected true or false"
+                        )));
+                    }
+                },
                 access_key_id: required("AWS_ACCESS_KEY_ID")?,
                 secret_access_key: required("AWS_SECRET_ACCESS_KEY")?,
                 session_token: optional(&["AWS_SESSION_TOKEN"]),
@@ -101,6 +112,11 @@ impl TargetSettings {
                 return Err(Error::Settings(detail));
             }
         }))
+    }
+
+    /// Whether the credentials include a session token, and therefore expire.
+    pub fn has_temporary_credentials(&self) -> bool {
+        matches!(self, Self::Store(ObjectStoreSettings::S3 { session_token: Some(_), .. }))
     }
 
     /// The settings without secrets.

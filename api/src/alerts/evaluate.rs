@@ -266,6 +266,7 @@ mod tests {
             ("backup_archive_behind", &[(90.0, 0.0)], &[(12.0, 0.0)]),
             ("backup_target_down", &[(0.0, 0.0)], &[(1.0, 0.0)]),
             ("backup_not_restorable", &[(1.0, 0.0)], &[(0.0, 0.0)]),
+            ("backup_cleanup_failed", &[(1.0, 0.0)], &[(0.0, 0.0)]),
             ("backup_unproven", &[(2e5, 0.0)], &[(9e4, 0.0)]),
             ("certificate_of_nodes_expires", &[(20.0, 0.0)], &[(700.0, 0.0)]),
             ("certificate_of_clients_expires", &[(2.0, 0.0)], &[(30.0, 0.0)]),

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use aerodb_backup_target::{
     BackupName, CutRange, Error, ListedFile, LogChain, NameList, NameLists, ObjectKind,
-    RangeCutter, StoredObject, backups, open_object, read_manifest, read_names, segments,
-    write_manifest,
+    RangeCutter, StoredObject, backups, find_missing_object, open_object, read_manifest,
+    read_names, segments, write_manifest,
 };
 use aerodb_proto::{BackupEncryption, BackupHeader, BackupManifest, FileList, StateRange};
 use aerodb_raft::{Checkpoint, ReadConsistency};
@@ -129,6 +129,10 @@ impl BackupMaker<'_> {
         // If a disk was unmounted meanwhile, the rest went into the empty folder below it.
         target.place.check_mark(&self.plan.mark).await?;
         write_manifest(&target.place, &target.sealer, &manifest).await?;
+        // Rewriting the marker keeps lifecycle rules from expiring it.
+        if let Err(error) = target.place.mark(&self.plan.mark).await {
+            tracing::warn!("failed to rewrite the marker in the backup destination: {error}");
+        }
         let (name, sent_bytes) = (BackupName::of(&manifest), manifest.sent_bytes);
         Ok(MadeBackup { name, content_bytes, sent_bytes, is_continuous })
     }
@@ -142,15 +146,24 @@ impl BackupMaker<'_> {
         copied.map_err(|error| Error::Node(format!("failed to create a checkpoint: {error}")))
     }
 
-    /// The last backup with the same keys; none where the last one is of others, or damaged.
+    /// The last backup, unless it is encrypted for other keys, damaged or incomplete.
     async fn former(&self, target: &OpenedTarget) -> Result<Option<BackupManifest>, Error> {
         let last = backups(&target.place).await?.pop().filter(|_| self.trusts_target);
         let Some(last) = last else { return Ok(None) };
-        match read_manifest(&target.place, &last).await {
-            Ok(found) => Ok(Some(found).filter(|found| found.folder == target.sealer.folder())),
-            Err(fault) if fault.is_damage() => Ok(None),
-            Err(error) => Err(error),
-        }
+        let manifest = match read_manifest(&target.place, &last).await {
+            Ok(found) if found.folder == target.sealer.folder() => found,
+            Err(error) if !error.is_damage() => return Err(error),
+            _ => return Ok(None),
+        };
+        let Some(object) = find_missing_object(&target.place, &manifest).await? else {
+            return Ok(Some(manifest));
+        };
+        tracing::warn!(
+            event = "backup_object_missing",
+            "starting a full backup because {object} of the previous one is missing or damaged; \
+             check that no lifecycle rule applies to the backup destination"
+        );
+        Ok(None)
     }
 
     /// The log from the ranges of `former` up to the entry `index`; `None` where it has a gap.

@@ -55,6 +55,9 @@ pub(crate) struct BackupJob {
     /// Whether it can be restored, once that was tried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) proof: Option<BackupProof>,
+    /// Why expired backups could not be deleted after this one. From feature level 8 on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cleanup_error: Option<String>,
 }
 
 /// A backup that is whole.
@@ -174,6 +177,11 @@ pub(crate) fn due_job(
     // The first one is due as soon as there is a plan.
     let due_ms = last.map_or(Some(now_ms), |last| schedule.next_after_ms(last.due_ms));
     due_ms.filter(|due_ms| *due_ms <= now_ms).map(|_| BackupJob::after(last, now_ms))
+}
+
+/// Why expired backups could not be deleted after the last completed backup.
+pub(crate) fn find_cleanup_error(jobs: &[BackupJob]) -> Option<&str> {
+    jobs.iter().rev().find(|job| job.made.is_some())?.cleanup_error.as_deref()
 }
 
 /// How many scheduled times have passed since the last backup that is whole.

@@ -5,13 +5,14 @@ use std::time::Duration;
 use aerodb_wasm::CronSchedule;
 use prometheus::{Gauge, IntGauge, Registry};
 
-use super::job::{BackupJob, missed};
+use super::job::{BackupJob, find_cleanup_error, missed};
 
 /// The figures. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct BackupMetrics {
     missed: IntGauge,
     proof_failed: IntGauge,
+    cleanup_failed: IntGauge,
     unproven: Gauge,
     archive_behind: Gauge,
     target_up: IntGauge,
@@ -28,6 +29,10 @@ impl BackupMetrics {
             "aerodb_backup_proof_failed",
             "1 if the last backup verification failed, otherwise 0.",
         )?;
+        let cleanup_failed = IntGauge::new(
+            "aerodb_backup_cleanup_failed",
+            "1 if expired backups could not be deleted after the last backup, otherwise 0.",
+        )?;
         let unproven = Gauge::new(
             "aerodb_backup_unproven_seconds",
             "Age of the oldest backup created after the last verified one.",
@@ -40,14 +45,14 @@ impl BackupMetrics {
             "aerodb_backup_target_up",
             "0 while log archiving to the backup destination fails, otherwise 1. Reported by the leader.",
         )?;
-        for gauge in [&missed, &proof_failed, &target_up] {
+        for gauge in [&missed, &proof_failed, &cleanup_failed, &target_up] {
             registry.register(Box::new(gauge.clone()))?;
         }
         for gauge in [&unproven, &archive_behind] {
             registry.register(Box::new(gauge.clone()))?;
         }
         target_up.set(1);
-        Ok(Self { missed, proof_failed, unproven, archive_behind, target_up })
+        Ok(Self { missed, proof_failed, cleanup_failed, unproven, archive_behind, target_up })
     }
 
     /// Shows what the cluster's jobs tell; nothing without a plan.
@@ -62,6 +67,7 @@ impl BackupMetrics {
         let last = jobs.iter().rev().find_map(|job| job.proof.as_ref());
         let has_failed = last.is_some_and(|proof| proof.error.is_some());
         self.proof_failed.set((schedule.is_some() && has_failed).into());
+        self.cleanup_failed.set((schedule.is_some() && find_cleanup_error(jobs).is_some()).into());
         let made = jobs.iter().rev().filter(|job| job.made.is_some());
         let since = made.take_while(|job| !job.is_proven()).last().map(|job| job.due_ms);
         let since = since.filter(|_| schedule.is_some());

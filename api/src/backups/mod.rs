@@ -35,7 +35,7 @@ pub(crate) use archive::{begin_in_new_target, begin_now};
 use create::BackupMaker;
 pub(crate) use delay::ArchiveDelay;
 pub(crate) use inventory::{RecoveryState, TargetInventory};
-pub(crate) use job::{BackupJob, MadeBackup};
+pub(crate) use job::{BackupJob, MadeBackup, find_cleanup_error};
 use job::{BackupProof, JOBS, LEASE_MS, due_job};
 use metrics::BackupMetrics;
 pub(crate) use plan::{BackupPlan, BackupRetention, EVERY_NIGHT};
@@ -157,7 +157,7 @@ async fn step(
     state: &ApiState,
     plan: &BackupPlan,
     jobs: &[BackupJob],
-    job: BackupJob,
+    mut job: BackupJob,
     stop: &CancellationToken,
 ) -> Result<BackupJob, String> {
     let Some(made) = &job.made else {
@@ -174,7 +174,13 @@ async fn step(
         );
         note(state, &made).await;
         if let Err(error) = tidy(state, plan, jobs).await {
-            tracing::warn!("failed to delete expired backups: {error}");
+            tracing::warn!(
+                event = "backup_cleanup_failed",
+                "failed to delete expired backups: {error}"
+            );
+            if state.local().is_ok_and(|view| view.feature_level() >= proto::FEATURE_LEVEL_8) {
+                job.cleanup_error = Some(error);
+            }
         }
         let now_ms = state.now_ms();
         let proven = jobs.iter().rev().find(|job| job.is_proven());

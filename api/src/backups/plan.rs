@@ -136,16 +136,26 @@ impl BackupPlan {
         Ok(write.put(&PLAN, ID, self)?.when(unchanged))
     }
 
-    /// The plan with the word in its target, which is tried by a write and a read.
+    /// Returns the plan with the marker of its target, after testing that objects can be written,
+    /// read, listed and deleted there.
     pub(crate) async fn with_marked_target(self, cluster_id: &str) -> Result<Self, Problem> {
         let trying = async {
             BackupTarget::create_folder(&self.target).await?;
             let opened = self.open(cluster_id).await?;
             let mark = opened.place.marked(self.mark.clone()).await?;
+            opened.place.check_listing_and_deletion(&self.mark).await?;
             opened.place.check_mark(&mark).await.map(|()| mark)
         };
         let mark = trying.await.map_err(|error| target_problem(&error))?;
         Ok(Self { mark, ..self })
+    }
+
+    /// Checks that all nodes of a cluster at this feature level can read the plan.
+    pub(crate) fn check_feature_level(&self, level: u32) -> Result<(), Problem> {
+        match &self.target {
+            TargetSettings::Store(settings) => settings.check_feature_level(level),
+            TargetSettings::Folder(_) => Ok(()),
+        }
     }
 
     /// Whether backups go on where `former` keeps them. Objects for other keys have a folder of

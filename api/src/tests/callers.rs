@@ -105,6 +105,7 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("GET", "/admin/backups/schedule", [401, 403, 403, IN, IN]),
     ("PUT", "/admin/backups/schedule", [401, 403, 403, IN, IN]),
     ("DELETE", "/admin/backups/schedule", [401, 403, 403, IN, IN]),
+    ("POST", "/admin/backups/documents", [401, 403, 403, IN, IN]),
     ("POST", "/admin/backups/now", [401, 403, 403, IN, IN]),
     ("GET", "/admin/storage", [401, 403, 403, IN, IN]),
     ("PATCH", "/admin/storage", [401, 403, 403, IN, IN]),

@@ -186,6 +186,9 @@ fn describe(answer: &Value) -> String {
     let next = if is_held { HELD.to_owned() } else { text(&schedule["next_at"]) };
     let restores = describe_recovery(answer).map(|text| format!("\nrestores   {text}"));
     let restores = restores.unwrap_or_default();
+    let warnings = answer["warnings"].as_array().into_iter().flatten();
+    let warnings: Vec<_> = warnings.map(|line| format!("\nwarning    {}", text(line))).collect();
+    let warnings = warnings.concat();
     let mut table = TextTable::new([
         ("due", Align::Left),
         ("revision", Align::Right),
@@ -213,7 +216,7 @@ fn describe(answer: &Value) -> String {
         if keys.is_empty() { "no".to_owned() } else { format!("for {}", keys.join(", ")) };
     let kept = |name: &str| schedule["keep"][name].as_u64().unwrap_or_default();
     format!(
-        "to         {}\nschedule   {} {}\nnext       {next}\nencrypted  {encrypted}\nkept       last {}, daily {}, weekly {}, monthly {}{restores}\n\n{table}",
+        "to         {}\nschedule   {} {}\nnext       {next}\nencrypted  {encrypted}\nkept       last {}, daily {}, weekly {}, monthly {}{restores}{warnings}\n\n{table}",
         text(&schedule["from"]),
         text(&schedule["schedule"]),
         text(&schedule["time_zone"]),

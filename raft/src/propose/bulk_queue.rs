@@ -38,6 +38,7 @@ pub(super) fn bulk_weight(task: &PendingCommand) -> usize {
         // A small step must not pass its forerunner.
         Some(Op::BuildIndex(step)) => return 1 + weight(step.documents.len()),
         Some(Op::RestoreStep(step)) => step.documents.len(),
+        Some(Op::RestoreDocuments(restore)) => restore.documents.len(),
         Some(Op::Expire(step)) => step.documents.len(),
         _ => 0,
     };

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::memory::InMemory;
@@ -14,8 +14,9 @@ use utoipa::ToSchema;
 
 use aerodb_api_http::error::{Code, Problem};
 
-/// How long one request may take, which carries a chunk at most.
-const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
+/// How long a store may take to respond, and to send each further part of the response. The first
+/// interval includes sending the request.
+const SILENCE_TIME_MAX: Duration = Duration::from_secs(30);
 /// How long a request that failed is repeated.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
 const RETRIES_MAX: usize = 5;
@@ -35,6 +36,9 @@ pub enum ObjectStoreSettings {
         /// The URL of an S3-compatible service.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         endpoint: Option<String>,
+        /// Whether the bucket is addressed as a subdomain of `endpoint` instead of in the path.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        virtual_hosted_style: bool,
         /// The access key ID.
         access_key_id: String,
         /// The secret access key.
@@ -78,10 +82,16 @@ impl ObjectStoreSettings {
     /// The settings without secrets.
     pub fn without_secrets(&self) -> Value {
         match self {
-            Self::S3 { bucket, region, endpoint, access_key_id, prefix, .. } => json!({
-                "type": "s3", "bucket": bucket, "region": region, "endpoint": endpoint,
-                "access_key_id": access_key_id, "prefix": prefix,
-            }),
+            Self::S3 { bucket, region, endpoint, access_key_id, prefix, .. } => {
+                let mut shown = json!({
+                    "type": "s3", "bucket": bucket, "region": region, "endpoint": endpoint,
+                    "access_key_id": access_key_id, "prefix": prefix,
+                });
+                if matches!(self, Self::S3 { virtual_hosted_style: true, .. }) {
+                    shown["virtual_hosted_style"] = true.into();
+                }
+                shown
+            }
             Self::Gcs { bucket, prefix, service_account_key } => {
                 let key = key_file(service_account_key).unwrap_or_default();
                 json!({ "type": "gcs", "bucket": bucket, "client_email": key.get("client_email"), "prefix": prefix })
@@ -117,11 +127,40 @@ impl ObjectStoreSettings {
         place(self) == place(other)
     }
 
+    /// Checks that all nodes of a cluster at this feature level can read the settings.
+    ///
+    /// # Errors
+    /// When a setting needs a higher level.
+    pub fn check_feature_level(&self, level: u32) -> Result<(), Problem> {
+        if !matches!(self, Self::S3 { virtual_hosted_style: true, .. }) {
+            return Ok(());
+        }
+        aerodb_engine::levels::check(level, aerodb_proto::FEATURE_LEVEL_8, "`virtual_hosted_style`")
+            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
+    }
+
     /// A client of the store. It sends no request yet.
     ///
     /// # Errors
     /// When a setting has a value that it cannot have.
     pub fn open(&self) -> Result<Arc<dyn ObjectStore>, Problem> {
+        self.build_client(options().with_read_timeout(SILENCE_TIME_MAX), false)
+    }
+
+    /// A client without a request timeout: the caller must limit the time of each upload.
+    /// `with_checksums` makes it send checksums to S3-compatible services, as it does to Amazon S3.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn open_for_uploads(&self, with_checksums: bool) -> Result<Arc<dyn ObjectStore>, Problem> {
+        self.build_client(options(), with_checksums)
+    }
+
+    fn build_client(
+        &self,
+        options: ClientOptions,
+        with_checksums: bool,
+    ) -> Result<Arc<dyn ObjectStore>, Problem> {
         if let Some(store) = MEMORY.get() {
             return Ok(store.clone());
         }
@@ -129,12 +168,13 @@ impl ObjectStoreSettings {
         let _ = rustls::crypto::ring::default_provider().install_default();
         // Credentials are always given here. Without them the library would ask the machine's
         // metadata service.
-        let (options, retries) = (options(), retries());
+        let retries = retries();
         match self {
             Self::S3 {
                 bucket,
                 region,
                 endpoint,
+                virtual_hosted_style,
                 access_key_id,
                 secret_access_key,
                 session_token,
@@ -149,8 +189,16 @@ impl ObjectStoreSettings {
                     .with_secret_access_key(secret_access_key)
                     .with_client_options(options)
                     .with_retry(retries)
-                    // TLS covers no dots in the name of a host.
-                    .with_virtual_hosted_style_request(endpoint.is_none() && !bucket.contains('.'));
+                    // Some S3-compatible services lack bulk deletion.
+                    .with_disable_bulk_delete(true)
+                    // Wildcard certificates do not cover bucket names with dots.
+                    .with_virtual_hosted_style_request(
+                        *virtual_hosted_style || (endpoint.is_none() && !bucket.contains('.')),
+                    );
+                // Buckets with Object Lock reject uploads without a checksum.
+                if with_checksums || endpoint.is_none() {
+                    builder = builder.with_checksum_algorithm(Checksum::SHA256);
+                }
                 if let Some(region) = region {
                     builder = builder.with_region(region);
                 }
@@ -159,7 +207,11 @@ impl ObjectStoreSettings {
                     builder = builder.with_token(token);
                 }
                 if let Some(endpoint) = endpoint {
-                    builder = builder.with_endpoint(url(endpoint, bucket)?);
+                    let mut endpoint = url(endpoint, bucket)?;
+                    if *virtual_hosted_style {
+                        endpoint = add_bucket_to_host(&endpoint, bucket)?;
+                    }
+                    builder = builder.with_endpoint(endpoint);
                 }
                 builder.build().map(|store| Arc::new(store) as _).map_err(unusable)
             }
@@ -205,7 +257,7 @@ pub fn keep_stores_in_memory() {
 
 fn options() -> ClientOptions {
     // Stores in the same network often have no certificate.
-    ClientOptions::new().with_allow_http(true).with_timeout(REQUEST_TIME_MAX)
+    ClientOptions::new().with_allow_http(true).with_timeout_disabled()
 }
 
 fn retries() -> RetryConfig {
@@ -245,6 +297,20 @@ fn url(endpoint: &str, bucket: &str) -> Result<String, Problem> {
         Some(_) => return Ok(trimmed.to_owned()),
     };
     Err(Problem::new(Code::InvalidParameter, format!("endpoint: {message}")))
+}
+
+/// The URL of a bucket that is addressed as a subdomain of the service.
+fn add_bucket_to_host(endpoint: &str, bucket: &str) -> Result<String, Problem> {
+    let uri = endpoint.parse::<http::Uri>().ok();
+    let host = uri.as_ref().and_then(http::Uri::host).unwrap_or_default();
+    let is_ip_address = host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok();
+    let is_host_name = bucket.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '.');
+    if is_ip_address || !is_host_name {
+        let detail = "virtual_hosted_style: requires a host name in `endpoint`, and a bucket name \
+                      that has only letters, digits, hyphens and dots";
+        return Err(Problem::new(Code::InvalidParameter, detail));
+    }
+    Ok(endpoint.replacen("://", &format!("://{bucket}."), 1))
 }
 
 /// The key file of a service account. People also send the file's text.
@@ -293,6 +359,23 @@ mod tests {
             let error = opened(settings.clone()).unwrap_err();
             assert!(error.contains(part), "{settings}: {error}");
         }
+    }
+
+    #[test]
+    fn virtual_hosted_style_needs_a_host_name_and_feature_level_8() {
+        let url = add_bucket_to_host("https://oss.example:9000", "b").ok();
+        assert_eq!(url.as_deref(), Some("https://b.oss.example:9000"));
+        assert!(add_bucket_to_host("http://127.0.0.1:9000", "b").is_err());
+        assert!(add_bucket_to_host("https://oss.example", "other.example/b").is_err());
+        let mut stored = s3("https://oss.example");
+        let settings: ObjectStoreSettings = serde_json::from_value(stored.clone()).unwrap();
+        assert_eq!(serde_json::to_value(&settings).unwrap(), stored, "older nodes can read it");
+        assert!(settings.check_feature_level(7).is_ok());
+        stored["virtual_hosted_style"] = json!(true);
+        assert_eq!(opened(stored.clone()), Ok(()));
+        let settings: ObjectStoreSettings = serde_json::from_value(stored).unwrap();
+        assert!(settings.check_feature_level(7).is_err());
+        assert!(settings.check_feature_level(8).is_ok());
     }
 
     #[test]

@@ -25,6 +25,7 @@ const ROUTES: &[(&str, &[OperatorRole], &[OperatorRole])] = &[
     ("/admin/rate-limits", &[Developer, Support, Viewer], &[Developer]),
     ("/admin/snapshots", &[Developer], &[Developer]),
     ("/admin/restores", &[Developer], &[]),
+    ("/admin/backups/documents", &[], &[Developer]),
     ("/admin/saved-queries", &[Developer, Support], &[Developer]),
     ("/admin/queries", &[Developer, Support], &[Developer]),
     ("/api/{collection}/explain", &[Developer, Support], &[Developer, Support]),

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 
 use crate::backups::{
     ArchiveDelay, BackupJob, BackupPlan, BackupRetention, EVERY_NIGHT, RecoveryState,
-    TargetInventory, begin_in_new_target, begin_now,
+    TargetInventory, begin_in_new_target, begin_now, find_cleanup_error,
 };
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
@@ -142,6 +142,9 @@ pub(crate) struct ScheduledBackups {
     archived_until: Option<String>,
     /// Whether backups are held because the cluster was restored or recovered and not yet released.
     outside_effects_held: bool,
+    /// Problems that need attention although backups complete. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
     revision: u64,
 }
 
@@ -210,6 +213,19 @@ fn describe_backups(
     jobs.iter().rev().map(describe).collect()
 }
 
+fn list_warnings(plan: &BackupPlan, jobs: &[BackupJob]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if plan.target.has_temporary_credentials() {
+        let warning = "the destination's credentials include a session token, and backups will \
+                       stop when it expires; set the destination again with a long-term access key";
+        warnings.push(warning.to_owned());
+    }
+    if let Some(error) = find_cleanup_error(jobs) {
+        warnings.push(format!("failed to delete expired backups: {error}"));
+    }
+    warnings
+}
+
 /// Returns the backup schedule, its backups, and whether they can be restored.
 #[utoipa::path(
     get, path = "/admin/backups/schedule", tag = "backups", operation_id = "readBackupSchedule",
@@ -249,13 +265,14 @@ async fn answer(state: &ApiState, caller: &Caller) -> Result<Response, Problem> 
         recovery,
         archived_until,
         outside_effects_held,
+        warnings: plan.as_ref().map(|plan| list_warnings(plan, &jobs)).unwrap_or_default(),
         revision,
     };
     Ok(ReadRevision::revision(revision).add_to(serialized(StatusCode::OK, &answer)?))
 }
 
-/// Sets the backup schedule. The destination is tested with a write and a read, and the first
-/// backup starts immediately.
+/// Sets the backup schedule. The destination is tested by writing, reading, listing and deleting an
+/// object, and the first backup starts immediately.
 ///
 /// If `target` is omitted, the destination, its credentials and all other omitted fields are kept.
 /// Otherwise omitted fields take their defaults.
@@ -285,6 +302,7 @@ pub(super) async fn put(
     new.keep.unwrap_or_default().check()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let (former, revision) = (BackupPlan::read(&view)?, view.revision());
+    let level = view.feature_level();
     drop(view);
     let random = || {
         let mut bytes = [0; 32];
@@ -295,6 +313,7 @@ pub(super) async fn put(
     let plan = new.into_plan(former.as_ref(), cluster_id.clone(), &random)?;
     let goes_on = plan.continues(former.as_ref());
     plan.cron()?;
+    plan.check_feature_level(level)?;
     let plan = plan.with_marked_target(&cluster_id).await?;
     if is_trial {
         let next_ms = plan.cron()?.next_after_ms(state.now_ms());
@@ -306,6 +325,7 @@ pub(super) async fn put(
             recovery: None,
             archived_until: None,
             outside_effects_held: false,
+            warnings: list_warnings(&plan, &[]),
             revision,
         };
         return serialized(StatusCode::OK, &tried);

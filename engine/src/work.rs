@@ -65,6 +65,11 @@ impl<'a> WorkMeter<'a> {
         self.spent.get()
     }
 
+    /// The steps that are left of a limit.
+    pub(crate) fn remaining(&self) -> u64 {
+        self.checkpoint.get().saturating_sub(self.spent.get())
+    }
+
     /// Restores the whole budget.
     pub(crate) fn reset(&self) {
         self.spent.set(0);

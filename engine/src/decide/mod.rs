@@ -43,6 +43,7 @@ mod times;
 mod transaction;
 mod upkeep;
 mod upsert;
+mod work_shares;
 
 use std::sync::Arc;
 
@@ -62,6 +63,7 @@ use overlay::Overlay;
 pub use preview::{preview_insert, preview_update};
 pub use sessions::CommandNumber;
 pub(crate) use times::CLOCK_FALL_MS_MIN;
+use work_shares::WorkShares;
 
 /// Outcome of a command.
 #[derive(Clone, Debug, PartialEq)]
@@ -98,6 +100,7 @@ pub struct Decider {
     times: times::CommandClock,
     overlay: Overlay,
     building: EntryBuilder,
+    shares: WorkShares,
 }
 
 /// The entry under construction.
@@ -130,7 +133,9 @@ impl Decider {
         let (seq, revision, times) =
             (current.meta.seq, current.meta.revision, times::CommandClock::of(&current.meta));
         let overlay = Overlay::new(engine.clone(), &current);
-        Ok(Self { engine, term, seq, revision, times, overlay, building: EntryBuilder::default() })
+        let (building, shares) =
+            (EntryBuilder::default(), WorkShares::new(engine.limits().command_steps_max));
+        Ok(Self { engine, term, seq, revision, times, overlay, building, shares })
     }
 
     /// The term of this epoch.
@@ -186,7 +191,12 @@ impl Decider {
             Err(refusal) => return Ok(self.refuse(refusal)),
         };
         let bound = who.as_ref().filter(|who| who.is_bound_by_policies());
-        let meter = WorkMeter::with_limit(self.engine.limits().command_steps_max);
+        // Older members do not know the error code of a used-up share.
+        let allowance = bound
+            .filter(|_| self.overlay.feature_level() >= proto::FEATURE_LEVEL_8)
+            .and_then(|who| self.shares.allowance(who, now_ms));
+        let steps_max = self.engine.limits().command_steps_max;
+        let meter = WorkMeter::with_limit(allowance.map_or(steps_max, |allowed| allowed.steps));
         let guard = bound
             .map(|who| PolicyGuard::new(who, now_ms, guard::policy_collections(command), &meter));
         let remember = match idempotency::look_up(&self.overlay, command)? {
@@ -203,6 +213,12 @@ impl Decider {
         let answer_bytes_max = self.engine.limits().answer_bytes_max;
         let decided =
             self.operation(command, (who.as_ref(), guard.as_ref()), &meter, time_ms, now_ms);
+        let throttled =
+            allowance.and_then(|allowance| self.shares.charge(allowance, meter.spent(), now_ms));
+        let decided = match (decided, throttled) {
+            (Err(DecideError::Refused(_)), Some(refusal)) => return Ok(self.refuse(refusal)),
+            (decided, _) => decided,
+        };
         let decision = match decided
             .and_then(|decision| answer::check_answer_size(decision, command, answer_bytes_max))
         {

@@ -17,7 +17,7 @@ use crate::filter::Filter;
 use crate::index::{CompiledIndex, EntryRoles, IndexScan};
 use crate::matcher::FilterMatcher;
 use crate::state::{self, INDEX, META, keys};
-use crate::work::WorkMeter;
+use crate::work::{WorkExceeded, WorkMeter};
 
 /// Limit of events to check since the search; above it the search is repeated.
 const EVENTS_MAX: usize = 2_000;
@@ -166,8 +166,16 @@ fn since_the_look(
     // A look during a restore has found what was there before it.
     let read_revision = overlay.catalog().settled_revision(to.id, bulk.read_revision);
     let mut matcher = FilterMatcher::new(filter);
-    let meter = WorkMeter::with_limit(writer.limits.command_steps_max / RECHECK_SHARE);
-    let mut matches = |body: &[u8]| match matcher.matches_within(body, &meter) {
+    let steps_max = (writer.limits.command_steps_max / RECHECK_SHARE).min(writer.meter.remaining());
+    let meter = WorkMeter::with_limit(steps_max);
+    let mut matches_counted = |body: &[u8]| {
+        let before = meter.spent();
+        let result = matcher.matches_within(body, &meter);
+        // The command pays too, so that the work counts against its caller's share.
+        writer.meter.spend(usize::try_from(meter.spent() - before).unwrap_or(usize::MAX))?;
+        Ok::<_, WorkExceeded>(result)
+    };
+    let mut matches = |body: &[u8]| match matches_counted(body)? {
         // The node searches again, where the cost does not delay other writes.
         Err(DecideError::Refused(_)) => Err(refusal(
             "prepared_too_early",

@@ -90,3 +90,30 @@ fn large_documents_expire_in_several_revisions() {
     }
     assert_eq!(revisions, 3);
 }
+
+#[test]
+fn a_caller_cannot_repeat_expensive_writes() {
+    let policy = r#"policy c {"name":"p","operation":"all","using":{}}"#;
+    let index = format!(r#"index c {{"name":"i","fields":["n"],"filter":{PATTERN}}}"#);
+    let mut leader = leader_after(&format!("user bob authenticated\n{policy}\n{index}"));
+    let by = |user: &str, command| proto::Command { caller: Some(user_caller(user)), ..command };
+    check_refused(&mut leader, &by("ann", put_long_text()), "query_too_expensive");
+    let CommandVerdict::Read { outcome, .. } = leader.decide(&by("ann", put_long_text())) else {
+        panic!("the write was accepted");
+    };
+    let Some(proto::outcome::Result::Refusal(refusal)) = outcome.result else {
+        panic!("the write was not refused");
+    };
+    assert_eq!(refusal.code, "rate_limited");
+    assert!((39_000..=40_000).contains(&refusal.retry_after_ms), "{refusal:?}");
+
+    // Cheap writes, other users and the service key are not affected.
+    let cheap = show(&leader.decide(&by("ann", put("c", "cheap", r#"{"text":"ab"}"#))));
+    assert!(cheap.starts_with("changed"), "{cheap}");
+    for command in [by("bob", put_long_text()), put_long_text(), put_long_text()] {
+        assert!(show(&leader.decide(&command)).starts_with("query_too_expensive"));
+    }
+
+    leader.clock_ms += refusal.retry_after_ms;
+    assert!(show(&leader.decide(&by("ann", put_long_text()))).starts_with("query_too_expensive"));
+}

@@ -1,5 +1,7 @@
 //! `/admin/project`: the whole setup as files.
 
+mod settings;
+
 use serde_json::json;
 
 use super::*;
@@ -218,6 +220,26 @@ async fn index_that_failed_is_tried_again_by_the_next_push() {
     assert_eq!((&change["action"], &change["danger"]), (&json!("change"), &Value::Null));
     api.wait_for_index("ready").await;
     assert_eq!(api.push("dry_run=true", &files).await.json()["changes"], json!([]));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn collections_without_policies_have_empty_files() {
+    let api = TestApi::start().await;
+    api.create("notes").await;
+    let mut files = api.project().await;
+    for file in ["policies/notes", "policies/_objects", "policies/_messages"] {
+        assert_eq!(files[file], json!([]), "{files}");
+    }
+    // Earlier versions wrote no such files, so their absence is not a difference.
+    let earlier = json!({ "collections/notes": {} });
+    let compared = api.push("dry_run=true&delete=true", &earlier).await.json();
+    assert_eq!((&compared["changes"], &compared["kept"]), (&json!([]), &json!(["settings/auth"])));
+
+    files.as_object_mut().unwrap().remove("collections/notes");
+    let dropped = api.push("delete=true", &files).await.json();
+    assert_eq!(dropped["changes"][0]["file"], "collections/notes", "{dropped}");
+    assert!(dropped["snapshots"][0].as_str().unwrap().starts_with("before-drop"), "{dropped}");
     api.end().await;
 }
 

@@ -40,11 +40,15 @@ fn compare(path: String, from: Option<&Value>, to: Option<&Value>, found: &mut V
         let mut names: Vec<&str> = from.iter().chain(&to).map(|(name, _)| *name).collect();
         names.sort_unstable();
         names.dedup();
+        let count = found.len();
         for name in names {
             let path = format!("{path}/{}", name.replace('~', "~0").replace('/', "~1"));
             compare(path, member(&from, name), member(&to, name), found);
         }
-        return;
+        // Arrays that differ only in their order are reported as a whole.
+        if found.len() > count {
+            return;
+        }
     }
     found.push(MemberChange { path, from: from.cloned(), to: to.cloned() });
 }
@@ -97,5 +101,7 @@ mod tests {
         ];
         assert_eq!(shown, expected);
         assert!(differences(&from, &from).is_empty());
+        let (a, b) = (json!({ "name": "a" }), json!({ "name": "b" }));
+        assert_eq!(differences(&json!([a, b]), &json!([b, a])).len(), 1);
     }
 }

@@ -10,6 +10,7 @@ mod differences;
 mod plan;
 mod planner;
 mod policies;
+mod risks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,6 +87,10 @@ pub(crate) struct NewProject {
 pub(crate) struct ProjectDifferences {
     /// The changes, sorted by file path.
     changes: Vec<FileChange>,
+    /// The paths of the resources that have no file and stay in the cluster.
+    kept: Vec<String>,
+    /// The snapshots that were taken before the push. Empty in a dry run.
+    snapshots: Vec<String>,
     /// The secrets that are neither in the request nor in the cluster. Non-empty only in a dry run.
     missing_secrets: BTreeSet<String>,
     /// Warnings about the policies of the project, whether or not the push changes them.
@@ -156,9 +161,17 @@ pub(super) async fn push(
     let (planning, pusher) = (state.clone(), caller.clone());
     let mut plan = state.fetching(move || Ok(wanted.plan(&planning, pusher, view))).await??;
     check(&plan, is_trial)?;
-    let warnings = std::mem::take(&mut plan.warnings);
+    let mut differences = ProjectDifferences {
+        changes: Vec::new(),
+        kept: std::mem::take(&mut plan.kept),
+        snapshots: Vec::new(),
+        missing_secrets: std::mem::take(&mut plan.missing_secrets),
+        warnings: std::mem::take(&mut plan.warnings),
+        revision,
+    };
     if is_trial || plan.changes.is_empty() {
-        return answer(plan.changes, plan.missing_secrets, warnings, revision);
+        differences.changes = plan.changes;
+        return respond(&differences);
     }
     let key = idempotency::build_scoped_key(
         &parts.headers,
@@ -166,18 +179,32 @@ pub(super) async fn push(
         parts.uri.path(),
         &body.bytes,
     )?;
-    let (changes, revision) = make(&state, &caller, key, plan).await?;
-    answer(changes, BTreeSet::new(), warnings, revision)
+    (differences.changes, differences.revision) = make(&state, &caller, key, plan).await?;
+    // The push has committed, so a failure to list its snapshots must not fail the request.
+    match find_snapshots(&state, &caller, differences.revision).await {
+        Ok(names) => differences.snapshots = names,
+        Err(problem) => {
+            tracing::warn!(code = problem.code().name(), "cannot list the snapshots of a push");
+        }
+    }
+    respond(&differences)
 }
 
-fn answer(
-    changes: Vec<FileChange>,
-    missing_secrets: BTreeSet<String>,
-    warnings: Vec<ProjectWarning>,
+fn respond(differences: &ProjectDifferences) -> Result<Response, Problem> {
+    let response = serialized(StatusCode::OK, differences)?;
+    Ok(ReadRevision::revision(differences.revision).add_to(response))
+}
+
+/// The names of the automatic snapshots that the write at `revision` took.
+async fn find_snapshots(
+    state: &ApiState,
+    caller: &Caller,
     revision: u64,
-) -> Result<Response, Problem> {
-    let differences = ProjectDifferences { changes, missing_secrets, warnings, revision };
-    Ok(ReadRevision::revision(revision).add_to(serialized(StatusCode::OK, &differences)?))
+) -> Result<Vec<String>, Problem> {
+    let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
+    let mut snapshots = view.snapshots()?;
+    snapshots.retain(|snapshot| snapshot.before.is_some() && snapshot.revision + 1 == revision);
+    Ok(snapshots.into_iter().map(|snapshot| snapshot.name).collect())
 }
 
 /// Refuses a push with mistakes, and one that lacks secrets.

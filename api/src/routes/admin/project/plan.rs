@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aerodb_engine::StateView;
 use aerodb_proto::catalog_change::Change;
 use serde::Serialize;
+use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::super::policy_warnings::PolicyCatalog;
@@ -66,6 +67,8 @@ pub(super) struct FileChange {
     /// The destructive effects of the change, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) danger: Option<String>,
+    /// The ways in which the change widens access.
+    pub(super) opens: Vec<String>,
 }
 
 /// A warning about a policy of a project.
@@ -84,6 +87,8 @@ pub(super) struct ProjectWarning {
 #[derive(Default)]
 pub(super) struct PushPlan {
     pub(super) changes: Vec<FileChange>,
+    /// The resources that have no file and stay in the cluster.
+    pub(super) kept: Vec<String>,
     /// Each with the file that it comes from.
     pub(super) catalog: Vec<(String, Change)>,
     pub(super) documents: Vec<(String, FileWrite)>,
@@ -106,9 +111,8 @@ pub(super) fn project_files(view: &StateView) -> Result<ProjectFiles, Problem> {
         let file = CollectionDefinition::of(collection).file()?;
         files.insert(format!("{COLLECTIONS}/{}", collection.name), file);
     }
-    for (name, found) in
-        PolicyCatalog::of(view).policies.iter().filter(|(_, found)| !found.is_empty())
-    {
+    // Empty files are included, so that the removal of the last policy reaches other clusters.
+    for (name, found) in &PolicyCatalog::of(view).policies {
         files.insert(format!("{POLICIES}/{name}"), policies::file(found)?);
     }
     for part in PARTS {
@@ -116,6 +120,12 @@ pub(super) fn project_files(view: &StateView) -> Result<ProjectFiles, Problem> {
     }
     files.extend(backups_file(view)?.map(|file| (BACKUPS_FILE.to_owned(), file)));
     Ok(files)
+}
+
+/// Whether `file` lists the policies of a collection that has none.
+pub(super) fn is_empty_policy_file(file: &str, content: &Value) -> bool {
+    file.split_once('/').is_some_and(|(kind, _)| kind == POLICIES)
+        && content.as_array().is_some_and(Vec::is_empty)
 }
 
 /// What is to be pushed.
@@ -147,14 +157,13 @@ impl WantedProject {
         let mut wanted = std::mem::take(&mut self.files);
         wanted.retain(|file, _| !self.is_left_alone(file));
         let mut found = project_files(&view)?;
-        found.retain(|file, _| !self.is_left_alone(file));
-        let mut removed: Vec<String> = Vec::new();
-        if self.deletes {
-            let has_no_file = |file: &&String| {
-                !wanted.contains_key(*file) && !file.starts_with(&format!("{SETTINGS}/"))
-            };
-            removed = found.keys().filter(has_no_file).cloned().collect();
-        }
+        // An empty policy file describes no resource, so there is nothing to keep or delete.
+        found.retain(|file, content| {
+            !self.is_left_alone(file) && !is_empty_policy_file(file, content)
+        });
+        let without_file = found.keys().filter(|file| !wanted.contains_key(*file)).cloned();
+        let (removed, kept): (Vec<String>, Vec<String>) = without_file
+            .partition(|file| self.deletes && !file.starts_with(&format!("{SETTINGS}/")));
         let now_ms = state.now_ms();
         let secrets = ProjectSecrets::new(std::mem::take(&mut self.secrets));
         let mut planner = FilePlanner::new(state, found, PolicyCatalog::of(&view), secrets);
@@ -180,7 +189,7 @@ impl WantedProject {
                 planner.refuse(&file, &problem);
             }
         }
-        planner.into_plan(&context.view)
+        Ok(PushPlan { kept, ..planner.into_plan(&context.view)? })
     }
 }
 

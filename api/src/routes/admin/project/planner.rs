@@ -14,8 +14,12 @@ use serde_json::Value;
 use super::super::policy_warnings::PolicyCatalog;
 use super::collections::CollectionDefinition;
 use super::differences::differences;
-use super::plan::{COLLECTIONS, FileAction, FileChange, PARTS, POLICIES, ProjectWarning, PushPlan};
+use super::plan::{
+    COLLECTIONS, FileAction, FileChange, PARTS, POLICIES, ProjectWarning, PushPlan,
+    is_empty_policy_file,
+};
 use super::policies;
+use super::risks::ChangeRisks;
 use crate::backups::{BACKUPS_FILE, BackupPlan, plan_backups};
 use aerodb_api_core::project::{PlannedFile, ProjectFiles, ProjectSecrets, PushContext};
 use aerodb_api_core::state::ApiState;
@@ -174,29 +178,8 @@ impl<'a> FilePlanner<'a> {
             return Ok(());
         }
         self.collections.insert(name.to_owned(), None);
-        // Nothing is lost with one that has failed, which no file has.
-        let is_in_use = |name: &str| {
-            let indexes = self.found.get(file).and_then(|found| found["indexes"].as_array());
-            indexes.is_some_and(|indexes| indexes.iter().any(|index| index["name"] == name))
-        };
-        let drops = changes.iter().filter_map(|change| match change {
-            Change::DropIndex(index) if is_in_use(&index.name) => {
-                Some(format!("drops index {}", index.name))
-            }
-            _ => None,
-        });
-        let mut dangers: Vec<String> = drops.collect();
         self.plan.catalog.extend(changes.into_iter().map(|change| (file.to_owned(), change)));
-        let shown = new.file()?;
-        if self.found.get(file).is_some_and(|found| shortens_history(found, &shown)) {
-            dangers.push("deletes earlier document versions".to_owned());
-        }
-        self.note(
-            file,
-            &shown,
-            false,
-            Some(dangers.join("; ")).filter(|danger| !danger.is_empty()),
-        );
+        self.note(file, &new.file()?, false);
         Ok(())
     }
 
@@ -214,7 +197,7 @@ impl<'a> FilePlanner<'a> {
             let (plan, shown, has_new_secret) =
                 plan_backups(self.state, &context.view, wanted, &mut self.secrets)?;
             if self.differs(file, &shown, has_new_secret) {
-                self.note(file, &shown, has_new_secret, None);
+                self.note(file, &shown, has_new_secret);
                 let former = BackupPlan::read(&context.view)?;
                 self.plan.continues_backups = plan.continues(former.as_ref());
                 self.plan.backups = Some(plan);
@@ -229,11 +212,7 @@ impl<'a> FilePlanner<'a> {
         let PlannedFile { file: shown, has_new_secret, write } =
             part.plan(context, (kind, name), wanted, &mut self.secrets)?;
         if self.differs(file, &shown, has_new_secret) {
-            let opens = kind == "buckets" && shown["public"] == true;
-            let was_closed = self.found.get(file).is_some_and(|found| found["public"] == false);
-            let danger = (opens && was_closed)
-                .then(|| "makes the bucket's files publicly readable".to_owned());
-            self.note(file, &shown, has_new_secret, danger);
+            self.note(file, &shown, has_new_secret);
             self.plan.documents.push((file.to_owned(), write));
         }
         Ok(())
@@ -247,6 +226,12 @@ impl<'a> FilePlanner<'a> {
         wanted: &Value,
     ) -> Result<(), Problem> {
         if !SYSTEM_COLLECTIONS.contains(&name) {
+            // The empty file that a pull writes does not keep its collection from being dropped.
+            let is_dropped =
+                context.view.collection(name).is_some() && !context.collections.contains_key(name);
+            if is_dropped && is_empty_policy_file(file, wanted) {
+                return Ok(());
+            }
             context.check_collection(name)?;
         }
         let new = policies::read(wanted, self.state)?;
@@ -257,17 +242,9 @@ impl<'a> FilePlanner<'a> {
         if changes.is_empty() {
             return Ok(());
         }
-        // Without it, documents are open that were not.
-        let is_gone = |old: &&proto::Policy| {
-            old.restrictive && !new.iter().any(|new| new.name == old.name && new.restrictive)
-        };
-        let danger = old
-            .iter()
-            .find(is_gone)
-            .map(|gone| format!("stops enforcing restrictive policy {:?}", gone.name));
         self.plan.catalog.extend(changes.into_iter().map(|change| (file.to_owned(), change)));
         let shown = policies::file(&new)?;
-        self.note(file, &shown, false, danger);
+        self.note(file, &shown, false);
         Ok(())
     }
 
@@ -278,6 +255,7 @@ impl<'a> FilePlanner<'a> {
     ) -> Result<(), Problem> {
         let (kind, name) = file.split_once('/').unwrap_or((file, ""));
         let mut danger = format!("deletes {file}");
+        let mut opens = Vec::new();
         if kind == COLLECTIONS || kind == POLICIES {
             self.planned.policies.remove(name);
         }
@@ -301,6 +279,7 @@ impl<'a> FilePlanner<'a> {
                 let old = self.policies.get(name).map_or(&[][..], Vec::as_slice);
                 let changes = policies::changes(name, old, &[])?;
                 danger = "deletes all policies".to_owned();
+                opens = ChangeRisks::assess(file, &Value::Array(Vec::new()), &self.found).opens;
                 self.plan.catalog.extend(changes.into_iter().map(|one| (file.to_owned(), one)));
             }
             _ => {
@@ -323,6 +302,7 @@ impl<'a> FilePlanner<'a> {
             members: Vec::new(),
             new_secret: false,
             danger: Some(danger),
+            opens,
         });
         Ok(())
     }
@@ -331,40 +311,17 @@ impl<'a> FilePlanner<'a> {
         has_new_secret || self.found.get(file) != Some(shown)
     }
 
-    fn note(&mut self, file: &str, shown: &Value, new_secret: bool, danger: Option<String>) {
+    /// Records that `file` is created or changed, with the risks of that change.
+    fn note(&mut self, file: &str, shown: &Value, new_secret: bool) {
+        let ChangeRisks { dangers, opens } = ChangeRisks::assess(file, shown, &self.found);
         let found = self.found.get(file);
         self.plan.changes.push(FileChange {
             file: file.to_owned(),
             action: if found.is_some() { FileAction::Change } else { FileAction::Create },
             members: found.map(|found| differences(found, shown)).unwrap_or_default(),
             new_secret,
-            danger,
+            danger: (!dangers.is_empty()).then(|| dangers.join("; ")),
+            opens,
         });
-    }
-}
-
-/// Whether less history of a collection is kept. Null is no bound.
-fn shortens_history(from: &Value, to: &Value) -> bool {
-    ["retention_seconds", "revisions_max", "bytes_max"].iter().any(|name| {
-        let bound = |file: &Value| file["history"][*name].as_u64().unwrap_or(u64::MAX);
-        bound(to) < bound(from)
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn shorter_history_is_told() {
-        let file = |seconds: u64, revisions: Option<u64>| {
-            let history = json!({ "retention_seconds": seconds, "revisions_max": revisions });
-            json!({ "history": history })
-        };
-        assert!(shortens_history(&file(60, None), &file(30, None)));
-        assert!(shortens_history(&file(60, None), &file(60, Some(9))));
-        assert!(!shortens_history(&file(60, Some(9)), &file(90, None)));
     }
 }

@@ -11,8 +11,11 @@ try {
   process.exit(NO_ESBUILD);
 }
 
+// A bundle contains relative paths, which must not depend on where the command runs.
+const absWorkingDir = require("node:fs").realpathSync(dirname(entry));
 const options = {
   entryPoints: [entry],
+  absWorkingDir,
   bundle: true,
   write: false,
   metafile: true,
@@ -38,7 +41,7 @@ const options = {
 };
 esbuild.build(options).then(
   ({ outputFiles, metafile }) => {
-    const files = Object.keys(metafile.inputs).filter((file) => !file.includes(":")).map((file) => resolve(file));
+    const files = Object.keys(metafile.inputs).filter((file) => !file.includes(":")).map((file) => resolve(absWorkingDir, file));
     process.stdout.write(JSON.stringify({ code: replaceProperties(outputFiles[0].text), files }));
   },
   async (failure) => {

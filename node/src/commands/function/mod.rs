@@ -6,7 +6,7 @@ mod dev;
 mod invoke;
 mod logs;
 mod new;
-mod source;
+pub(super) mod source;
 
 use std::path::Path;
 

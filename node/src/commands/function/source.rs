@@ -20,11 +20,13 @@ const BUNDLE: &str = concat!(
 /// The exit code of [`BUNDLE`] where esbuild is not installed.
 const NO_ESBUILD: i32 = 3;
 /// Files that stand for their folder, as in `supabase/functions/hello/index.ts`.
-const INDEX: [&str; 4] = ["index.ts", "index.js", "index.tsx", "index.mjs"];
+pub(crate) const INDEX: [&str; 4] = ["index.ts", "index.js", "index.tsx", "index.mjs"];
+/// The last statement of every bundle; see `footer` in `bundle.cjs`.
+const BUNDLE_FOOTER: &str = "if (__exported?.default) Deno.serve(__exported.default);";
 
 /// A function's file, or the folder that has it as `index.ts`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct SourceFile {
+pub(crate) struct SourceFile {
     pub(super) path: PathBuf,
     /// Its name without the extension, or its folder's.
     pub(super) name: String,
@@ -40,9 +42,9 @@ enum SourceKind {
 }
 
 /// A function in the form in which a node takes it.
-pub(super) struct FunctionArtifact {
+pub(crate) struct FunctionArtifact {
     pub(super) content_type: &'static str,
-    pub(super) body: Vec<u8>,
+    pub(crate) body: Vec<u8>,
     /// The files that it is made of.
     pub(super) files: Vec<PathBuf>,
 }
@@ -54,7 +56,7 @@ struct Bundle {
 }
 
 impl SourceFile {
-    pub(super) fn find(path: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn find(path: &Path) -> anyhow::Result<Self> {
         let path = match path.is_dir() {
             true => {
                 INDEX.iter().map(|name| path.join(name)).find(|path| path.is_file()).ok_or_else(
@@ -91,12 +93,12 @@ impl SourceFile {
     }
 
     /// Reads the file, and bundles it if it has imports.
-    pub(super) async fn build(&self) -> anyhow::Result<FunctionArtifact> {
+    pub(crate) async fn build(&self) -> anyhow::Result<FunctionArtifact> {
         let cannot_read = || format!("cannot read {}", self.path.display());
         let body = std::fs::read(&self.path).with_context(cannot_read)?;
         let is_whole = match self.kind {
             SourceKind::Component => true,
-            SourceKind::JavaScript => !has_imports(&String::from_utf8_lossy(&body)),
+            SourceKind::JavaScript => !needs_bundling(&body),
             SourceKind::TypeScript => false,
         };
         let content_type =
@@ -109,12 +111,25 @@ impl SourceFile {
     }
 }
 
-/// Whether a line is an import, by `import` or `require`. Bundled source has none.
+/// Whether `code` is the output of the bundler.
+pub(crate) fn is_bundle(code: &[u8]) -> bool {
+    code.trim_ascii_end().ends_with(BUNDLE_FOOTER.as_bytes())
+}
+
+/// Whether JavaScript must be bundled before it is deployed. A bundle is never bundled again,
+/// even if a string in it looks like an import.
+pub(crate) fn needs_bundling(code: &[u8]) -> bool {
+    !is_bundle(code) && has_imports(&String::from_utf8_lossy(code))
+}
+
+/// Whether a line imports a module with `import`, `export … from` or `require`.
 fn has_imports(source: &str) -> bool {
     let is_import = |line: &str| {
         let line = line.trim_start();
         let rest = line.strip_prefix("import");
         rest.is_some_and(|rest| rest.starts_with([' ', '{', '"', '\'', '*']))
+            || ((line.starts_with("export *") || line.starts_with("export {"))
+                && line.contains(" from "))
             || (line.starts_with("const ") && line.contains(" = require("))
     };
     source.lines().any(is_import)
@@ -161,6 +176,9 @@ mod tests {
         assert!(has_imports("// A function.\nimport { z } from \"zod\";\n"));
         assert!(has_imports("  import'./side-effect.js'"));
         assert!(has_imports("const { z } = require(\"zod\");"));
+        assert!(has_imports("export { default } from './handler.js';"));
+        assert!(BUNDLE.contains(BUNDLE_FOOTER));
+        assert!(!needs_bundling(format!("`\nimport a`;\n{BUNDLE_FOOTER}\r\n").as_bytes()));
         assert!(!has_imports("const important = await import(\"x\");\nimportant();\n"));
     }
 

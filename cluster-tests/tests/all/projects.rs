@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
-use cluster_tests::{Cluster, Options, SERVICE_KEY, TestClient, binary};
+use cluster_tests::{Cluster, Options, SERVICE_KEY, TestClient, binary, skip_test};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -143,4 +143,125 @@ async fn project_gives_another_cluster_the_same_setup() {
     assert_eq!(code, 0, "{said}");
     let queries = to.get("/admin/queries").await.unwrap().ok().unwrap().body;
     assert_eq!(queries["items"], json!([]));
+}
+
+/// Writes files into a project directory, which it creates if necessary.
+fn write_files(directory: &Path, files: &[(&str, &str)]) {
+    for (file, content) in [("project.json", r#"{"format":1}"#)].iter().chain(files) {
+        let path = directory.join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+}
+
+/// Runs `aerodb project` on `directory`, and checks its exit code and a part of its output.
+async fn check(cluster: &Cluster, directory: &Path, args: &[&str], code: i32, expected: &str) {
+    let args = [args, &[directory.to_str().unwrap()]].concat();
+    let (found, output) = project(cluster, &args, &[]).await;
+    assert!(found == code && output.contains(expected), "{args:?} exited with {found}: {output}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_ttl_index_needs_confirmation_and_takes_a_snapshot() {
+    let cluster = start().await;
+    let (client, dir) = (cluster.client(1), tempfile::tempdir().unwrap());
+    let cascade = r#"{"references":[{"field":"note","collection":"notes","on_delete":"cascade"}]}"#;
+    write_files(
+        dir.path(),
+        &[("collections/notes.json", "{}"), ("collections/tags.json", cascade)],
+    );
+    check(&cluster, dir.path(), &["push"], 0, "pushed").await;
+    let note = json!({ "id": "a", "at": "2020-01-01T00:00:00Z" });
+    send(&client, Method::POST, "/api/notes", note).await;
+    send(&client, Method::POST, "/api/tags", json!({ "id": "a", "note": "a" })).await;
+
+    let ttl = r#"{"indexes":[{"name":"old","fields":["at"],"ttl_seconds":60}]}"#;
+    write_files(dir.path(), &[("collections/notes.json", ttl)]);
+    check(&cluster, dir.path(), &["push"], 2, "TTL index old deletes documents").await;
+    assert_eq!(client.get("/admin/collections/notes/indexes/old").await.unwrap().status, 404);
+    check(&cluster, dir.path(), &["push", "--yes"], 0, "took the snapshot before-schema-").await;
+    let snapshots = client.get("/admin/snapshots").await.unwrap().ok().unwrap().body;
+    let snapshot = &snapshots["items"][0];
+    assert_eq!(snapshot["collections"], json!(["notes", "tags"]), "{snapshots}");
+    for collection in ["notes", "tags"] {
+        let path = format!("/api/{collection}/a?as_of={}", snapshot["name"].as_str().unwrap());
+        client.get(&path).await.unwrap().expect_status(200).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn diff_shows_opened_access_kept_resources_and_the_last_policy() {
+    let cluster = start().await;
+    let (client, dir) = (cluster.client(1), tempfile::tempdir().unwrap());
+    let (dir, file) = (dir.path(), "policies/notes.json");
+    send(&client, Method::POST, "/admin/collections", json!({ "name": "notes" })).await;
+    check(&cluster, dir, &["pull"], 0, "notes.json").await;
+    let pulled = fs::read_to_string(dir.join(file)).unwrap();
+    assert_eq!(pulled, "[]\n");
+
+    let open = r#"[{"name":"all","operation":"select","roles":["anon"],"using":{}}]"#;
+    write_files(dir, &[(file, open)]);
+    check(&cluster, dir, &["diff"], 1, "opens access: policies/notes").await;
+    check(&cluster, dir, &["push"], 0, "opens access: policies/notes").await;
+    remove(dir, file);
+    check(&cluster, dir, &["diff"], 0, "kept: policies/notes").await;
+    write_files(dir, &[(file, pulled.as_str())]);
+    check(&cluster, dir, &["push"], 0, "policies/notes").await;
+    let policies = client.get("/admin/collections/notes/policies").await.unwrap().body;
+    assert_eq!(policies["items"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn diff_exits_with_2_for_invalid_files() {
+    let cluster = start().await;
+    for (file, content) in [
+        ("collections/a.json", "{"),
+        ("collections/a.json", r#"{"schemas":{}}"#),
+        ("policies/a.json", "[]"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        write_files(dir.path(), &[(file, content)]);
+        check(&cluster, dir.path(), &["diff"], 2, "a.json").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pull_never_overwrites_or_removes_function_source() {
+    let cluster = start().await;
+    let (client, dir) = (cluster.client(1), tempfile::tempdir().unwrap());
+    let guest =
+        client.request(Method::PUT, "/admin/functions/guest").bytes("application/wasm", GUEST);
+    guest.send().await.unwrap().ok().unwrap();
+    let files = [
+        ("functions/guest.js", "import { a } from './_shared/a.js';\n"),
+        ("functions/local/index.ts", "Deno.serve(() => new Response());\n"),
+        ("functions/local.json", "{}"),
+        ("functions/_shared/a.js", "export const a = 1;\n"),
+    ];
+    write_files(dir.path(), &files);
+    write_files(dir.path(), &[("functions/guest.json", "{}")]);
+    check(&cluster, dir.path(), &["pull"], 0, "the cluster does not have this function").await;
+    for (file, content) in files {
+        assert_eq!(fs::read_to_string(dir.path().join(file)).unwrap(), content);
+    }
+    assert!(!dir.path().join("functions/guest.wasm").exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn diff_bundles_typescript_with_its_imports() {
+    let packages = std::env::var_os("AERODB_NPM").map(|npm| Path::new(&npm).join("node_modules"));
+    let Some(packages) = packages.filter(|packages| packages.join("esbuild").is_dir()) else {
+        return skip_test("esbuild is not installed; run deploy/test");
+    };
+    let cluster = start().await;
+    let dir = tempfile::tempdir().unwrap();
+    let args = ["diff", dir.path().to_str().unwrap()];
+    let variables = [("NODE_PATH", packages.to_str().unwrap())];
+    let source = "import { a } from './_shared/a.ts';\nDeno.serve(() => new Response(a));\n";
+    write_files(dir.path(), &[("functions/hello.ts", source), ("functions/hello.json", "{}")]);
+    let (code, output) = project(&cluster, &args, &variables).await;
+    assert!(code == 2 && output.contains("_shared/a.ts"), "{code}: {output}");
+    write_files(dir.path(), &[("functions/_shared/a.ts", "export const a: string = 'a';\n")]);
+    let (code, output) = project(&cluster, &args, &variables).await;
+    assert!(code == 1 && output.contains("functions/hello"), "{code}: {output}");
 }

@@ -12,6 +12,7 @@
 
 mod changes;
 mod effects;
+mod later_losses;
 
 use std::collections::BTreeSet;
 
@@ -89,7 +90,8 @@ fn change_after_snapshot(
             changes.effects.extend(created);
         }
     }
-    let before = snapshots::before_catalog_change(writer, !changes.dropped.is_empty(), saved)?;
+    let saved = saved | &later_losses::find_collections(writer.overlay, command);
+    let before = snapshots::before_catalog_change(writer, !changes.dropped.is_empty(), &saved)?;
     changes.effects.extend(before);
     if !changes.dropped.is_empty() {
         changes.needed = snapshots::needed_collections(writer.overlay)?;

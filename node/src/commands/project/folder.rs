@@ -14,7 +14,10 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::file_names::file_name;
-use super::read::{FoundFile, entries, files_of, is_foreign, misplaced, parsed, unreadable};
+use super::read::{
+    FoundFile, TOOL_FILES, entries, files_of, is_foreign, misplaced, parsed, unreadable,
+};
+use crate::commands::function::source::{SourceFile, is_bundle, needs_bundling};
 use crate::exit::UserError;
 
 /// Files as the API has them: `KIND/NAME` and the value.
@@ -59,6 +62,41 @@ pub(super) struct PulledFiles {
     files: usize,
     written: Vec<String>,
     removed: Vec<String>,
+    /// Function source that was left unchanged although the cluster may not run it.
+    pub(super) kept: Vec<KeptSource>,
+}
+
+/// A source file that does not match the cluster after a pull.
+#[derive(Serialize)]
+pub(super) struct KeptSource {
+    pub(super) file: String,
+    pub(super) reason: String,
+}
+
+/// The file that holds a function's code.
+pub(super) struct LocalCode {
+    pub(super) path: PathBuf,
+    /// The content of the file, which is not bundled yet.
+    pub(super) content: FunctionSource,
+    /// Whether the file is source that a pull cannot recover from the deployed code.
+    pub(super) is_source: bool,
+}
+
+impl LocalCode {
+    /// The code to deploy. `deployed` is the digest of the code that the cluster has.
+    pub(super) async fn build(&self, deployed: &Value) -> anyhow::Result<FunctionSource> {
+        let content = self.content.clone().with_lines_for(deployed);
+        if !self.is_source || *deployed == *content.digest() {
+            return Ok(content);
+        }
+        let code = SourceFile::find(&self.path)?.build().await?.body.into();
+        Ok(FunctionSource { is_component: false, code }.with_lines_for(deployed))
+    }
+
+    /// Whether replacing the file with `deployed` would overwrite handwritten code with a bundle.
+    pub(super) fn is_lost_by(&self, deployed: &FunctionSource) -> bool {
+        !self.content.is_component && !is_bundle(&self.content.code) && is_bundle(&deployed.code)
+    }
 }
 
 impl FunctionSource {
@@ -73,7 +111,7 @@ impl FunctionSource {
 
     /// The code as a push sends it. Git may have changed the ends of lines on Windows: they are as
     /// they were, unless the cluster has the others. `known` is the digest of what it has.
-    pub(super) fn with_lines_for(self, known: &Value) -> Self {
+    fn with_lines_for(self, known: &Value) -> Self {
         match self.with_unix_lines() {
             Some(unix) if *known != *self.digest() => unix,
             _ => self,
@@ -139,7 +177,7 @@ impl ProjectFolder {
         }
         let mut found = Vec::new();
         for (entry, name) in entries(path)? {
-            if name == MARKER || is_foreign(&name) {
+            if name == MARKER || is_foreign(&name) || TOOL_FILES.contains(&name.as_str()) {
                 continue;
             }
             match KINDS.into_iter().find(|kind| *kind == name).filter(|_| entry.is_dir()) {
@@ -170,25 +208,39 @@ impl ProjectFolder {
         });
         match lonely {
             Some(((_, name, is_code), file)) => {
-                let missing = if *is_code { "settings (.json)" } else { "code (.js or .wasm)" };
+                let (missing, remedy) = if *is_code {
+                    ("settings", format!("create {name}.json, or move shared modules to _shared/"))
+                } else {
+                    ("code", format!("create {name}.ts, {name}/index.ts, {name}.js or {name}.wasm"))
+                };
                 Err(UserError::usage(format!(
                     "{} is missing its companion file",
                     file.path.display()
                 ))
-                .why(format!("function {name} has no file for its {missing}")))
+                .why(format!("function {name} has no file for its {missing}"))
+                .remedy(remedy))
             }
             None => Ok(()),
         }
     }
 
     /// The code of a function, if the folder has it.
-    pub(super) fn source(&self, function: &str) -> Result<Option<FunctionSource>, UserError> {
+    pub(super) fn read_code(&self, function: &str) -> Result<Option<LocalCode>, UserError> {
         let is_it = |file: &&FoundFile| {
             (file.kind, &*file.name) == (FUNCTIONS, function) && file.ending != "json"
         };
         let Some(file) = self.found.iter().find(is_it) else { return Ok(None) };
         let code = fs::read(&file.path).map_err(|error| unreadable(&file.path, &error))?;
-        Ok(Some(FunctionSource { is_component: file.ending == "wasm", code: code.into() }))
+        let is_component = file.ending == "wasm";
+        let is_source = !is_component && (file.ending != "js" || needs_bundling(&code));
+        let content = FunctionSource { is_component, code: code.into() };
+        Ok(Some(LocalCode { path: file.path.clone(), content, is_source }))
+    }
+
+    /// The names of the functions in the directory.
+    pub(super) fn list_functions(&self) -> impl Iterator<Item = &str> {
+        let code = self.found.iter().filter(|file| file.kind == FUNCTIONS && file.ending != "json");
+        code.map(|file| file.name.as_str())
     }
 
     /// All files, as the API takes them but for the code of functions.
@@ -210,12 +262,13 @@ impl ProjectFolder {
         found.map_or_else(|| file.to_owned(), |found| found.path.display().to_string())
     }
 
-    /// Writes a setup. Files that stay the same are not touched, and those of things that are gone
-    /// go.
+    /// Writes the cluster's files and removes those of resources that it does not have. The code of
+    /// the functions in `preserved` is left unchanged, and their settings are not removed.
     pub(super) fn write(
         &self,
         setup: &SetupFiles,
         sources: &[(String, FunctionSource)],
+        preserved: &[String],
     ) -> Result<PulledFiles, UserError> {
         let mut taken: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
         let marker = serde_json::json!({ "format": FORMAT });
@@ -246,10 +299,21 @@ impl ProjectFolder {
                 files.insert(path.join(format!("{stem}.{}", source.ending())), source.code.clone());
             }
         }
-        let mut pulled =
-            PulledFiles { files: files.len(), written: Vec::new(), removed: Vec::new() };
-        // First, as another letter case may be the same file.
-        for old in self.found.iter().filter(|old| !files.contains_key(&old.path)) {
+        let mut pulled = PulledFiles {
+            files: files.len(),
+            written: Vec::new(),
+            removed: Vec::new(),
+            kept: Vec::new(),
+        };
+        let is_preserved = |old: &FoundFile| {
+            let is_rewritten =
+                old.ending == "json" && setup.contains_key(&format!("{FUNCTIONS}/{}", old.name));
+            old.kind == FUNCTIONS && preserved.contains(&old.name) && !is_rewritten
+        };
+        // Remove first, because a name in another letter case may be the same file.
+        for old in
+            self.found.iter().filter(|old| !files.contains_key(&old.path) && !is_preserved(old))
+        {
             fs::remove_file(&old.path).map_err(|error| unwritable(&old.path, &error))?;
             pulled.removed.push(self.relative(&old.path));
         }
@@ -265,7 +329,7 @@ impl ProjectFolder {
         Ok(pulled)
     }
 
-    fn relative(&self, path: &Path) -> String {
+    pub(super) fn relative(&self, path: &Path) -> String {
         path.strip_prefix(&self.path).unwrap_or(path).display().to_string()
     }
 }
@@ -302,25 +366,28 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("setup");
         let (mut files, sources) = setup();
-        let first = ProjectFolder::prepare(&path).unwrap().write(&files, &sources).unwrap();
+        let first = ProjectFolder::prepare(&path).unwrap().write(&files, &sources, &[]).unwrap();
         assert_eq!((first.files, first.written.len()), (4, 4));
         let folder = ProjectFolder::prepare(&path).unwrap();
         assert_eq!(folder.files().unwrap()["functions/hello"], json!({ "access": "key" }));
-        assert_eq!(folder.source("hello").unwrap().unwrap().digest(), sources[0].1.digest());
+        assert_eq!(
+            folder.read_code("hello").unwrap().unwrap().content.digest(),
+            sources[0].1.digest()
+        );
         files.remove("functions/hello");
         files.insert("collections/notes".to_owned(), json!({ "full_scans": false }));
-        let second = folder.write(&files, &[]).unwrap();
+        let second = folder.write(&files, &[], &[]).unwrap();
         assert_eq!(second.written, ["collections/notes.json"]);
         assert_eq!(second.removed, ["functions/hello.js", "functions/hello.json"]);
         files.insert("../notes".to_owned(), json!({}));
-        assert!(folder.write(&files, &[]).is_err(), "no file outside of the folder");
+        assert!(folder.write(&files, &[], &[]).is_err(), "no file outside of the folder");
     }
 
     #[test]
     fn wrong_files_are_named() {
         let dir = tempfile::tempdir().unwrap();
         let (files, sources) = setup();
-        ProjectFolder::prepare(dir.path()).unwrap().write(&files, &sources).unwrap();
+        ProjectFolder::prepare(dir.path()).unwrap().write(&files, &sources, &[]).unwrap();
         let error_with = |file: &str, content: &str| {
             let path = dir.path().join(file);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -338,13 +405,19 @@ mod tests {
             ("colections/a.json", "{}", "not a valid project file"),
             ("functions/b.json", "{}", "missing its companion file"),
             ("functions/hello.wasm", "", "the same resource"),
+            ("functions/hello/index.ts", "", "the same resource"),
+            ("functions/b/index.ts", "", "create b.json"),
             ("collections/%6Eotes.json", "{}", "the same resource"),
         ] {
             let error = error_with(file, content).unwrap_err();
             assert!(error.contains(expected), "{file}: {error}");
         }
         assert_eq!(error_with("queries/a.json", "\u{feff}{\r\n}\r\n"), Ok(()));
-        assert_eq!(error_with("README.md", "about"), Ok(()));
+        for file in
+            ["README.md", "package.json", "functions/_shared/index.ts", "functions/lib/a.ts"]
+        {
+            assert_eq!(error_with(file, "{}"), Ok(()), "{file}");
+        }
         let other = tempfile::tempdir().unwrap();
         fs::write(other.path().join("index.ts"), "").unwrap();
         assert!(ProjectFolder::prepare(other.path()).is_err(), "a pull removes nothing there");

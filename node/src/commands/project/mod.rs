@@ -2,6 +2,7 @@
 
 mod file_names;
 mod folder;
+mod pull;
 mod push;
 mod read;
 mod shown;
@@ -13,9 +14,9 @@ use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::client::{ApiRequest, ClusterClient, ConnectArgs, segment};
+use crate::client::{ApiRequest, ClusterClient, ConnectArgs};
 use crate::output::CommandOutput;
-use folder::{FunctionSource, ProjectFolder, SetupFiles};
+use folder::SetupFiles;
 
 const PROJECT: &str = "/admin/project";
 /// How long one request may take: all nodes compile the code of a new function.
@@ -29,7 +30,8 @@ pub(crate) enum ProjectCommand {
         #[command(flatten)]
         project: ProjectArgs,
     },
-    /// Show the changes that push would apply. Exits with code 1 if there are differences
+    /// Show the changes that push would apply. Exits with code 1 if there are differences, and 2 if
+    /// a file is invalid
     Diff {
         #[command(flatten)]
         project: ProjectArgs,
@@ -67,36 +69,12 @@ struct ClusterSetup {
 /// Does what was asked.
 pub(crate) async fn run(command: ProjectCommand, output: CommandOutput) -> anyhow::Result<()> {
     match command {
-        ProjectCommand::Pull { project } => pull(&project, output).await,
+        ProjectCommand::Pull { project } => pull::pull(&project, output).await,
         ProjectCommand::Diff { project, choice } => push::diff(&project, &choice, output).await,
         ProjectCommand::Push { project, choice, yes } => {
             push::push(&project, &choice, yes, output).await
         }
     }
-}
-
-async fn pull(project: &ProjectArgs, output: CommandOutput) -> anyhow::Result<()> {
-    let client = project.connect.query_client(None)?;
-    let folder = ProjectFolder::prepare(&project.folder)?;
-    let setup = read_setup(&client).await?;
-    let mut sources = Vec::new();
-    for (file, value) in &setup {
-        let Some(name) = file.strip_prefix("functions/") else { continue };
-        let (kind, digest) = (&value["code"]["kind"], &value["code"]["digest"]);
-        // Code is read only where the folder has another one.
-        let known = folder.source(name)?.filter(|source| *digest == *source.digest());
-        let source = match known {
-            Some(source) => source,
-            None => {
-                let path = format!("/admin/functions/{}/source", segment(name));
-                let code = client.send(&ApiRequest::get(path)).await?.body;
-                FunctionSource { is_component: kind == "component", code }
-            }
-        };
-        sources.push((name.to_owned(), source));
-    }
-    let written = folder.write(&setup, &sources)?;
-    Ok(output.result(&written, || written.text(&project.folder))?)
 }
 
 async fn read_setup(client: &ClusterClient) -> anyhow::Result<SetupFiles> {

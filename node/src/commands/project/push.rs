@@ -11,7 +11,7 @@ use super::shown::{SetupDifferences, SetupWarning};
 use super::{PROJECT, ProjectArgs, TIME, read_setup, text};
 use crate::client::{self, ApiRequest, ClusterClient, segment};
 use crate::commands::random_key;
-use crate::exit::UserError;
+use crate::exit::{Exit, UserError};
 use crate::output::CommandOutput;
 
 /// How the names of variables with secrets begin.
@@ -33,6 +33,15 @@ pub(crate) struct PushChoiceArgs {
     except: Vec<String>,
 }
 
+impl PushChoiceArgs {
+    fn is_excluded(&self, file: &str) -> bool {
+        self.except.iter().any(|except| {
+            let rest = file.strip_prefix(except.trim_end_matches('/'));
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        })
+    }
+}
+
 /// A folder that was read, with all that a push sends.
 struct LocalSetup {
     folder: ProjectFolder,
@@ -42,20 +51,24 @@ struct LocalSetup {
 }
 
 impl LocalSetup {
-    /// Reads the folder. `known` is the setup that the cluster has.
-    fn read(
+    /// Reads the directory and bundles its functions. `known` is the cluster's configuration.
+    async fn read(
         project: &ProjectArgs,
+        choice: &PushChoiceArgs,
         known: &SetupFiles,
-        variables: impl Iterator<Item = (String, String)>,
     ) -> anyhow::Result<Self> {
         let folder = ProjectFolder::open(&project.folder)?;
         let (mut files, mut sources) = (folder.files()?, BTreeMap::new());
-        let secrets = named_secrets(&files, variables);
+        let secrets = named_secrets(&files, environment());
         for (file, value) in &mut files {
             let Some(name) = file.strip_prefix("functions/") else { continue };
-            let Some(source) = folder.source(name)? else { continue };
+            if choice.is_excluded(file) {
+                continue;
+            }
+            let Some(local) = folder.read_code(name)? else { continue };
             let known = known.get(file).map_or(&Value::Null, |known| &known["code"]["digest"]);
-            let source = source.with_lines_for(known);
+            let source =
+                local.build(known).await.map_err(|error| UserError::usage(format!("{error:#}")))?;
             let kind = if source.is_component { "component" } else { "javascript" };
             match value.as_object_mut() {
                 Some(members) if !members.contains_key("code") => {
@@ -76,12 +89,13 @@ impl LocalSetup {
         Ok(Self { folder, files, secrets, sources })
     }
 
-    /// Sends the setup: to be compared, or to be taken.
+    /// Sends the files to be compared or applied. `invalid` is the exit code for invalid files.
     async fn send(
         &self,
         client: &ClusterClient,
         choice: &PushChoiceArgs,
         is_trial: bool,
+        invalid: Exit,
     ) -> anyhow::Result<SetupDifferences> {
         let body = json!({ "files": self.files, "secrets": self.secrets, "except": choice.except });
         let request = ApiRequest::put(PROJECT)
@@ -91,7 +105,7 @@ impl LocalSetup {
             .idempotency_key(random_key());
         match client.send(&request).await {
             Ok(answer) => Ok(answer.json()?),
-            Err(error) => Err(self.explained(error)),
+            Err(error) => Err(self.explained(error, invalid)),
         }
     }
 
@@ -103,13 +117,18 @@ impl LocalSetup {
     }
 
     /// An error with the files of this folder in the places of their names in the API.
-    fn explained(&self, error: client::Error) -> anyhow::Error {
+    fn explained(&self, error: client::Error, invalid: Exit) -> anyhow::Error {
         // Other refusals have places in what was sent, and name the file in their detail.
         let names_files = |problem: &&client::Problem| {
             let is_file = |path: &str| !path.is_empty() && !path.starts_with('/');
             !problem.errors.is_empty() && problem.errors.iter().all(|one| is_file(&one.path))
         };
-        let Some(problem) = error.problem().filter(names_files) else { return error.into() };
+        let Some(problem) = error.problem().filter(names_files) else {
+            if error.problem().is_some_and(|problem| matches!(problem.status, 400 | 413 | 422)) {
+                return UserError::failed(error.to_string()).with_exit(invalid).into();
+            }
+            return error.into();
+        };
         let mistakes = problem.errors.iter().map(|one| {
             let (file, member) = one.path.split_once('#').unwrap_or((&one.path, ""));
             let place = self.folder.place(file);
@@ -120,6 +139,7 @@ impl LocalSetup {
         });
         UserError::failed("the cluster rejected the project; nothing was changed")
             .why(mistakes.collect::<Vec<_>>().join("\n       "))
+            .with_exit(invalid)
             .into()
     }
 }
@@ -155,17 +175,16 @@ pub(super) async fn diff(
     output: CommandOutput,
 ) -> anyhow::Result<()> {
     let client = project.connect.query_client(None)?;
-    let local = LocalSetup::read(project, &read_setup(&client).await?, environment())?;
-    let differences = local.send(&client, choice, true).await?;
+    let local = LocalSetup::read(project, choice, &read_setup(&client).await?).await?;
+    // Exit code 1 is reserved for differences.
+    let differences = local.send(&client, choice, true, Exit::Usage).await?;
     let count = differences.changes.len();
     output.result(&differences, || match count {
-        0 => format!("No changes: the cluster matches {}", project.folder.display()),
+        0 => describe_no_changes(project, &differences),
         _ => differences.table().to_string(),
     })?;
     local.print_warnings(&differences, output);
-    for danger in differences.dangers() {
-        output.hint(format!("! {danger}"));
-    }
+    print_effects(&differences, output);
     for name in &differences.missing_secrets {
         output.hint(format!("push requires {name}: this secret is not set in the cluster"));
     }
@@ -173,6 +192,30 @@ pub(super) async fn diff(
         0 => Ok(()),
         1 => Err(UserError::failed("1 file differs from the cluster").into()),
         _ => Err(UserError::failed(format!("{count} files differ from the cluster")).into()),
+    }
+}
+
+fn describe_no_changes(project: &ProjectArgs, differences: &SetupDifferences) -> String {
+    let directory = project.folder.display();
+    if differences.kept.is_empty() {
+        format!("No changes: the cluster matches {directory}")
+    } else {
+        format!("No changes, but the cluster has resources that are not in {directory}")
+    }
+}
+
+/// Prints what stays, what is opened and what is lost. JSON output has these in the result.
+fn print_effects(differences: &SetupDifferences, output: CommandOutput) {
+    for file in &differences.kept {
+        output.hint(format!("kept: {file} has no file and stays in the cluster"));
+    }
+    for change in &differences.changes {
+        for effect in &change.opens {
+            output.hint(format!("opens access: {}: {effect}", change.file));
+        }
+    }
+    for danger in differences.dangers() {
+        output.hint(format!("! {danger}"));
     }
 }
 
@@ -185,11 +228,12 @@ pub(super) async fn push(
 ) -> anyhow::Result<()> {
     let client = project.connect.query_client(Some(TIME))?;
     let known = read_setup(&client).await?;
-    let local = LocalSetup::read(project, &known, environment())?;
-    let planned = local.send(&client, choice, true).await?;
+    let local = LocalSetup::read(project, choice, &known).await?;
+    let planned = local.send(&client, choice, true, Exit::Failed).await?;
     local.print_warnings(&planned, output);
+    print_effects(&planned, output);
     if planned.changes.is_empty() {
-        let same = || format!("No changes: the cluster matches {}", project.folder.display());
+        let same = || describe_no_changes(project, &planned);
         return Ok(output.result(&planned, same)?);
     }
     if !planned.missing_secrets.is_empty() {
@@ -215,9 +259,12 @@ pub(super) async fn push(
             UserError::failed(what).why(error.to_string()).with_exit(exit)
         })?;
     }
-    let done = local.send(&client, choice, false).await?;
+    let done = local.send(&client, choice, false, Exit::Failed).await?;
     // A repetition whose first answer was lost finds nothing to do.
     let done = if done.changes.is_empty() { planned } else { done };
+    for name in &done.snapshots {
+        output.hint(format!("took the snapshot {name} before the push"));
+    }
     for name in done.checked_collections() {
         output.hint(format!(
             "existing documents in {name} may still be undergoing validation: aerodb collection \
@@ -234,7 +281,7 @@ pub(super) async fn push(
     })?)
 }
 
-/// Asks where something is lost.
+/// Asks for confirmation if the push is destructive.
 fn confirm(
     planned: &SetupDifferences,
     is_confirmed: bool,
@@ -245,16 +292,17 @@ fn confirm(
         return Ok(());
     }
     output.hint(planned.table());
-    for danger in &dangers {
+    // Text output has listed them already.
+    for danger in dangers.iter().filter(|_| output.is_json()) {
         output.note(format!("! {danger}"));
     }
-    match output.confirm("Push anyway?")? {
-        true => Ok(()),
-        false => Err(UserError::usage("nothing was changed")
-            .why("the operation was not confirmed")
-            .remedy("enter y or pass --yes")
-            .into()),
+    if output.confirm("Apply these destructive changes?")? {
+        return Ok(());
     }
+    Err(UserError::usage("nothing was changed")
+        .why("the operation was not confirmed")
+        .remedy("enter y or pass --yes")
+        .into())
 }
 
 async fn upload(

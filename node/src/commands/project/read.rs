@@ -10,10 +10,28 @@ use serde_json::Value;
 
 use super::file_names::thing_name;
 use super::folder::FUNCTIONS;
+use crate::commands::function::source::INDEX;
 use crate::exit::UserError;
 
-/// Endings of code.
-const SOURCES: [&str; 2] = ["js", "wasm"];
+/// The extensions of function code.
+const SOURCES: [&str; 7] = ["ts", "js", "wasm", "tsx", "jsx", "mts", "mjs"];
+/// The [`FoundFile::ending`] of the index file in a function's directory.
+const DIRECTORY: &str = "/";
+/// What package managers and the bundler use in the root of a project.
+pub(super) const TOOL_FILES: [&str; 12] = [
+    "bun.lock",
+    "deno.json",
+    "deno.jsonc",
+    "deno.lock",
+    "import_map.json",
+    "node_modules",
+    "package-lock.json",
+    "package.json",
+    "pnpm-lock.yaml",
+    "pnpm-workspace.yaml",
+    "tsconfig.json",
+    "yarn.lock",
+];
 
 /// A file of a project.
 pub(super) struct FoundFile {
@@ -21,7 +39,7 @@ pub(super) struct FoundFile {
     pub(super) kind: &'static str,
     /// The name of the thing that it is about.
     pub(super) name: String,
-    /// `json`, or that of code.
+    /// `json`, the extension of function code, or [`DIRECTORY`].
     pub(super) ending: &'static str,
     pub(super) path: PathBuf,
 }
@@ -48,6 +66,10 @@ pub(super) fn files_of(kind: &'static str, folder: &Path) -> Result<Vec<FoundFil
         if is_foreign(&file) {
             continue;
         }
+        if kind == FUNCTIONS && path.is_dir() {
+            found.extend(find_entry_point(&path, &file));
+            continue;
+        }
         let code = SOURCES.into_iter().filter(|_| kind == FUNCTIONS);
         let endings: Vec<&'static str> = std::iter::once("json").chain(code).collect();
         let split = file.rsplit_once('.').and_then(|(stem, ending)| {
@@ -68,6 +90,15 @@ pub(super) fn files_of(kind: &'static str, folder: &Path) -> Result<Vec<FoundFil
         found.push(FoundFile { kind, name, ending, path });
     }
     Ok(found)
+}
+
+/// The index file of a function's directory. Other directories hold modules to import.
+fn find_entry_point(directory: &Path, name: &str) -> Option<FoundFile> {
+    if name.starts_with('_') {
+        return None;
+    }
+    let path = INDEX.iter().map(|index| directory.join(index)).find(|path| path.is_file())?;
+    Some(FoundFile { kind: FUNCTIONS, name: thing_name(name)?, ending: DIRECTORY, path })
 }
 
 /// Reads a file strictly, and says in which line it is wrong.

@@ -12,6 +12,12 @@ const MEMBERS_MAX: usize = 50;
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(super) struct SetupDifferences {
     pub(super) changes: Vec<SetupChange>,
+    /// The resources that have no file and stay in the cluster.
+    #[serde(default)]
+    pub(super) kept: Vec<String>,
+    /// The snapshots that were taken before the push.
+    #[serde(default)]
+    pub(super) snapshots: Vec<String>,
     pub(super) missing_secrets: Vec<String>,
     /// Older nodes send none.
     #[serde(default)]
@@ -38,6 +44,9 @@ pub(super) struct SetupChange {
     /// What is lost by it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) danger: Option<String>,
+    /// The ways in which it widens access.
+    #[serde(default)]
+    pub(super) opens: Vec<String>,
 }
 
 /// A member that differs.

@@ -437,6 +437,16 @@ async fn s3_compares_checksums_of_objects_in_parts() {
         assert_eq!(text(&again), expected, "{began_with:?} {sent:?}");
     }
     client.check(Method::GET, "/user_files/a", "", 200, "hellohello").await;
+    let upload =
+        client.begin_parts("/user_files/b", &[("x-amz-checksum-algorithm", "CRC32")]).await;
+    client.check(Method::PUT, &format!("{upload}&partNumber=1"), "oh ", 200, "").await;
+    client.check(Method::PUT, &format!("{upload}&partNumber=2"), "hello", 200, "").await;
+    client.check(Method::POST, &upload, parts, 200, "").await;
+    let mode = [("x-amz-checksum-mode", "ENABLED")];
+    let part = client.send_with(Method::GET, "/user_files/b?partNumber=2", &mode, "").await;
+    assert_eq!((part.status.as_u16(), &part.body[..]), (206, &b"hello"[..]));
+    assert_eq!(part.headers["x-amz-mp-parts-count"], "2");
+    assert_eq!(part.headers[crc32], "NhCmhg==");
     api.end().await;
 }
 

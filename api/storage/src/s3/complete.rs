@@ -2,18 +2,23 @@
 
 use std::collections::HashMap;
 
+use aerodb_proto::FEATURE_LEVEL_8;
 use s3s::dto::{CompleteMultipartUploadInput, CompleteMultipartUploadOutput, CompletedPart, ETag};
 use s3s::{S3ErrorCode, S3Result, dto, s3_error};
 
 use super::digests::{Checksum, etag_of_parts};
 use super::error::refusal;
 use super::object_checksums;
+use super::object_parts::PartList;
 use super::objects::S3Properties;
 use super::operations::S3Operations;
 use super::parts::{MultipartDocument, PartDocument};
 use crate::object::StoredObject;
 use crate::upload::UploadCompletion;
 use aerodb_api_blobs::ChunkList;
+
+/// The size of an object's part list. It also takes at most half of the document size limit.
+const PART_LIST_BYTES_MAX: usize = 512 << 10;
 
 impl S3Operations {
     pub(super) async fn complete_multipart_upload(
@@ -72,7 +77,12 @@ impl S3Operations {
         let kind = begun.algorithm.or_else(|| Some(parts.first()?.checksum.as_ref()?.algorithm));
         let checksum =
             kind.and_then(|kind| object_checksums::kept(kind, declared.as_deref(), &parts));
-        let more = S3Properties { checksum, ..begun.more }.to_value();
+        let state = &self.files.state;
+        let bytes_max = PART_LIST_BYTES_MAX.min(state.limits().document_bytes_max / 2);
+        // An older node would serve the whole object as part 1.
+        let parts = PartList::build(&parts, checksum.as_ref(), bytes_max)
+            .filter(|_| state.handle().feature_level() >= FEATURE_LEVEL_8);
+        let more = S3Properties { checksum, parts, ..begun.more }.to_value();
         let finish = UploadCompletion { chunks: Some(chunks), etag: Some(etag), more: Some(more) };
         let object = upload.finish(finish).await.map_err(refusal)?;
         self.parts().forget(&begun.id, stored.into_values()).await;

@@ -14,6 +14,7 @@ mod keys;
 mod list;
 mod multipart;
 mod object_checksums;
+mod object_parts;
 mod objects;
 mod operations;
 mod parts;

@@ -26,7 +26,7 @@ const LIFETIME: Duration = Duration::from_secs(7 * 86_400);
 /// Parts of an object.
 const PARTS_MAX: i32 = 10_000;
 /// Entries of a page.
-const PAGE_ITEMS_MAX: i32 = 1_000;
+pub(super) const PAGE_ITEMS_MAX: i32 = 1_000;
 
 impl S3Operations {
     pub(super) fn parts(&self) -> MultipartStore<'_> {
@@ -66,6 +66,7 @@ impl S3Operations {
             key: input.key.clone(),
             more: S3Properties {
                 checksum: None,
+                parts: None,
                 content_disposition: input.content_disposition,
                 content_encoding: input.content_encoding,
                 content_language: input.content_language,
@@ -98,12 +99,7 @@ impl S3Operations {
         announced: &AnnouncedChecksums,
         size: Option<u64>,
     ) -> S3Result<PartDocument> {
-        if !(1..=PARTS_MAX).contains(&number) {
-            return Err(s3_error!(
-                InvalidArgument,
-                "the part number must be between 1 and {PARTS_MAX}"
-            ));
-        }
+        check_part_number(number)?;
         let upload = self.files.resume(&begun.id).await.map_err(refusal)?;
         let digests = announced.digests(begun.algorithm.into_iter().chain(ChecksumKind::CRCS));
         let mut incoming = DigestedBody::new(body, digests);
@@ -256,21 +252,31 @@ pub(super) fn checksum_name(algorithm: ChecksumKind) -> Option<ChecksumAlgorithm
     Some(ChecksumAlgorithm::from(name))
 }
 
-/// The bytes of the source that a part is to have: all that the client names, or none.
+pub(super) fn check_part_number(number: i32) -> S3Result<()> {
+    if !(1..=PARTS_MAX).contains(&number) {
+        return Err(s3_error!(
+            InvalidArgument,
+            "the part number must be between 1 and {PARTS_MAX}"
+        ));
+    }
+    Ok(())
+}
+
+/// Parses `x-amz-copy-source-range`. Unlike `Range`, it must name both ends, within the source.
 fn copied_range(text: &str, size: u64) -> S3Result<ops::Range<u64>> {
-    let range = Range::parse(text)
-        .map_err(|_| s3_error!(InvalidArgument, "x-amz-copy-source-range: invalid byte range"))?;
-    let ends_behind = match range {
-        Range::Int { last, .. } => last.is_some_and(|last| last >= size),
-        Range::Suffix { length } => length > size,
+    let Ok(range @ Range::Int { last: Some(last), .. }) = Range::parse(text) else {
+        return Err(s3_error!(
+            InvalidArgument,
+            "invalid x-amz-copy-source-range {text:?}: expected bytes=first-last, such as bytes=0-9"
+        ));
     };
-    match ends_behind {
-        true => Err(s3_error!(
+    if last >= size {
+        return Err(s3_error!(
             InvalidRange,
             "the range {text} is outside the source, which has {size} bytes"
-        )),
-        false => Ok(range.check(size)?),
+        ));
     }
+    Ok(range.check(size)?)
 }
 
 #[cfg(test)]
@@ -281,11 +287,10 @@ mod tests {
     fn copied_range_lies_within_the_source() {
         for (text, expected) in [
             ("bytes=0-9", Ok(0..10)),
-            ("bytes=3-", Ok(3..10)),
-            ("bytes=-4", Ok(6..10)),
+            ("bytes=3-", Err("InvalidArgument")),
+            ("bytes=-4", Err("InvalidArgument")),
             ("bytes=0-10", Err("InvalidRange")),
-            ("bytes=10-", Err("InvalidRange")),
-            ("bytes=-11", Err("InvalidRange")),
+            ("bytes=10-10", Err("InvalidRange")),
             ("bytes=x", Err("InvalidArgument")),
         ] {
             let found = copied_range(text, 10).map_err(|error| error.code().as_str().to_owned());

@@ -14,7 +14,8 @@ use s3s::dto::{
     DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, ETag, ETagCondition, Error,
     GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectInput, GetObjectOutput,
     GetObjectTaggingInput, GetObjectTaggingOutput, HeadObjectInput, HeadObjectOutput, Metadata,
-    MetadataDirective, ObjectIdentifier, PutObjectInput, PutObjectOutput, StreamingBlob, Timestamp,
+    MetadataDirective, ObjectAttributes, ObjectIdentifier, PutObjectInput, PutObjectOutput,
+    StreamingBlob, Timestamp,
 };
 use s3s::{S3Error, S3Result, StdError, s3_error};
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,8 @@ use serde_json::{Map, Value};
 use super::buckets::time;
 use super::copy_source::CopiedObject;
 use super::digests::{BodyChecksums, BodyDigests, Checksum, hex};
-use super::error::{refusal, unsatisfiable};
+use super::error::refusal;
+use super::object_parts::{PartList, SelectedBytes};
 use super::operations::S3Operations;
 use crate::conditions::{EntityTags, ObjectDeletion};
 use crate::error::{StorageFailure, StorageResult};
@@ -39,6 +41,9 @@ const DELETED_MAX: usize = 1_000;
 pub(super) struct S3Properties {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) checksum: Option<Checksum>,
+    /// The parts of a completed multipart upload. Stored from feature level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) parts: Option<PartList>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) content_disposition: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -181,18 +186,10 @@ impl S3Operations {
             if_unmodified_since: input.if_unmodified_since,
         };
         conditions.check(&object)?;
-        if input.part_number.is_some_and(|number| number != 1) {
-            return Err(s3_error!(InvalidRange, "the object is stored as a single part"));
-        }
-        let size = object.size();
-        let (range, is_part) = match &input.range {
-            Some(range) => (range.check(size).map_err(|_| unsatisfiable(size))?, true),
-            None => (0..size, false),
-        };
-        let body = open(&self.files, &object, range.clone()).await?;
-        let head = head(&object, !is_part && input.checksum_mode.is_some());
-        let content_range =
-            is_part.then(|| format!("bytes {}-{}/{size}", range.start, range.end - 1));
+        let more = S3Properties::of(&object);
+        let selected = SelectedBytes::select(&more, object.size(), input.range, input.part_number)?;
+        let body = open(&self.files, &object, selected.range.clone()).await?;
+        let head = head(&object, more, selected, input.checksum_mode.is_some());
         Ok(GetObjectOutput {
             accept_ranges: head.accept_ranges,
             body: Some(body),
@@ -206,13 +203,14 @@ impl S3Operations {
             content_disposition: head.content_disposition,
             content_encoding: head.content_encoding,
             content_language: head.content_language,
-            content_length: i64::try_from(range.end - range.start).ok(),
-            content_range,
+            content_length: head.content_length,
+            content_range: head.content_range,
             content_type: head.content_type,
             e_tag: head.e_tag,
             last_modified: head.last_modified,
             metadata: head.metadata,
             missing_meta: head.missing_meta,
+            parts_count: head.parts_count,
             ..Default::default()
         })
     }
@@ -226,7 +224,9 @@ impl S3Operations {
             if_unmodified_since: input.if_unmodified_since,
         };
         conditions.check(&object)?;
-        Ok(head(&object, input.checksum_mode.is_some()))
+        let more = S3Properties::of(&object);
+        let selected = SelectedBytes::select(&more, object.size(), input.range, input.part_number)?;
+        Ok(head(&object, more, selected, input.checksum_mode.is_some()))
     }
 
     pub(super) async fn get_object_attributes(
@@ -234,8 +234,16 @@ impl S3Operations {
         input: GetObjectAttributesInput,
     ) -> S3Result<GetObjectAttributesOutput> {
         let object = self.find(&input.bucket, &input.key).await?;
+        let S3Properties { checksum, parts, .. } = S3Properties::of(&object);
+        // `s3s` does not split a header that lists several attributes.
+        let wants_parts = input.object_attributes.iter().any(|names| {
+            names.as_str().split(',').any(|name| name.trim() == ObjectAttributes::OBJECT_PARTS)
+        });
+        let (marker, limit) = (input.part_number_marker, input.max_parts);
+        let parts = parts.filter(|_| wants_parts);
         Ok(GetObjectAttributesOutput {
-            checksum: S3Properties::of(&object).checksum.map(|checksum| checksum.to_dto()),
+            object_parts: parts.map(|parts| parts.list_page(checksum.as_ref(), marker, limit)),
+            checksum: checksum.map(|checksum| checksum.to_dto()),
             last_modified: time(&object.updated_at),
             object_size: i64::try_from(object.size()).ok(),
             e_tag: Some(ETag::Strong(object.etag)),
@@ -282,6 +290,7 @@ impl S3Operations {
         let shown = checksum.as_ref().map(Checksum::to_dto).unwrap_or_default();
         let more = S3Properties {
             checksum,
+            parts: None,
             content_disposition: input.content_disposition,
             content_encoding: input.content_encoding,
             content_language: input.content_language,
@@ -422,13 +431,14 @@ pub(super) async fn open(
     Ok(s3s::Body::http_body_unsync(axum::body::Body::from_stream(stream)).into())
 }
 
-fn head(object: &StoredObject, with_checksum: bool) -> HeadObjectOutput {
-    let more = S3Properties::of(object);
-    let checksum = more
-        .checksum
-        .filter(|_| with_checksum)
-        .map(|checksum| checksum.to_dto())
-        .unwrap_or_default();
+fn head(
+    object: &StoredObject,
+    more: S3Properties,
+    selected: SelectedBytes,
+    with_checksum: bool,
+) -> HeadObjectOutput {
+    let content_range = selected.format_content_range(object.size());
+    let checksum = selected.checksum.filter(|_| with_checksum).unwrap_or_default();
     let (metadata, missing_meta) = metadata_headers(&object.metadata);
     HeadObjectOutput {
         accept_ranges: Some("bytes".to_owned()),
@@ -442,12 +452,14 @@ fn head(object: &StoredObject, with_checksum: bool) -> HeadObjectOutput {
         content_disposition: more.content_disposition,
         content_encoding: more.content_encoding,
         content_language: more.content_language,
-        content_length: i64::try_from(object.size()).ok(),
+        content_length: i64::try_from(selected.range.end - selected.range.start).ok(),
+        content_range,
         content_type: Some(object.content_type.clone()),
         e_tag: Some(ETag::Strong(object.etag.clone())),
         last_modified: time(&object.updated_at),
         metadata,
         missing_meta,
+        parts_count: selected.parts_count,
         ..Default::default()
     }
 }

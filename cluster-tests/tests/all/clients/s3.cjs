@@ -49,7 +49,25 @@ async function main() {
   assert.match((await parts.done()).ETag, /^"[0-9a-f]{32}-3"$/)
   const back = await send('GetObject', { Key: 'js/large' })
   assert.ok(large.equals(Buffer.from(await back.Body.transformToByteArray())))
+  const attributes = { Key: 'js/large', ObjectAttributes: ['ETag', 'ObjectParts'] }
+  const { ObjectParts } = await send('GetObjectAttributes', attributes)
+  const MIB = 1024 * 1024
+  assert.deepEqual([ObjectParts.TotalPartsCount, ObjectParts.Parts.map(({ Size }) => Size)], [3, [5 * MIB, 5 * MIB, MIB]])
+  for (const { PartNumber, Size, ChecksumCRC32 } of ObjectParts.Parts) {
+    // The SDK verifies the checksum as it reads the body.
+    const part = await send('GetObject', { Key: 'js/large', PartNumber, ChecksumMode: 'ENABLED' })
+    const start = (PartNumber - 1) * 5 * MIB
+    assert.ok(large.subarray(start, start + Size).equals(Buffer.from(await part.Body.transformToByteArray())))
+    assert.deepEqual([part.PartsCount, part.ChecksumCRC32], [3, ChecksumCRC32])
+    assert.equal(part.ContentRange, `bytes ${start}-${start + Size - 1}/${large.length}`)
+  }
+  const lastPart = await send('HeadObject', { Key: 'js/large', PartNumber: 3 })
+  assert.deepEqual([lastPart.ContentLength, lastPart.PartsCount], [MIB, 3])
+  await refused(send('GetObject', { Key: 'js/large', PartNumber: 4 }), 'InvalidRange', 416)
+  await refused(send('GetObject', { Key: 'js/large', PartNumber: 1, Range: 'bytes=0-1' }), 'InvalidRequest', 400)
   const { UploadId } = await send('CreateMultipartUpload', { Key: 'js/never' })
+  const suffix = { Key: 'js/never', UploadId, PartNumber: 1, CopySource: 'shared/js/large', CopySourceRange: 'bytes=-5' }
+  await refused(send('UploadPartCopy', suffix), 'InvalidArgument', 400)
   await send('UploadPart', { Key: 'js/never', UploadId, PartNumber: 1, Body: 'x' })
   assert.equal((await send('ListParts', { Key: 'js/never', UploadId })).Parts.length, 1)
   await send('AbortMultipartUpload', { Key: 'js/never', UploadId })

@@ -7,7 +7,7 @@ use axum::response::Response;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use jiff::Timestamp;
 use jiff::fmt::rfc2822;
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::error::{StorageFailure, StorageResult};
 use super::files::FileAccess;
@@ -15,6 +15,11 @@ use super::object::{OCTETS, StoredObject};
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::untrusted;
 use aerodb_api_http::streams::UnbufferedResponse;
+
+/// Characters that are percent-encoded in a file name. The others are valid both in an HTTP token
+/// and in an RFC 8187 parameter value.
+const FILE_NAME_ESCAPES: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'!');
 
 /// How an object is shown.
 #[derive(Clone, Copy, Debug, Default)]
@@ -120,13 +125,18 @@ pub(super) fn describe(
     if let Some(name) = shown.download {
         let own = object.name.rsplit('/').next().unwrap_or_default();
         let name = if name.is_empty() { own.into() } else { file_name(name) };
-        let name = utf8_percent_encode(&name, NON_ALPHANUMERIC);
-        headers.insert(
-            header::CONTENT_DISPOSITION,
-            value(&format!("attachment; filename*=UTF-8''{name}"))?,
-        );
+        headers.insert(header::CONTENT_DISPOSITION, value(&format_attachment(&name))?);
     }
     Ok(())
+}
+
+/// The `Content-Disposition` of a download. Some clients, such as curl, read only `filename`.
+fn format_attachment(name: &str) -> String {
+    if name.is_empty() {
+        return "attachment".to_owned();
+    }
+    let name = utf8_percent_encode(name, FILE_NAME_ESCAPES);
+    format!("attachment; filename={name}; filename*=UTF-8''{name}")
 }
 
 /// The name for a download as a URL has it: supabase-js encodes it twice.
@@ -219,6 +229,14 @@ mod tests {
         ] {
             assert_eq!(file_name(name), expected);
         }
+    }
+
+    #[test]
+    fn download_file_name_cannot_add_parameters() {
+        let name = "%C3%BC%22%3B%20a_b-1.txt";
+        let expected = format!("attachment; filename={name}; filename*=UTF-8''{name}");
+        assert_eq!(format_attachment("ü\"; a_b-1.txt"), expected);
+        assert_eq!(format_attachment(""), "attachment");
     }
 
     #[test]

@@ -207,9 +207,14 @@ pub(super) async fn list_v2(
         shown["key"] = object.name.as_str().into();
         shown
     };
+    // As in Supabase Storage, a folder's `key` is the last segment of its path.
+    let show_folder = |name: &String| {
+        let key = name.strip_suffix('/').unwrap_or(name).rsplit('/').next();
+        json!({ "name": name, "key": key })
+    };
     let mut page = json!({
         "hasNext": next.is_some(),
-        "folders": folders.iter().map(|name| json!({ "name": name, "key": name })).collect::<Vec<_>>(),
+        "folders": folders.iter().map(show_folder).collect::<Vec<_>>(),
         "objects": objects.iter().map(shown).collect::<Vec<_>>(),
     });
     if let Some(next) = next {

@@ -3,7 +3,7 @@
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use http::request::Parts;
-use http::{HeaderMap, StatusCode, Uri, header};
+use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -19,6 +19,7 @@ use crate::rate_limits;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::params::QueryParams;
 use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
@@ -188,11 +189,17 @@ pub(super) async fn info(
         (Err(failure), "public" | "authenticated") => {
             let (bucket, name) = path::object(&uri, &format!("info/{bucket}/"))?;
             caller.meter().count_bucket(&bucket, rate_limits::READ)?;
-            files.find(&bucket, &name).await.map_err(|_| failure)?
+            // Report the alias's failure, unless a bucket really has the alias's name.
+            let is_alias = failure.code() == StorageFailure::no_bucket().code();
+            let found = files.find(&bucket, &name).await;
+            found.map_err(|of_alias| if is_alias { of_alias } else { failure })?
         }
         (found, _) => found?,
     };
-    Ok(serialized(StatusCode::OK, &found.info())?)
+    let mut response = serialized(StatusCode::OK, &found.info())?;
+    let etag = HeaderValue::try_from(format!("\"{}\"", found.etag)).map_err(Problem::internal)?;
+    response.headers_mut().insert(header::ETAG, etag);
+    Ok(response)
 }
 
 /// Deletes an object.

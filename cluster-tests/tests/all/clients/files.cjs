@@ -76,6 +76,17 @@ async function write() {
   assert.deepEqual([names(page.objects), page.hasNext], [["a/b/hello.txt", "a/long.bin"], true])
   const rest = await done(photos.listV2({ limit: 2, cursor: page.nextCursor }))
   assert.deepEqual([names(rest.objects), rest.hasNext], [["Å b.txt"], false])
+  const { folders } = await done(photos.listV2({ prefix: "a/", with_delimiter: true }))
+  assert.deepEqual(folders, [{ name: "a/b/", key: "b" }])
+
+  const readInfo = (path, method, key = process.env.SERVICE_KEY) =>
+    rotating(`${nodes[0]}/storage/v1/object/info/${path}`, { method, headers: { authorization: `Bearer ${key}` } })
+  assert.equal((await readInfo("photos/a/b/hello.txt", "HEAD")).headers.get("etag"), info.etag)
+  assert.equal((await (await readInfo("authenticated/photos/missing", "GET")).json()).code, "NoSuchKey")
+  assert.equal((await (await readInfo("authenticated/nowhere/missing", "GET")).json()).code, "NoSuchBucket")
+  // An object that the caller may not read looks like a missing one.
+  const hidden = await readInfo("authenticated/photos/a/b/hello.txt", "GET", process.env.PUBLISHABLE_KEY)
+  assert.deepEqual([(await hidden.json()).code, hidden.headers.get("etag")], ["NoSuchKey", null])
 
   await done(photos.copy("a/long.bin", "copy.bin"))
   assert.deepEqual(await copied("a/b/hello.txt", {}), { by: "Ada" })
@@ -88,7 +99,7 @@ async function write() {
   const { signedUrl } = await done(photos.createSignedUrl("a/b/hello.txt", 60, { download: "h.txt" }))
   const signed = await rotating(signedUrl)
   assert.equal(await signed.text(), "hello")
-  assert.match(signed.headers.get("content-disposition"), /^attachment; filename/)
+  assert.equal(signed.headers.get("content-disposition"), "attachment; filename=h.txt; filename*=UTF-8''h.txt")
   assert.match(signed.headers.get("content-security-policy"), /sandbox/)
   assert.equal((await rotating(signedUrl.replace("hello.txt", "other.txt"))).status, 400)
   const urls = await done(photos.createSignedUrls(["copy.bin", "none"], 60))

@@ -5,11 +5,11 @@ use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 
 use super::account::{UserAccount, UserSecrets};
-use super::error::AuthFailure;
+use super::error::{AuthError, AuthFailure};
 use super::flow_initiator::FlowInitiator;
 use super::mail::MAIL;
 use super::mail_templates::MailVariables;
-use super::one_time_tokens::{OneTimeToken, PkceChallenge, TokenPurpose};
+use super::one_time_tokens::{IssuedToken, OneTimeToken, PkceChallenge, TokenPurpose};
 use super::service::AuthService;
 use super::settings::AuthSettings;
 use aerodb_api_core::outbox::enqueue;
@@ -56,6 +56,9 @@ impl AuthService {
         // Anyone can ask to resend the links. They stay bound to the session that asked first.
         let initiator = if self.caller.user_id() == Some(account.id.as_str()) {
             FlowInitiator::of(&self.caller, &*self.state.local()?)
+        } else if waiting.iter().any(|one| one.is_direct) {
+            // An operator delivers these links. Emailed copies would skip the checks on the issuer.
+            return Ok(write);
         } else if let Some(former) = waiting.first() {
             former.initiator.clone()
         } else {
@@ -85,6 +88,57 @@ impl AuthService {
             write = enqueue(write, MAIL, letter.mail_job(settings), now_ms)?;
         }
         Ok(write)
+    }
+
+    /// Issues an operator's link for one side of a change to `new_email`. The caller must write
+    /// `account` and `secrets`.
+    pub(super) async fn issue_email_change_link(
+        &self,
+        (account, secrets): (&mut UserAccount, &mut UserSecrets),
+        (purpose, new_email): (TokenPurpose, &str),
+        initiator: Option<FlowInitiator>,
+        settings: &AuthSettings,
+    ) -> Result<IssuedToken, AuthFailure> {
+        let is_for_current = purpose == TokenPurpose::EmailChangeCurrent;
+        if is_for_current && !settings.secure_email_change {
+            let message = "Enable secure_email_change to generate a link for the current address";
+            return Err(AuthError::invalid(message).into());
+        }
+        let (keys, now_ms) = (self.state.token_keys().await?, self.state.now_ms());
+        let is_same_change = account.new_email.as_deref() == Some(new_email);
+        account.new_email = Some(new_email.to_owned());
+        let tokens = &mut secrets.one_time;
+        if !is_same_change {
+            // A confirmation of another address says nothing about this one.
+            tokens.retain(|one| !one.purpose.changes_email());
+        }
+        let is_last = tokens.iter().any(|one| one.purpose == purpose && !one.is_half);
+        let is_half = settings.secure_email_change && !is_last;
+        let issue = |purpose: TokenPurpose| {
+            let (mut token, issued) =
+                OneTimeToken::issue(&account.id, purpose, None, &keys, now_ms);
+            (token.is_direct, token.is_half) = (true, is_half);
+            token.initiator.clone_from(&initiator);
+            (token, issued)
+        };
+        tokens.retain(|one| one.purpose != purpose);
+        if is_half {
+            if let Some(other) = tokens.iter_mut().find(|one| one.purpose.changes_email()) {
+                other.is_half = true;
+            } else {
+                // Nobody receives this token. It records the first confirmation if that arrives
+                // before the link for the other side is generated.
+                let other = if is_for_current {
+                    TokenPurpose::EmailChange
+                } else {
+                    TokenPurpose::EmailChangeCurrent
+                };
+                tokens.push(issue(other).0);
+            }
+        }
+        let (token, issued) = issue(purpose);
+        tokens.push(token);
+        Ok(issued)
     }
 }
 

@@ -174,6 +174,11 @@ impl OneTimeToken {
         (one_time, IssuedToken { token, code })
     }
 
+    /// Whether `initiator` is an operator, as opposed to a user who changes their own address.
+    pub(super) fn is_operator_link(&self) -> bool {
+        self.is_direct || !self.purpose.changes_email()
+    }
+
     fn is_valid(&self, now_ms: u64) -> bool {
         now_ms < self.issued_ms + VALID_MS
     }

@@ -1,6 +1,7 @@
 //! `invite` and `admin/generate_link`: links to sign in that operators make.
 
 use aerodb_engine::credential::USERS;
+use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto::precondition::Kind as Condition;
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -33,6 +34,8 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 pub(crate) struct LinkRequest {
     r#type: Option<String>,
     email: String,
+    /// The new email address, for the types `email_change_current` and `email_change_new`.
+    new_email: Option<String>,
     password: Option<String>,
     #[schema(value_type = Option<Object>)]
     data: Option<Map<String, Value>>,
@@ -40,6 +43,24 @@ pub(crate) struct LinkRequest {
     /// Whether the link will be delivered to the user's email address, so that following it proves
     /// ownership of the address. Defaults to true.
     proves_email: Option<bool>,
+}
+
+impl LinkRequest {
+    /// Validates and normalizes the new address of an email change.
+    fn parse_new_email(&self) -> Result<String, AuthError> {
+        if self.proves_email == Some(false) {
+            return Err(AuthError::invalid("proves_email cannot be false for an email change"));
+        }
+        let Some(email) = &self.new_email else {
+            return Err(AuthError::invalid("new_email is required for an email change"));
+        };
+        normal_email(email).filter(|email| takes_mails(email)).ok_or_else(|| invalid_email(email))
+    }
+}
+
+fn email_exists() -> AuthError {
+    let message = "A user with this email address has already been registered";
+    AuthError::new(422, "email_exists", message)
 }
 
 /// Invites a user by email.
@@ -71,12 +92,14 @@ pub(crate) async fn generate_link(
 ) -> Result<Response, AuthFailure> {
     let (link, mut params): (LinkRequest, _) = read_body(&state, request).await?;
     let kind = link.r#type.clone().unwrap_or_default();
-    let purpose = match TokenPurpose::named(&kind) {
-        [purpose] => *purpose,
+    let purpose = match (kind.as_str(), TokenPurpose::named(&kind)) {
+        ("email_change_current", _) => TokenPurpose::EmailChangeCurrent,
+        ("email_change_new", _) => TokenPurpose::EmailChange,
+        (_, [purpose]) => *purpose,
         _ => {
-            return Err(
-                AuthError::invalid("type must be signup, invite, magiclink or recovery").into()
-            );
+            let message = "type must be signup, invite, magiclink, recovery, \
+                email_change_current or email_change_new";
+            return Err(AuthError::invalid(message).into());
         }
     };
     let redirect = params.take("redirect_to").or(link.redirect_to.clone());
@@ -86,7 +109,7 @@ pub(crate) async fn generate_link(
     shown["email_otp"] = issued.code.into();
     shown["hashed_token"] = issued.token.into();
     shown["redirect_to"] = redirect.unwrap_or_default().into();
-    shown["verification_type"] = purpose.name().into();
+    shown["verification_type"] = kind.into();
     Ok(serialized(StatusCode::OK, &shown)?)
 }
 
@@ -100,6 +123,7 @@ impl AuthService {
         is_mailed: bool,
     ) -> Result<(Value, IssuedToken, String), AuthFailure> {
         let email = normal_email(&link.email).ok_or_else(|| invalid_email(&link.email))?;
+        let new_email = purpose.changes_email().then(|| link.parse_new_email()).transpose()?;
         let view = self.fresh().await?;
         let settings = AuthSettings::of(&view)?;
         if is_mailed && !settings.can_send_mail(&view)? {
@@ -117,11 +141,10 @@ impl AuthService {
             Some(account)
                 if purpose == TokenPurpose::Invite && account.email_confirmed_ms.is_some() =>
             {
-                let message = "A user with this email address has already been registered";
-                return Err(AuthError::new(422, "email_exists", message).into());
+                return Err(email_exists().into());
             }
             Some(account) => account,
-            None if matches!(purpose, TokenPurpose::Recovery | TokenPurpose::Magiclink) => {
+            None if !matches!(purpose, TokenPurpose::Signup | TokenPurpose::Invite) => {
                 return Err(AuthError::new(
                     404,
                     "user_not_found",
@@ -145,9 +168,19 @@ impl AuthService {
         }
         let is_no_proof = !is_mailed && link.proves_email == Some(false);
         let initiator = FlowInitiator::of(&self.caller, &view);
-        let token =
-            NewToken { is_direct: !is_mailed, is_no_proof, initiator, ..NewToken::of(purpose) };
-        let (write, issued) = self.issue(&account, secrets, token).await?;
+        let (write, issued) = if let Some(new_email) = new_email.as_deref() {
+            if find_by_email(&view, new_email)?.is_some() {
+                return Err(email_exists().into());
+            }
+            let (user, change) = ((&mut account, &mut secrets), (purpose, new_email));
+            let issued = self.issue_email_change_link(user, change, initiator, &settings).await?;
+            let write = SystemWrite::new().put(&SECRETS, &account.id, &secrets)?;
+            (write.when(secrets.unchanged()), issued)
+        } else {
+            let token =
+                NewToken { is_direct: !is_mailed, is_no_proof, initiator, ..NewToken::of(purpose) };
+            self.issue(&account, secrets, token).await?
+        };
         let mut write = match is_new {
             true => insert_user(write, &account, (&view, &settings, now_ms))?,
             false => write
@@ -158,7 +191,7 @@ impl AuthService {
         let letter = MailVariables {
             purpose,
             email: &email,
-            new_email: None,
+            new_email: new_email.as_deref(),
             issued: &issued,
             redirect_to: &redirect,
         };
@@ -171,7 +204,10 @@ impl AuthService {
             write = with_audit_entry(write, &self.caller, "user_created", &account.id, detail)?;
         }
         let action = if is_mailed { "user_invited" } else { "link_generated" };
-        let detail = json!({ "email": email, "type": purpose.name() });
+        let mut detail = json!({ "email": email, "type": purpose.name() });
+        if let Some(new_email) = &new_email {
+            detail["new_email"] = new_email.as_str().into();
+        }
         let write = with_audit_entry(write, &self.caller, action, &account.id, detail)?;
         self.state.write_as_service(write, Some(&self.caller)).await?;
         let shown = if is_new { account.user_json_at(now_ms) } else { account.user_json() };

@@ -392,10 +392,10 @@ impl AuthService {
                     return Err(AuthError::new(403, "user_banned", "User is banned").into());
                 }
                 if let Some(initiator) = &used.initiator {
-                    let is_valid = if used.purpose.changes_email() {
-                        initiator.is_signed_in(&view, now_ms)?
-                    } else {
+                    let is_valid = if used.is_operator_link() {
                         initiator.may_manage(&account, &view, now_ms)?
+                    } else {
+                        initiator.is_signed_in(&view, now_ms)?
                     };
                     if !is_valid {
                         return Err(expired().into());
@@ -417,7 +417,7 @@ impl AuthService {
         let is_first = account.email_confirmed_ms.is_none();
         if let Some(initiator) = &used.initiator {
             write = initiator.require_session(write)?;
-            if !used.purpose.changes_email() {
+            if used.is_operator_link() {
                 let detail = json!({ "type": used.purpose.name(), "address": self.address });
                 write = with_audit_entry_by(
                     write,

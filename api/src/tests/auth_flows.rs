@@ -224,3 +224,29 @@ async fn refreshing_in_a_loop_stops_writing() {
     assert!(rotations >= 300, "{rotations}");
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn email_change_links_recheck_their_issuer_and_are_audited() {
+    let api = TestApi::start().await;
+    let support = api.sign_up_operator("support").await;
+    let ann = api.admin_path(&api.sign_up(ANN, "authenticated").await).await;
+    let new = "new@x.example";
+    let mut proofs = Vec::new();
+    for kind in ["email_change_current", "email_change_new"] {
+        let wanted = json!({ "type": kind, "email": ANN, "new_email": new });
+        let link = api.done("POST", GENERATE_LINK, Some(&support), &wanted).await;
+        proofs.push(json!({ "type": "email_change", "token_hash": link["hashed_token"] }));
+    }
+    api.done("POST", "/auth/v1/verify", None, &proofs[0]).await;
+    // Support staff cannot manage an admin, even with a link from before the promotion.
+    api.done("PUT", &ann, Some(KEY), &json!({ "role": "admin" })).await;
+    let response = api.ask("POST", "/auth/v1/verify", None, &proofs[1].to_string()).await;
+    assert_eq!(response.status, 403, "{response:?}");
+    api.done("PUT", &ann, Some(KEY), &json!({ "role": "authenticated" })).await;
+    api.done("POST", "/auth/v1/verify", None, &proofs[1]).await;
+    assert_eq!(api.get(&ann).await.json()["email"], new);
+    for action in ["link_generated", "link_used"] {
+        assert_eq!(api.audit_entries(&format!("action={action}")).await.len(), 2, "{action}");
+    }
+    api.end().await;
+}

@@ -329,3 +329,34 @@ async fn stranger_never_gets_into_the_account_of_an_owner() {
     figure("contested_accounts", json!({ "accounts": accounts, "steps": accounts * STEPS }));
     cluster.wait_ready(SOON).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn generated_links_change_an_email_address_once_both_are_used() {
+    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let (admin, anonymous) = (cluster.client(1), cluster.client(1).with_token(None));
+    let (old, new) = ("old@x.example", "new@x.example");
+    // The setting is rejected until the new cluster has raised its feature level.
+    let secure = json!({ "secure_email_change": true });
+    let enable = || async { cluster.client(1).patch("/admin/settings/auth", &secure).await?.ok() };
+    cluster.wait_until(SOON, "secure_email_change", enable).await.unwrap();
+    let user = admin.post("/auth/v1/admin/users", &json!({ "email": old })).await.unwrap();
+    let user = format!("/auth/v1/admin/users/{}", user.ok().unwrap().body["id"].as_str().unwrap());
+    let generate = async |kind: &str, email: &str, new_email: &str| {
+        let wanted = json!({ "type": kind, "email": email, "new_email": new_email });
+        admin.post("/auth/v1/admin/generate_link", &wanted).await.unwrap()
+    };
+    generate("email_change_new", new, old).await.expect_status(404).unwrap();
+    generate("email_change_new", old, old).await.expect_status(422).unwrap();
+    for (kind, new_email, expected) in [
+        ("email_change_current", "other@x.example", old),
+        // The confirmation above was for another address.
+        ("email_change_new", new, old),
+        ("email_change_current", new, new),
+    ] {
+        let link = generate(kind, old, new_email).await.ok().unwrap().body;
+        assert_eq!(link["verification_type"], kind);
+        let proof = json!({ "type": "email_change", "token_hash": link["hashed_token"] });
+        anonymous.post("/auth/v1/verify", &proof).await.unwrap().ok().unwrap();
+        assert_eq!(admin.get(&user).await.unwrap().body["email"], expected, "{kind}");
+    }
+}

@@ -37,9 +37,21 @@ pub(super) fn check_server(url: &str, sender: &str) -> Result<(), AuthError> {
     if url == KEEP {
         return Ok(());
     }
+    if has_unencoded_credentials(url) {
+        let advice = "percent-encode `/`, `?` and `#` in the user name and password as %2F, %3F \
+            and %23";
+        return Err(refused("smtp_url", advice.to_owned()));
+    }
     transport(url).map(drop).map_err(|error| {
         refused("smtp_url", format!("expected a URL such as `smtps://user:password@host`: {error}"))
     })
+}
+
+/// Whether a `/`, `?` or `#` ends the authority before the `@`. Such a URL may still parse, with
+/// the user name as its host and the password as its port and path.
+pub(super) fn has_unencoded_credentials(url: &str) -> bool {
+    let credentials = url.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@'));
+    credentials.is_some_and(|(credentials, _)| credentials.contains(['/', '?', '#']))
 }
 
 /// The client of the mail server at `url`, and whether it insists on TLS because of a password.

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use url::Url;
 use utoipa::ToSchema;
 
-use super::mail::{check_server, send_now};
+use super::mail::{check_server, has_unencoded_credentials, send_now};
 use super::mail_templates::MailTemplate;
 use super::settings::{AuthSecrets, AuthSettings};
 use aerodb_api_core::caller::Caller;
@@ -49,6 +49,10 @@ pub(crate) struct TrialMailResult {
 
 /// `url` without its password.
 pub(super) fn without_password(url: &str) -> String {
+    // Earlier versions stored such URLs, in which the parser does not find the password.
+    if has_unencoded_credentials(url) {
+        return String::new();
+    }
     let Ok(mut shown) = Url::parse(url) else { return String::new() };
     if shown.password().is_some() && shown.set_password(None).is_err() {
         return String::new();
@@ -129,6 +133,7 @@ mod tests {
         assert_eq!(without_password(known), "smtps://app%40x@mail.example:465");
         assert_eq!(without_password("keep:"), "keep:");
         assert_eq!(without_password("none"), "");
+        assert_eq!(without_password("smtp://app:25/secret@mail.example"), "");
         for (url, expected) in [
             ("smtp://app%40x@mail.example?tls=none", "smtp://app%40x:p%40ss@mail.example?tls=none"),
             ("smtps://app%40x:new@mail.example", "smtps://app%40x:new@mail.example"),

@@ -360,3 +360,21 @@ async fn generated_links_change_an_email_address_once_both_are_used() {
         assert_eq!(admin.get(&user).await.unwrap().body["email"], expected, "{kind}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn smtp_password_with_url_delimiters_must_be_percent_encoded() {
+    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let admin = cluster.client(1);
+    // Saving the setting does not connect to the server.
+    let save = async |password: &str| {
+        let url = format!("smtp://app:{password}@127.0.0.1:2525");
+        let settings = json!({ "smtp_url": url, "mail_sender": "App <no-reply@app.example>" });
+        admin.patch("/admin/settings/auth", &settings).await.unwrap()
+    };
+    for password in ["a/hush", "a#hush", "a?hush", "25/hush", "/hush", "a@b/hush"] {
+        let body = save(password).await.expect_status(400).unwrap().body.to_string();
+        assert!(body.contains("%2F") && !body.contains("hush"), "{password}: {body}");
+    }
+    let saved = save("a%2F%3F%23hush").await.ok().unwrap().body;
+    assert_eq!(saved["mail_server"], "smtp://app@127.0.0.1:2525");
+}

@@ -131,12 +131,15 @@ impl IssuedChallenge<'_> {
         known: impl Iterator<Item = &'a StoredCredential>,
         settings: &AuthSettings,
     ) -> Value {
-        // An authenticator keeps one passkey for each id: a second factor must not replace it.
-        let (owner, kept) = match self.ceremony {
-            WebauthnCeremony::AddFactor(factor) => (factor, "discouraged"),
-            _ => (&*account.id, "required"),
-        };
         let name = account.email.as_deref().unwrap_or(&account.id);
+        // An authenticator keeps one passkey per user handle, so a second factor gets its own. It
+        // may be discoverable despite `discouraged`, so its name must differ from the passkey's.
+        let (owner, kept, name) = match self.ceremony {
+            WebauthnCeremony::AddFactor(factor) => {
+                (factor, "discouraged", format!("{name} (second factor)"))
+            }
+            _ => (&*account.id, "required", name.to_owned()),
+        };
         let algorithms = ALGORITHMS.map(|number| json!({ "type": "public-key", "alg": number }));
         json!({
             "rp": { "id": self.domain, "name": settings.name() },

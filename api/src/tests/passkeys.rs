@@ -121,7 +121,11 @@ impl TestApi {
         let asked = &begun["webauthn"];
         let options = &asked["credential_options"]["publicKey"];
         let credential = match asked["type"].as_str() {
-            Some("create") => key.create(options, APP),
+            Some("create") => {
+                let name = options["user"]["name"].as_str().unwrap();
+                assert!(name.ends_with(" (second factor)"), "{name}");
+                key.create(options, APP)
+            }
             _ => key.get(options, APP),
         };
         let proof = json!({

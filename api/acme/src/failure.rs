@@ -77,7 +77,7 @@ fn refusal(problem: &AcmeProblem, domains: &str, directory: &str) -> String {
         ),
         "rateLimited" => format!(
             "the ACME server rate-limited orders for {domains} ({detail}); the cluster will retry \
-             automatically"
+             automatically, but if the server has paused the domain, you must unpause it first"
         ),
         "invalidContact" | "unsupportedContact" => {
             format!(

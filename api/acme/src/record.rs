@@ -31,6 +31,10 @@ pub(crate) const LEASE_MS: u64 = 180_000;
 /// hour, which is what Let's Encrypt allows.
 const RETRY_MS_MIN: u64 = 60_000;
 const RETRY_MS_MAX: u64 = 3_600_000;
+/// Consecutive failures, about three days' worth, after which orders are retried only daily.
+/// Let's Encrypt pauses a domain after 1,152 consecutive failures, and forgives one per day.
+const FREQUENT_RETRIES_MAX: u32 = 72;
+const DAILY_RETRY_MS: u64 = 86_400_000;
 /// The least wait when the ACME server says that there were too many orders.
 const RATE_LIMITED_MS_MIN: u64 = 3_600_000;
 /// How long a record stays after its certificate has expired, or its last order has failed.
@@ -137,7 +141,11 @@ impl CertificateRecord {
     pub(crate) fn failed(self, failure: &OrderFailure, now_ms: u64) -> Self {
         let wait_ms = RETRY_MS_MIN.saturating_mul(3_u64.saturating_pow(self.failures));
         let least_ms = if failure.is_rate_limited { RATE_LIMITED_MS_MIN } else { 0 };
-        let wait_ms = wait_ms.clamp(least_ms, RETRY_MS_MAX);
+        let wait_ms = if self.failures < FREQUENT_RETRIES_MAX {
+            wait_ms.clamp(least_ms, RETRY_MS_MAX)
+        } else {
+            DAILY_RETRY_MS
+        };
         Self {
             next_order_ms: now_ms + wait_ms,
             failures: self.failures + 1,
@@ -246,10 +254,14 @@ mod tests {
             now_ms = record.due_ms();
         }
         assert_eq!((orders, record.failures, record.error.as_deref()), (5, 5, Some("no")));
-        for _ in 0..100 {
+        while record.failures < FREQUENT_RETRIES_MAX {
             record = record.failed(&failure, 0);
         }
         assert_eq!(record.due_ms(), RETRY_MS_MAX);
+        for _ in 0..100 {
+            record = record.failed(&failure, 0);
+            assert_eq!(record.due_ms(), 24 * 60 * MINUTE_MS);
+        }
         let limited = OrderFailure { is_rate_limited: true, ..failure };
         let record = CertificateRecord::default().failed(&limited, 0);
         assert_eq!(record.due_ms(), RATE_LIMITED_MS_MIN);

@@ -1,6 +1,6 @@
 //! The entry points of the fuzz target into private parsers. Not part of the interface.
 
-use super::authenticators::{CredentialScope, SentCredential, StoredCredential};
+use crate::model::authenticators::{CredentialScope, SentCredential, StoredCredential};
 
 /// Registers a WebAuthn credential, given as JSON, and then signs in with the same JSON. Returns
 /// whether the registration is accepted for `domain`.

@@ -7,57 +7,12 @@
 // This crate stands outside of what replicas decide: it reads the clock and draws ids.
 #![allow(clippy::disallowed_methods)]
 
-mod account;
-mod account_page;
-mod admin;
-mod api_keys;
-mod audit;
-mod audit_verify;
-mod auth_codes;
-mod authenticators;
-mod captured_mails;
-mod ceremonies;
-mod credential_domains;
-mod discovery;
-mod email_change;
-mod error;
-mod factors;
-mod flow_initiator;
+mod flows;
 #[doc(hidden)]
 pub mod fuzzing;
-mod id_tokens;
-mod key_factors;
-mod mail;
-mod mail_server;
-mod mail_sign_in;
-mod mail_templates;
-mod manage;
-mod missing;
-mod notices;
-mod oauth;
-mod one_time_tokens;
-mod operator_grants;
-mod operator_links;
-mod passkeys;
-mod password;
-mod profiles;
+mod model;
 mod project;
-mod provider_requests;
-mod providers;
-mod rate_limits;
-mod reauthenticate;
-mod redirect_urls;
-mod service;
-mod session;
-mod sessions;
-mod settings;
-mod sign_in;
-mod sign_in_failures;
-mod sign_in_networks;
-mod url_query;
-mod user;
-mod user_import;
-mod verify;
+mod routes;
 
 use axum::extract::{Request, State};
 use axum::middleware::from_fn;
@@ -79,16 +34,25 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::route;
-pub use api_keys::add_service_key;
-use error::AuthFailure;
-pub use error::with_numbers as render_error;
+use flows::mail;
+pub use flows::mail::send_mail;
+use flows::rate_limits::AttemptLimiter;
+use flows::service::AuthServiceState;
+pub use flows::service::UserCache;
+use flows::sign_in_failures::SignInFailureLog;
+pub use model::error::with_numbers as render_error;
+use model::error::{self, AuthFailure};
+use model::password;
+use model::settings::{self, AuthSettings};
 pub use project::AuthProject;
-use rate_limits::AttemptLimiter;
-use service::AuthServiceState;
-pub use service::UserCache;
-use settings::AuthSettings;
-use sign_in_failures::SignInFailureLog;
-pub use user::get_at_once as user_at_once;
+
+pub use crate::routes::api_keys::add_service_key;
+pub use crate::routes::user::get_at_once as user_at_once;
+use crate::routes::{
+    account_page, admin, admin_settings, api_keys, audit, audit_verify, captured_mails, factors,
+    mail_server, mail_sign_in, manage, missing, oauth, operator_links, passkeys, reauthenticate,
+    sessions, sign_in, user, user_import, verify,
+};
 
 /// Password hashes that are computed at once, and how many more wait.
 const HASHES_RUNNING_MAX: usize = 2;
@@ -143,7 +107,7 @@ pub fn admin_routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(api_keys::list, api_keys::create))
         .routes(routes!(api_keys::revoke))
-        .routes(routes!(settings::show, settings::change))
+        .routes(routes!(admin_settings::show, admin_settings::change))
         .routes(routes!(audit::list))
         .routes(routes!(audit_verify::verify))
         .routes(routes!(captured_mails::list, mail_server::send_trial))
@@ -155,8 +119,6 @@ pub fn admin_routes() -> OpenApiRouter<ApiState> {
 pub fn outbox_jobs() -> [(&'static str, JobHandler); 1] {
     [(mail::MAIL, mail::send)]
 }
-
-pub use mail::send_mail;
 
 /// Public routes: every client may call them, whatever key it brings.
 pub fn open_routes() -> OpenApiRouter<ApiState> {

@@ -143,6 +143,15 @@ pub(crate) async fn list(
 /// When it is none.
 pub fn check_webhook_url(url: &str) -> Result<(), Problem> {
     let read = url.parse::<Uri>().ok().filter(|url| url.host().is_some());
+    // An unencoded delimiter in a password makes the start of the password look like a port.
+    let authority = read.as_ref().and_then(Uri::authority);
+    let has_invalid_port =
+        authority.is_some_and(|it| it.port().is_none() && !it.as_str().ends_with(it.host()));
+    if has_invalid_port && url.contains('@') {
+        let message = "percent-encode `/`, `?` and `#` in the password as %2F, %3F and %23";
+        return Err(Problem::new(Code::InvalidParameter, format!("url: {message}"))
+            .with_mistake("/url", message));
+    }
     if read.is_some_and(|url| matches!(url.scheme_str(), Some("https" | "http"))) {
         return Ok(());
     }

@@ -171,7 +171,9 @@ impl ConnectArgs {
 /// path is added.
 fn base_url(text: &str) -> Result<String, UserError> {
     let wrong = |why: &str| {
-        UserError::usage(format!("invalid node URL '{text}'"))
+        // Omit any credentials, even if the URL does not parse.
+        let shown = text.rsplit_once('@').map_or(text, |(_, host)| host);
+        UserError::usage(format!("invalid node URL '{shown}'"))
             .why(why)
             .remedy("use a URL such as http://127.0.0.1:7401")
     };

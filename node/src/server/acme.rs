@@ -80,8 +80,10 @@ impl AcmeConfig {
         }
         let directory = set(&layer.acme_directory).unwrap_or_else(|| DIRECTORY_DEFAULT.to_owned());
         if !Url::parse(&directory).is_ok_and(|url| url.scheme() == "https") {
+            // Omit any credentials, even if the URL does not parse.
+            let shown = directory.rsplit_once('@').map_or(&*directory, |(_, host)| host);
             return Err(UserError::usage(format!(
-                "invalid acme_directory '{directory}': expected an https:// URL"
+                "invalid acme_directory '{shown}': expected an https:// URL"
             ))
             .remedy(
                 "specify the ACME server's directory URL, or omit the setting to use Let's Encrypt",

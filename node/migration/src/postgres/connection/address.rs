@@ -67,6 +67,11 @@ impl DatabaseAddress {
                     let path = percent_decode_str(value).decode_utf8_lossy().into_owned();
                     check.authority_file = Some(path.into());
                 }
+                // The rest of a password. Its start would be used, and reported, as the port.
+                _ if name.contains('@') => {
+                    return Err(SourceError::new("cannot parse the connection string")
+                        .advise("percent-encode ? in the password as %3F"));
+                }
                 _ if KNOWN_PARAMETERS.contains(&name) => kept.push(parameter),
                 _ => {}
             }

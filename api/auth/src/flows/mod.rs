@@ -1,0 +1,32 @@
+//! Sign-in and account operations, mostly as methods of `AuthService`. Does not import `routes`.
+
+pub(crate) mod admin;
+pub(crate) mod auth_codes;
+pub(crate) mod ceremonies;
+pub(crate) mod credential_domains;
+pub(crate) mod discovery;
+pub(crate) mod email_change;
+pub(crate) mod factors;
+pub(crate) mod id_tokens;
+pub(crate) mod key_factors;
+pub(crate) mod mail;
+pub(crate) mod mail_sign_in;
+pub(crate) mod notices;
+pub(crate) mod oauth;
+pub(crate) mod operator_grants;
+pub(crate) mod operator_links;
+pub(crate) mod pages;
+pub(crate) mod passkeys;
+pub(crate) mod profiles;
+pub(crate) mod provider_requests;
+pub(crate) mod providers;
+pub(crate) mod rate_limits;
+pub(crate) mod reauthenticate;
+pub(crate) mod service;
+pub(crate) mod session;
+pub(crate) mod sign_in;
+pub(crate) mod sign_in_failures;
+pub(crate) mod sign_in_networks;
+pub(crate) mod user;
+pub(crate) mod user_import;
+pub(crate) mod verify;

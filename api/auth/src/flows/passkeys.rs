@@ -1,0 +1,197 @@
+//! Passkeys: passwordless sign-in with a phone, a computer or a security key (WebAuthn).
+//!
+//! They are among the user's secrets, so that each one works at every node.
+
+use aerodb_engine::credential::USERS;
+use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::{StateView, levels};
+use aerodb_proto as proto;
+use aerodb_proto::precondition::Kind as Condition;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::ceremonies::WebauthnCeremony;
+use super::notices::{AccountNotice, with_notice};
+use super::service::{AuthService, contended, find_account, find_document};
+use super::sign_in::AccountOrigin;
+use crate::model::account::{SECRETS, UserAccount, UserSecrets};
+use crate::model::authenticators::{SentCredential, StoredCredential};
+use crate::model::error::{AuthError, AuthFailure};
+use crate::model::factors::StoredPasskey;
+use crate::model::settings::AuthSettings;
+use aerodb_api_core::audit::with_audit_entry;
+use aerodb_api_http::error::{Code, Problem};
+
+const PASSKEYS_MAX: usize = 10;
+/// Attempts of a write that conflicts with other writes.
+pub(crate) const ATTEMPTS: usize = 8;
+
+/// An authenticator's response to a challenge.
+#[derive(Deserialize, utoipa::ToSchema)]
+pub(crate) struct AnsweredChallenge {
+    challenge_id: String,
+    pub(crate) credential: SentCredential,
+}
+
+pub(crate) fn unknown_passkey() -> AuthError {
+    AuthError::new(404, "webauthn_credential_not_found", "Passkey not found")
+}
+
+pub(crate) fn secrets_of(view: &StateView, user: &str) -> Result<UserSecrets, AuthFailure> {
+    Ok(find_document::<UserSecrets>(view, &SECRETS, user)?.unwrap_or_default())
+}
+
+/// Whether another write was faster.
+pub(crate) fn is_overtaken(problem: &Problem) -> bool {
+    matches!(problem.code(), Code::Conflict | Code::NotFound)
+}
+
+impl AuthService {
+    pub(crate) fn secrets_of_self(
+        &self,
+        view: &StateView,
+    ) -> Result<(UserAccount, UserSecrets), AuthFailure> {
+        let (account, _) = self.signed_in(view)?;
+        let secrets = secrets_of(view, &account.id)?;
+        Ok((account, secrets))
+    }
+
+    /// The user who asks, with its secrets, if it may have one more passkey.
+    pub(crate) fn passkey_owner(
+        &self,
+        view: &StateView,
+    ) -> Result<(UserAccount, UserSecrets), AuthFailure> {
+        // An older node would drop it with the next new password.
+        levels::check(view.feature_level(), proto::FEATURE_LEVEL_7, "Registering a passkey")
+            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
+        let account = self.linking_user(view)?;
+        if account.is_anonymous {
+            let message =
+                "Anonymous users cannot have passkeys: link an email address or identity first";
+            return Err(AuthError::new(403, "no_authorization", message).into());
+        }
+        let secrets = secrets_of(view, &account.id)?;
+        if secrets.passkeys.len() >= PASSKEYS_MAX {
+            let message =
+                format!("A user can have at most {PASSKEYS_MAX} passkeys: remove one first");
+            return Err(AuthError::new(422, "too_many_passkeys", message).into());
+        }
+        Ok((account, secrets))
+    }
+
+    pub(crate) async fn add_passkey(
+        &self,
+        answer: &AnsweredChallenge,
+    ) -> Result<Value, AuthFailure> {
+        let AnsweredChallenge { challenge_id, credential: sent } = answer;
+        for _ in 0..ATTEMPTS {
+            let view = self.fresh().await?;
+            let (settings, now_ms) = (AuthSettings::of(&view)?, self.state.now_ms());
+            let (account, mut secrets) = self.passkey_owner(&view)?;
+            let ceremony = WebauthnCeremony::AddPasskey(&account.id);
+            let domain = self.answered_domain(ceremony, challenge_id, sent, &settings).await?;
+            let credential = StoredCredential::made(sent, ceremony.scope(&domain))
+                .ok_or_else(|| ceremony.refused("Credential verification failed"))?;
+            if secrets.passkeys.iter().any(|known| known.credential.id == credential.id) {
+                let message = "This passkey is already registered";
+                return Err(AuthError::new(422, "webauthn_credential_exists", message).into());
+            }
+            let passkey = StoredPasskey {
+                id: Uuid::now_v7().to_string(),
+                name: None,
+                credential,
+                created_ms: now_ms,
+                last_used_ms: None,
+            };
+            let (shown, detail) = (passkey.passkey_json(), json!({ "passkey": passkey.id }));
+            secrets.passkeys.push(passkey);
+            let write = ceremony.with_answered(SystemWrite::new(), challenge_id, now_ms)?;
+            let write =
+                with_audit_entry(write, &self.caller, "passkey_added", &account.id, detail)?;
+            match self.write_passkeys(&view, &account, &secrets, write).await {
+                Ok(true) => return Ok(shown),
+                Ok(false) => {}
+                Err(failure) => return Err(ceremony.failure(failure)),
+            }
+        }
+        Err(contended().into())
+    }
+
+    /// False if something has changed since `view`.
+    pub(crate) async fn remove_passkey(
+        &self,
+        view: &StateView,
+        account: &UserAccount,
+        id: &str,
+    ) -> Result<bool, AuthFailure> {
+        let mut secrets = secrets_of(view, &account.id)?;
+        let place = secrets.passkeys.iter().position(|passkey| passkey.id == id);
+        secrets.passkeys.remove(place.ok_or_else(unknown_passkey)?);
+        let (write, detail) = (SystemWrite::new(), json!({ "passkey": id }));
+        let write = with_audit_entry(write, &self.caller, "passkey_removed", &account.id, detail)?;
+        self.write_passkeys(view, account, &secrets, write).await
+    }
+
+    /// Writes changed passkeys together with `write`, and mails the user that they are. False if
+    /// the account or its secrets have changed since `view`.
+    async fn write_passkeys(
+        &self,
+        view: &StateView,
+        account: &UserAccount,
+        secrets: &UserSecrets,
+        write: SystemWrite,
+    ) -> Result<bool, AuthFailure> {
+        let (settings, email) = (AuthSettings::of(view)?, account.email.as_deref());
+        let told = (view, &settings, self.state.now_ms());
+        let write = with_notice(write, AccountNotice::PasskeysChanged, email, told)?;
+        let write = write.put(&SECRETS, &account.id, secrets)?.when(secrets.unchanged());
+        // A new password may have ended the session that asks.
+        let write = write.get(&USERS, &account.id)?.when(Condition::IfRevision(account.revision));
+        match self.state.write_as_service(write, Some(&self.caller)).await {
+            Ok(_) => Ok(true),
+            Err(problem) if is_overtaken(&problem) => Ok(false),
+            Err(problem) => Err(problem.into()),
+        }
+    }
+
+    pub(crate) async fn with_passkey(
+        &self,
+        answer: &AnsweredChallenge,
+    ) -> Result<Value, AuthFailure> {
+        for _ in 0..ATTEMPTS {
+            match self.try_passkey(answer).await {
+                Err(AuthFailure::Problem(problem)) if is_overtaken(&problem) => {}
+                other => return other.map_err(|failure| WebauthnCeremony::SignIn.failure(failure)),
+            }
+        }
+        Err(contended().into())
+    }
+
+    async fn try_passkey(&self, answer: &AnsweredChallenge) -> Result<Value, AuthFailure> {
+        let AnsweredChallenge { challenge_id, credential: sent } = answer;
+        let (ceremony, view) = (WebauthnCeremony::SignIn, self.fresh().await?);
+        let (settings, now_ms) = (AuthSettings::of(&view)?, self.state.now_ms());
+        let domain = self.answered_domain(ceremony, challenge_id, sent, &settings).await?;
+        // It does not say whether there is such a user.
+        let wrong = || ceremony.refused("Credential verification failed");
+        let user = sent.user().ok_or_else(wrong)?;
+        let account = find_account(&view, &user)?.ok_or_else(wrong)?;
+        let mut secrets = secrets_of(&view, &user)?;
+        let known = secrets.passkeys.iter_mut().find(|known| known.credential.id == sent.id);
+        let passkey = known.ok_or_else(wrong)?;
+        if !passkey.credential.has_signed(sent, ceremony.scope(&domain)) {
+            return Err(wrong().into());
+        }
+        passkey.last_used_ms = Some(now_ms);
+        if account.is_banned(now_ms) {
+            return Err(AuthError::new(403, "user_banned", "User is banned").into());
+        }
+        if account.email.is_some() && account.email_confirmed_ms.is_none() {
+            return Err(AuthError::new(400, "email_not_confirmed", "Email not confirmed").into());
+        }
+        let write = ceremony.with_answered(SystemWrite::new(), challenge_id, now_ms)?;
+        let write = write.put(&SECRETS, &user, &secrets)?.when(secrets.unchanged());
+        self.begin(account, write, AccountOrigin::Known, "passkey", &settings).await
+    }
+}

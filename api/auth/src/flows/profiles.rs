@@ -1,0 +1,64 @@
+//! A document of the app's own for each new user: the usual collection `profiles`.
+
+use aerodb_engine::StateView;
+use aerodb_engine::credential::USERS;
+use aerodb_engine::prepare::SystemWrite;
+use aerodb_proto::precondition::Kind as Condition;
+
+use super::notices::with_welcome;
+use crate::model::account::UserAccount;
+use crate::model::error::AuthFailure;
+use crate::model::settings::AuthSettings;
+
+/// `write`, which also creates the user, with all that new users get. Whose address is not
+/// confirmed yet is welcomed once it is.
+pub(crate) fn insert_user(
+    write: SystemWrite,
+    account: &UserAccount,
+    (view, settings, now_ms): (&StateView, &AuthSettings, u64),
+) -> Result<SystemWrite, AuthFailure> {
+    let write = with_welcome(write, account, (view, settings, now_ms))?;
+    import_user(write, account, settings)
+}
+
+/// `write`, which also creates a user that the app has had elsewhere: no mail welcomes it.
+pub(crate) fn import_user(
+    write: SystemWrite,
+    account: &UserAccount,
+    settings: &AuthSettings,
+) -> Result<SystemWrite, AuthFailure> {
+    let write = write.insert(&USERS, &account.id, account)?;
+    match &settings.profiles {
+        Some(profiles) => Ok(write.insert(
+            profiles.collection.as_str(),
+            &account.id,
+            &profiles.document(account),
+        )?),
+        None => Ok(write),
+    }
+}
+
+/// `write`, which also gives a user that is not confirmed yet new metadata, and the user's document
+/// what it takes from there.
+pub(crate) fn renew_user(
+    write: SystemWrite,
+    account: &UserAccount,
+    view: &StateView,
+    settings: &AuthSettings,
+) -> Result<SystemWrite, AuthFailure> {
+    let unchanged = Condition::IfRevision(account.revision);
+    let write = write.put(&USERS, &account.id, account)?.when(unchanged);
+    let Some(profiles) = &settings.profiles else { return Ok(write) };
+    let has_document = match view.collection(&profiles.collection) {
+        Some(collection) => view.get(&collection, &account.id)?.is_some(),
+        None => false,
+    };
+    match has_document && !profiles.fields.is_empty() {
+        true => Ok(write.patch(
+            profiles.collection.as_str(),
+            &account.id,
+            &profiles.changes(account),
+        )?),
+        false => Ok(write),
+    }
+}

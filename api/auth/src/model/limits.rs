@@ -1,0 +1,69 @@
+//! The configurable rate limits for sign-in attempts and emails.
+
+use serde::{Deserialize, Serialize};
+
+/// The longest pause between two mails to one address.
+const MAIL_PAUSE_SECONDS_MAX: u32 = 3_600;
+
+/// Hourly rate limits. Each allows a burst of the full amount and then refills at a steady rate.
+#[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schema(as = SignInLimits)]
+pub(crate) struct Limits {
+    /// Incorrect passwords per account, counted separately for each network that the user has
+    /// signed in from and for all other networks combined. An incorrect code counts as three.
+    pub(crate) failures_per_account_max: u32,
+    /// Incorrect passwords and codes per client IP address.
+    pub(crate) failures_per_address_max: u32,
+    /// Sign-ups and email requests per client IP address.
+    pub(crate) requests_per_address_max: u32,
+    /// Emails per recipient that unauthenticated users can request.
+    #[serde(skip_serializing_if = "is_default_mails")]
+    pub(crate) mails_per_recipient_max: u32,
+    /// The minimum interval in seconds between emails to the same recipient.
+    #[serde(skip_serializing_if = "is_default_pause")]
+    pub(crate) mail_pause_seconds: u32,
+}
+
+const MAILS_PER_RECIPIENT_MAX: u32 = 6;
+const MAIL_PAUSE_SECONDS: u32 = 60;
+
+fn is_default_mails(max: &u32) -> bool {
+    *max == MAILS_PER_RECIPIENT_MAX
+}
+
+fn is_default_pause(seconds: &u32) -> bool {
+    *seconds == MAIL_PAUSE_SECONDS
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            failures_per_account_max: 30,
+            failures_per_address_max: 300,
+            requests_per_address_max: 1_000,
+            mails_per_recipient_max: MAILS_PER_RECIPIENT_MAX,
+            mail_pause_seconds: MAIL_PAUSE_SECONDS,
+        }
+    }
+}
+
+impl Limits {
+    pub(crate) fn are_sound(&self) -> bool {
+        let all = [
+            self.failures_per_account_max,
+            self.failures_per_address_max,
+            self.requests_per_address_max,
+            self.mails_per_recipient_max,
+        ];
+        // More would cost nothing.
+        all.iter().all(|max| (1..=1_000_000).contains(max))
+            && self.mail_pause_seconds <= MAIL_PAUSE_SECONDS_MAX
+    }
+
+    /// Whether one of these is set that older programs refuse to read.
+    pub(crate) fn has_new_limits(&self) -> bool {
+        !is_default_mails(&self.mails_per_recipient_max)
+            || !is_default_pause(&self.mail_pause_seconds)
+    }
+}

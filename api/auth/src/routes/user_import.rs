@@ -1,0 +1,53 @@
+//! `admin/users/import`: imports users in bulk.
+
+use aerodb_engine::json::has_more_items;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use http::StatusCode;
+use serde_json::json;
+
+use crate::flows::service::AuthService;
+use crate::flows::user_import::UserImport;
+use crate::model::error::{AuthError, AuthFailure};
+use aerodb_api_core::request::body;
+use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::response::serialized;
+use aerodb_api_http::response::shapes::ProblemResponses;
+
+/// Users of one request.
+const USERS_MAX: usize = 250;
+/// Bytes of one request.
+const IMPORT_BYTES_MAX: usize = 8 << 20;
+
+/// Imports users with their IDs and password hashes. No welcome emails are sent.
+#[utoipa::path(
+    post, path = "/auth/v1/admin/users/import", tag = "auth", operation_id = "importUsers", request_body = UserImport,
+    responses(
+        (status = 200, description = "`results`: for each user `created`, `updated`, `unchanged`, `kept`, `deleted` or `refused`, with `notes`", body = Object),
+        ProblemResponses,
+    )
+)]
+pub(crate) async fn import(
+    State(state): State<ApiState>,
+    service: AuthService,
+    request: Request,
+) -> Result<Response, AuthFailure> {
+    let (parts, body) = request.into_parts();
+    QueryParams::parse(parts.uri.query())?.finish()?;
+    let body = body::read_body(&state, &parts.headers, body, IMPORT_BYTES_MAX).await?;
+    let text = if body.bytes.trim_ascii().is_empty() { b"{}" } else { &body.bytes[..] };
+    let too_many =
+        || AuthError::invalid(format!("users: expected at most {USERS_MAX} per request"));
+    if has_more_items(text, Some("users"), USERS_MAX) {
+        return Err(too_many().into());
+    }
+    let wanted: UserImport = serde_json::from_slice(text).map_err(|error| {
+        AuthError::new(400, "bad_json", format!("Could not read the body: {error}"))
+    })?;
+    if wanted.users.len() > USERS_MAX {
+        return Err(too_many().into());
+    }
+    let results = service.import_users(&wanted).await?;
+    Ok(serialized(StatusCode::OK, &json!({ "results": results }))?)
+}

@@ -6,8 +6,6 @@
 use std::cell::Cell;
 use std::cmp::Ordering;
 
-use aerodb_search::places::PlaceArea;
-
 use super::{ElemMatch, FieldTest, Filter, FilterCondition, TextTest, ValueSet};
 use crate::date_time::comparable;
 use crate::index::{read_place, texts_at};
@@ -227,10 +225,7 @@ fn holds(test: &FieldTest, subject: FilterOperand<'_, impl Metering>) -> bool {
         FieldTest::Text(test) => has_words(test, subject.texts(), meter),
         FieldTest::Near(test) => subject.any(|value| test.holds(value)),
         FieldTest::Within(area) => {
-            let edges = match area {
-                PlaceArea::Polygon(rings) => rings.iter().map(Vec::len).sum(),
-                PlaceArea::Circle(..) | PlaceArea::Box(..) => 0,
-            };
+            let edges = area.count_edges();
             let contains = |place| meter.allows(edges * EDGE_STEPS) && area.contains(place);
             subject.any(|value| read_place(value).is_some_and(contains))
         }

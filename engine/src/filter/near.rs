@@ -4,7 +4,7 @@ use aerodb_search::places::{AREA_POINTS_MAX, DISTANCE_MAX, Place, PlaceArea};
 use aerodb_search::vectors::{DIMENSIONS_MAX, VectorDistance};
 
 use super::{FieldTest, FilterCondition};
-use crate::index::{read_number, read_place, read_vector, vector_mistake};
+use crate::index::{read_coordinates, read_number, read_place, read_vector, vector_mistake};
 use crate::json::{FieldPath, Value};
 
 /// `$near`: what lies around a place or a vector. Without a greatest distance everything does, and
@@ -33,7 +33,8 @@ const NEAR_SHAPE: &str = "$near expects {\"place\":[longitude,latitude],\"max_di
      {\"vector\":[…],\"max_distance\":0.5}; a vector search also accepts \"distance\" (cosine, \
      product or euclidean) and \"exact\"";
 const WITHIN_SHAPE: &str = "$within expects {\"box\":[west,south,east,north]} in degrees, \
-     {\"circle\":{\"place\":[longitude,latitude],\"distance\":metres}}, or a GeoJSON Polygon";
+     {\"circle\":{\"place\":[longitude,latitude],\"distance\":metres}}, or a GeoJSON Polygon or \
+     MultiPolygon";
 
 impl NearTest {
     /// Reads what stands behind `$near`.
@@ -43,7 +44,7 @@ impl NearTest {
         let (mut distance, mut is_exact) = (None, false);
         for (name, value) in members {
             match (name.as_str(), value) {
-                ("place", value) => place = Some(read_place(value).ok_or_else(|| no_place(value))?),
+                ("place", value) => place = Some(read_center(value)?),
                 ("vector", value) => {
                     vector = Some(read_vector(value).ok_or_else(|| no_vector(value))?);
                 }
@@ -149,40 +150,59 @@ fn add_vectors_of<'f>(
     }
 }
 
-/// Reads what stands behind `$within`.
+/// Parses the center of a search. Its longitude may exceed ±180, like the center of a panned map.
+fn read_center(value: &Value) -> Result<Place, String> {
+    let (longitude, latitude) = read_coordinates(value).ok_or_else(|| no_place(value))?;
+    Place::wrapping(longitude, latitude).map_err(|_| no_place(value))
+}
+
+/// Parses the operand of `$within`.
 pub(super) fn read_area(value: &Value) -> Result<PlaceArea, String> {
-    let place = |value: &Value| read_place(value).ok_or_else(|| no_place(value));
-    if let Some(corners) = value.get("box").and_then(Value::as_array) {
-        let [west, south, east, north] = corners else { return Err(WITHIN_SHAPE.to_owned()) };
-        let corner = |x: &Value, y: &Value| place(&Value::Array(vec![x.clone(), y.clone()]));
-        let (from, to) = (corner(west, south)?, corner(east, north)?);
-        return match from.latitude() <= to.latitude() {
-            true => Ok(PlaceArea::Box(from, to)),
-            false => Err("the south edge of a box must not be above its north edge".to_owned()),
+    if let Some(edges) = value.get("box").and_then(Value::as_array) {
+        let edges: Option<Vec<f64>> = edges.iter().map(read_number).collect();
+        let Some(&[west, south, east, north]) = edges.as_deref() else {
+            return Err(WITHIN_SHAPE.to_owned());
         };
+        if south > north {
+            return Err("the south edge of a box must not be above its north edge".to_owned());
+        }
+        return PlaceArea::from_bounds([west, south, east, north]).map_err(|it| it.to_string());
     }
     if let Some(circle) = value.get("circle") {
-        let center = place(circle.get("place").ok_or(WITHIN_SHAPE)?)?;
+        let center = read_center(circle.get("place").ok_or(WITHIN_SHAPE)?)?;
         let distance = circle.get("distance").and_then(read_number).filter(|metres| *metres >= 0.0);
         return Ok(PlaceArea::Circle(center, distance.ok_or(WITHIN_SHAPE)?));
     }
-    let is_polygon = value.get("type").and_then(Value::as_str) == Some("Polygon");
-    let rings = value.get("coordinates").and_then(Value::as_array).filter(|_| is_polygon);
-    let rings = rings.ok_or(WITHIN_SHAPE)?;
-    let ring = |ring: &Value| {
-        let points = ring.as_array().ok_or(WITHIN_SHAPE)?;
-        let ring = points.iter().map(place).collect::<Result<Vec<Place>, String>>()?;
-        match ring.len() >= 3 {
-            true => Ok(ring),
-            false => Err("a polygon ring must have at least three points".to_owned()),
+    let coordinates = value.get("coordinates").ok_or(WITHIN_SHAPE)?;
+    let mut points_left = AREA_POINTS_MAX;
+    match value.get("type").and_then(Value::as_str) {
+        Some("Polygon") => read_rings(coordinates, &mut points_left).map(PlaceArea::Polygon),
+        Some("MultiPolygon") => {
+            let polygons = coordinates.as_array().filter(|all| !all.is_empty());
+            let polygons = polygons.ok_or(WITHIN_SHAPE)?.iter();
+            let polygons = polygons.map(|rings| read_rings(rings, &mut points_left));
+            polygons.collect::<Result<_, _>>().map(PlaceArea::MultiPolygon)
         }
-    };
-    if rings.iter().filter_map(Value::as_array).map(<[Value]>::len).sum::<usize>() > AREA_POINTS_MAX
-    {
-        return Err(format!("a polygon can have at most {AREA_POINTS_MAX} points"));
+        _ => Err(WITHIN_SHAPE.to_owned()),
     }
-    let rings = rings.iter().map(ring).collect::<Result<Vec<_>, String>>()?;
-    if rings.is_empty() { Err(WITHIN_SHAPE.to_owned()) } else { Ok(PlaceArea::Polygon(rings)) }
+}
+
+/// Parses the rings of one polygon, and subtracts their points from `points_left`.
+fn read_rings(value: &Value, points_left: &mut usize) -> Result<Vec<Vec<Place>>, String> {
+    let mut rings = Vec::new();
+    for ring in value.as_array().filter(|all| !all.is_empty()).ok_or(WITHIN_SHAPE)? {
+        let points = ring.as_array().ok_or(WITHIN_SHAPE)?;
+        *points_left = points_left.checked_sub(points.len()).ok_or_else(|| {
+            format!("a Polygon or MultiPolygon can have at most {AREA_POINTS_MAX} points")
+        })?;
+        let points = points.iter().map(|point| read_place(point).ok_or_else(|| no_place(point)));
+        let ring = points.collect::<Result<Vec<Place>, String>>()?;
+        if ring.len() < 3 {
+            return Err("a polygon ring must have at least three points".to_owned());
+        }
+        rings.push(ring);
+    }
+    Ok(rings)
 }
 
 /// An area as [`read_area`] reads it.
@@ -201,13 +221,19 @@ pub(super) fn area_to_value(area: &PlaceArea) -> Value {
             object(vec![("box", Value::Array(corners.map(Value::Float).to_vec()))])
         }
         PlaceArea::Polygon(rings) => {
-            let ring = |ring: &Vec<Place>| {
-                Value::Array(ring.iter().map(|it| place_to_value(*it)).collect())
-            };
-            let rings = Value::Array(rings.iter().map(ring).collect());
-            object(vec![("type", Value::from("Polygon")), ("coordinates", rings)])
+            object(vec![("type", Value::from("Polygon")), ("coordinates", rings_to_value(rings))])
+        }
+        PlaceArea::MultiPolygon(polygons) => {
+            let polygons = Value::Array(polygons.iter().map(|it| rings_to_value(it)).collect());
+            object(vec![("type", Value::from("MultiPolygon")), ("coordinates", polygons)])
         }
     }
+}
+
+fn rings_to_value(rings: &[Vec<Place>]) -> Value {
+    let ring =
+        |ring: &Vec<Place>| Value::Array(ring.iter().map(|it| place_to_value(*it)).collect());
+    Value::Array(rings.iter().map(ring).collect())
 }
 
 fn place_to_value(place: Place) -> Value {
@@ -245,6 +271,12 @@ mod tests {
                 r#"{"at":{"$within":{"type":"Polygon","coordinates":[[[0,0],[1,0],[1,1],[0,0]]]}}}"#,
                 false,
             ),
+            (r#"{"at":{"$within":{"box":[370,59,371,60]}}}"#, true),
+            (r#"{"at":{"$near":{"place":[370.75,59.91],"max_distance":1}}}"#, true),
+            (
+                r#"{"at":{"$within":{"type":"MultiPolygon","coordinates":[[[[0,0],[1,0],[1,1]]],[[[10,59],[13,59],[10,62]]]]}}}"#,
+                true,
+            ),
             (r#"{"v":{"$near":{"vector":[1,1],"max_distance":0.3}}}"#, true),
             (r#"{"v":{"$near":{"vector":[0,1],"max_distance":0.3}}}"#, false),
             (r#"{"v":{"$near":{"vector":[0,1,0]}}}"#, false),
@@ -259,6 +291,8 @@ mod tests {
             (r#"{"at":{"$near":{"place":[1,2],"vector":[1]}}}"#, "$near expects"),
             (r#"{"v":{"$near":{"vector":[1,null]}}}"#, "its element [1] is null"),
             (r#"{"at":{"$within":{"box":[10,61,11,60]}}}"#, "south"),
+            (r#"{"at":{"$within":{"box":[10,61,11,91]}}}"#, "invalid geo point"),
+            (r#"{"at":{"$within":{"type":"MultiPolygon","coordinates":[]}}}"#, "$within expects"),
             (r#"{"at":{"$within":{"type":"Polygon","coordinates":[[[0,0]]]}}}"#, "three points"),
         ] {
             let error = Filter::parse(&value(filter)).unwrap_err().to_string();

@@ -19,7 +19,9 @@ mod text;
 mod vector;
 
 pub(crate) use decode::EntryDecoder;
-pub(crate) use place::{PlaceField, entries_of_area, number as read_number, read_place};
+pub(crate) use place::{
+    PlaceField, entries_of_area, number as read_number, read_coordinates, read_place,
+};
 pub(crate) use role::{EntryRole, EntryRoles};
 pub(crate) use scan::{EntryRange, IndexScan};
 pub(crate) use search::SearchIndex;

@@ -56,9 +56,13 @@ impl PlaceField {
 /// The place that a value stands for: `[longitude, latitude]`, a Point of GeoJSON, or an object
 /// with both by their usual names.
 pub(crate) fn read_place(value: &Value) -> Option<Place> {
-    let pair = |longitude: &Value, latitude: &Value| {
-        Place::new(number(longitude)?, number(latitude)?).ok()
-    };
+    let (longitude, latitude) = read_coordinates(value)?;
+    Place::new(longitude, latitude).ok()
+}
+
+/// The longitude and latitude of a point in any format of [`read_place`], without a range check.
+pub(crate) fn read_coordinates(value: &Value) -> Option<(f64, f64)> {
+    let pair = |longitude: &Value, latitude: &Value| number(longitude).zip(number(latitude));
     match value {
         // A third number is a height.
         Value::Array(items) => match &items[..] {
@@ -67,7 +71,7 @@ pub(crate) fn read_place(value: &Value) -> Option<Place> {
             _ => None,
         },
         Value::Object(_) if value.get("type").and_then(Value::as_str) == Some("Point") => {
-            read_place(value.get("coordinates").filter(|it| it.as_array().is_some())?)
+            read_coordinates(value.get("coordinates").filter(|it| it.as_array().is_some())?)
         }
         Value::Object(_) => {
             let member = |names: &[&str]| names.iter().find_map(|name| value.get(name));

@@ -1,10 +1,14 @@
 //! Areas: circles, boxes and polygons.
 
 use super::cells::{PlaceBox, covering, joined};
-use super::{DISTANCE_MAX, EARTH_RADIUS, Place};
+use super::{DISTANCE_MAX, EARTH_RADIUS, Place, PlaceError};
 
-/// Points of a polygon, at most.
+/// The maximum number of vertices of a polygon, or of all polygons of a MultiPolygon together.
 pub const AREA_POINTS_MAX: usize = 10_000;
+
+/// The maximum number of bounding boxes that cover a MultiPolygon. Further polygons share boxes,
+/// which bounds the cost of computing index ranges.
+const BOUNDING_BOXES_MAX: usize = 64;
 
 /// More than the rounding of a cell's middle, degrees: places at the edge are asked one by one.
 const EDGE_DEGREES: f64 = 1e-7;
@@ -19,9 +23,34 @@ pub enum PlaceArea {
     Box(Place, Place),
     /// Within the first ring and in none of the others, as GeoJSON has it.
     Polygon(Vec<Vec<Place>>),
+    /// The union of several polygons.
+    MultiPolygon(Vec<Vec<Vec<Place>>>),
 }
 
 impl PlaceArea {
+    /// The box with these edges in degrees. Longitudes may exceed ±180, as the bounds of a web map
+    /// do when it is zoomed out or panned across the antimeridian.
+    ///
+    /// # Errors
+    /// When a latitude is out of range or a longitude is not finite.
+    pub fn from_bounds([west, south, east, north]: [f64; 4]) -> Result<Self, PlaceError> {
+        let (from, to) = (Place::wrapping(west, south)?, Place::wrapping(east, north)?);
+        Ok(if east - west >= 360.0 {
+            Self::Box(Place { longitude: -180.0, ..from }, Place { longitude: 180.0, ..to })
+        } else {
+            Self::Box(from, to)
+        })
+    }
+
+    /// The number of polygon edges that [`PlaceArea::contains`] may test.
+    pub fn count_edges(&self) -> usize {
+        match self {
+            Self::Circle(..) | Self::Box(..) => 0,
+            Self::Polygon(rings) => rings.iter().map(Vec::len).sum(),
+            Self::MultiPolygon(polygons) => polygons.iter().flatten().map(Vec::len).sum(),
+        }
+    }
+
     /// Whether a place lies in it, by any of its longitudes.
     pub fn contains(&self, place: Place) -> bool {
         self.contains_as_named(place)
@@ -39,9 +68,9 @@ impl PlaceArea {
                 (is_between || place.is_pole())
                     && (from.latitude..=to.latitude).contains(&place.latitude)
             }
-            PlaceArea::Polygon(rings) => {
-                let mut rings = rings.iter().map(|ring| is_within(ring, place));
-                rings.next() == Some(true) && !rings.any(|is_hole| is_hole)
+            PlaceArea::Polygon(rings) => is_in_polygon(rings, place),
+            PlaceArea::MultiPolygon(polygons) => {
+                polygons.iter().any(|rings| is_in_polygon(rings, place))
             }
         }
     }
@@ -70,16 +99,29 @@ impl PlaceArea {
             PlaceArea::Box(from, to) => {
                 apart(from.longitude, to.longitude, from.latitude, to.latitude)
             }
-            PlaceArea::Polygon(rings) => {
-                let all = || rings.iter().take(1).flatten();
-                let least = |of: fn(&Place) -> f64| all().map(of).fold(f64::INFINITY, f64::min);
-                let greatest =
-                    |of: fn(&Place) -> f64| all().map(of).fold(f64::NEG_INFINITY, f64::max);
-                let (longitude, latitude) = (|it: &Place| it.longitude, |it: &Place| it.latitude);
-                vec![[least(longitude), least(latitude), greatest(longitude), greatest(latitude)]]
+            PlaceArea::Polygon(rings) => vec![bounding_box(std::slice::from_ref(rings))],
+            PlaceArea::MultiPolygon(polygons) => {
+                let per_box = polygons.len().div_ceil(BOUNDING_BOXES_MAX).max(1);
+                polygons.chunks(per_box).map(bounding_box).collect()
             }
         }
     }
+}
+
+/// The smallest box that contains the outer rings of `polygons`.
+fn bounding_box(polygons: &[Vec<Vec<Place>>]) -> PlaceBox {
+    let empty = [f64::INFINITY, f64::INFINITY, f64::NEG_INFINITY, f64::NEG_INFINITY];
+    let vertices = polygons.iter().filter_map(|rings| rings.first()).flatten();
+    vertices.fold(empty, |[west, south, east, north], vertex| {
+        let Place { longitude, latitude } = *vertex;
+        [west.min(longitude), south.min(latitude), east.max(longitude), north.max(latitude)]
+    })
+}
+
+/// Whether `place` is inside the first ring and outside the others, which are holes.
+fn is_in_polygon(rings: &[Vec<Place>], place: Place) -> bool {
+    let mut rings = rings.iter().map(|ring| is_within(ring, place));
+    rings.next() == Some(true) && !rings.any(|is_hole| is_hole)
 }
 
 /// The boxes around a circle.
@@ -171,6 +213,38 @@ mod tests {
         let fiji = PlaceArea::Box(place(177.0, -20.0), place(-178.0, -15.0));
         assert!(fiji.contains(place(179.0, -17.0)) && fiji.contains(place(-179.0, -17.0)));
         assert!(!fiji.contains(place(0.0, -17.0)));
+    }
+
+    #[test]
+    fn boxes_wrap_around_the_antimeridian() {
+        let longitudes = [-172.0, -77.0, 178.0];
+        for (west, east, expected) in [
+            (-250.0, 250.0, [true, true, true]),
+            (10.0, 370.0, [true, true, true]),
+            (170.0, 195.0, [true, false, true]),
+            (-190.0, -165.0, [true, false, true]),
+            (180.0, 190.0, [true, false, false]),
+            (640.0, 650.0, [false, true, false]),
+        ] {
+            let area = PlaceArea::from_bounds([west, -20.0, east, 0.0]).unwrap();
+            let found = longitudes.map(|longitude| area.contains(place(longitude, -10.0)));
+            assert_eq!(found, expected, "{west} to {east}");
+        }
+        assert!(PlaceArea::from_bounds([0.0, 0.0, f64::INFINITY, 1.0]).is_err());
+    }
+
+    #[test]
+    fn cells_cover_every_polygon_of_a_multipolygon() {
+        let wests = || (-170..170).map(f64::from);
+        let triangle = |x: f64| vec![vec![place(x, 0.0), place(x + 0.5, 0.0), place(x, 0.5)]];
+        let area = PlaceArea::MultiPolygon(wests().map(triangle).collect());
+        let cells = area.cells();
+        for west in wests() {
+            let inside = place(west + 0.1, 0.1);
+            assert!(area.contains(inside) && !area.contains(place(west + 0.7, 0.1)), "{west}");
+            let cell = PlaceCell::from(inside).0;
+            assert!(cells.iter().any(|(first, last)| (*first..=*last).contains(&cell)), "{west}");
+        }
     }
 
     /// The 180th meridian has two longitudes, and a pole has all.

@@ -38,6 +38,18 @@ impl Place {
         }
     }
 
+    /// Like [`Place::new`], but wraps a longitude beyond ±180 around the globe.
+    ///
+    /// # Errors
+    /// When the latitude is out of range or the longitude is not finite.
+    pub fn wrapping(longitude: f64, latitude: f64) -> Result<Self, PlaceError> {
+        if longitude.abs() <= 180.0 {
+            return Self::new(longitude, latitude);
+        }
+        Self::new((longitude + 180.0).rem_euclid(360.0) - 180.0, latitude)
+            .map_err(|_| PlaceError(longitude, latitude))
+    }
+
     /// Degrees east.
     pub fn longitude(self) -> f64 {
         self.longitude

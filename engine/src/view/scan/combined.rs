@@ -1,11 +1,13 @@
-//! Two searches in one order: documents that are among the first of both come first.
+//! Hybrid search: the rankings by relevance and by distance, merged by reciprocal rank fusion
+//! (Cormack, Clarke and Büttcher, 2009). Each ranking adds `1 / (PLACE_OFFSET + rank)` to the score
+//! of a document.
 //!
-//! The numbers of two searches have nothing in common, but their places do. Each search gives a
-//! document one part in [`PLACE_OFFSET`] plus its place (reciprocal rank fusion, by Cormack, Clarke
-//! and Büttcher, 2009). The order is made anew for each page, so there are no cursors.
+//! Scores depend on how deep the rankings are read, so the order is built in rounds of doubling
+//! depth. Each round fixes the positions up to its depth, and later rounds only append. Every page
+//! is therefore a slice of the same order, and costs at most twice as much as its last round.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::Collection;
 use bytes::Bytes;
@@ -25,8 +27,7 @@ use crate::view::{QueryError, StateView};
 
 /// Makes the first places count about the same.
 const PLACE_OFFSET: u64 = 60;
-/// Documents of each search that are compared, at least. From there on their number doubles: pages
-/// that compare as many have one order.
+/// The depth of the first round, in documents of each ranking.
 const COMPARED_MIN: usize = 256;
 /// What one part is divided into.
 const WHOLE: u64 = 1 << 40;
@@ -44,37 +45,19 @@ impl StateView {
                  `offset`";
             return Err(QueryError::InvalidCursor(problem.to_owned()));
         }
-        let end = query.offset + query.limit;
         let revision = query.as_of.unwrap_or(self.revision());
-        let (mut scores, mut cost) = (BTreeMap::<String, u64>::new(), QueryCost::default());
-        for order in [RELEVANCE, DISTANCE] {
-            let searching = |filter| searching_one(filter, query.policy_conditions, order);
-            let one = ListQuery {
-                filter: query.filter.clone().map(searching),
-                select: Projection::from_value(&Value::Array(vec![Value::from("id")])).ok(),
-                order: SortOrder::parse(order)
-                    .map_err(|error| QueryError::InvalidOrder(error.to_string()))?,
-                limit: end.next_power_of_two().max(COMPARED_MIN),
-                offset: 0,
-                count: CountMode::None,
-                as_of: Some(revision),
-                ..query.clone()
+        let mut cost = QueryCost::default();
+        let found = fuse_in_rounds(query.offset.saturating_add(query.limit), |depth| {
+            let mut read = |order| {
+                let (ids, own) = self.read_ranking(collection, query, order, depth, expired)?;
+                cost.add(&own);
+                Ok::<_, QueryError>(ids)
             };
-            let (page, own) = self.list_ranked(collection, &one, expired)?;
-            cost.add(&own);
-            for (place, item) in (1..).zip(&page.items) {
-                let item = json::parse(item, &json::STORED);
-                let item = item.map_err(|error| Error::malformed("a document", error))?;
-                let id = item.get("id").and_then(Value::as_str).unwrap_or_default().to_owned();
-                *scores.entry(id).or_default() += WHOLE / (PLACE_OFFSET + place);
-            }
-        }
-        let mut found: Vec<(Reverse<u64>, String)> =
-            scores.into_iter().map(|(id, score)| (Reverse(score), id)).collect();
-        found.sort_unstable();
+            Ok([read(RELEVANCE)?, read(DISTANCE)?])
+        })?;
         let prefix = collection.id.to_be_bytes();
         let ids: Vec<&str> =
-            found.iter().skip(query.offset).take(query.limit).map(|(_, id)| id.as_str()).collect();
+            found.iter().skip(query.offset).take(query.limit).map(String::as_str).collect();
         let (mut items, mut bytes) = (Vec::new(), 0);
         for ids in ids.chunks(FETCHED_MAX) {
             deadline::check(expired)?;
@@ -111,6 +94,75 @@ impl StateView {
         }
         cost.returned = page.items.len() as u64;
         Ok((page, cost))
+    }
+
+    /// The IDs of the first `depth` documents in `order`, which is one of the two rankings.
+    fn read_ranking(
+        &self,
+        collection: &Collection,
+        query: &ListQuery,
+        order: &str,
+        depth: usize,
+        expired: DeadlineCheck<'_>,
+    ) -> Result<(Vec<String>, QueryCost), QueryError> {
+        let searching = |filter| searching_one(filter, query.policy_conditions, order);
+        let one = ListQuery {
+            filter: query.filter.clone().map(searching),
+            select: Projection::from_value(&Value::Array(vec![Value::from("id")])).ok(),
+            order: SortOrder::parse(order)
+                .map_err(|error| QueryError::InvalidOrder(error.to_string()))?,
+            limit: depth,
+            bytes_max: usize::MAX,
+            offset: 0,
+            count: CountMode::None,
+            as_of: Some(query.as_of.unwrap_or(self.revision())),
+            ..query.clone()
+        };
+        let (page, cost) = self.list_ranked(collection, &one, expired)?;
+        // A ranking that the page size limit cut short would look complete.
+        if page.items.len() < depth && page.next_cursor.is_some() {
+            let problem = "the offset is too large for a hybrid search: narrow the filter";
+            return Err(QueryError::TooExpensive(problem.to_owned()));
+        }
+        let mut ids = Vec::with_capacity(page.items.len());
+        for item in &page.items {
+            let item = json::parse(item, &json::STORED);
+            let item = item.map_err(|error| Error::malformed("a document", error))?;
+            ids.push(item.get("id").and_then(Value::as_str).unwrap_or_default().to_owned());
+        }
+        Ok((ids, cost))
+    }
+}
+
+/// At least the first `count` IDs of the fused order, or all of them if there are fewer.
+/// `read_rankings` returns both rankings up to a depth.
+fn fuse_in_rounds(
+    count: usize,
+    mut read_rankings: impl FnMut(usize) -> Result<[Vec<String>; 2], QueryError>,
+) -> Result<Vec<String>, QueryError> {
+    let mut fused: Vec<String> = Vec::new();
+    let mut depth = COMPARED_MIN;
+    loop {
+        let rankings = read_rankings(depth)?;
+        let is_complete = rankings.iter().all(|ranking| ranking.len() < depth);
+        let placed: BTreeSet<&String> = fused.iter().collect();
+        let mut scores = BTreeMap::<String, u64>::new();
+        for ranking in rankings {
+            for (rank, id) in (1_u64..).zip(ranking).filter(|(_, id)| !placed.contains(id)) {
+                *scores.entry(id).or_default() += WHOLE / (PLACE_OFFSET + rank);
+            }
+        }
+        let mut best: Vec<(Reverse<u64>, String)> =
+            scores.into_iter().map(|(id, score)| (Reverse(score), id)).collect();
+        best.sort_unstable();
+        if !is_complete {
+            best.truncate(depth - fused.len());
+        }
+        fused.extend(best.into_iter().map(|(_, id)| id));
+        if is_complete || fused.len() >= count {
+            return Ok(fused);
+        }
+        depth *= 2;
     }
 }
 

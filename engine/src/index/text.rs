@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aerodb_proto as proto;
 use aerodb_search::text::{
-    ANALYSIS_VERSION, TermRange, TextAnalysis, TextLanguage, TextSearch, WordWeight,
+    TermRange, TextAnalysis, TextLanguage, TextSearch, TokenizerVersion, WordWeight,
 };
 
 use super::{EntryRange, EntryRole, IndexEntries, TEXT_WORDS_MAX, encode};
@@ -25,10 +25,6 @@ pub(crate) struct TextFields {
 impl TextFields {
     /// Reads what the catalog says.
     pub(crate) fn compile(definition: &proto::TextIndex) -> Result<Self, Error> {
-        if definition.analysis_version != ANALYSIS_VERSION {
-            let version = definition.analysis_version;
-            return Err(Error::UnknownOperation(format!("text index version {version}")));
-        }
         let analysis = Arc::new(analysis(definition)?);
         let field = |field: &proto::TextField| {
             let path = FieldPath::parse(&field.path);
@@ -109,11 +105,14 @@ impl TextFields {
 
 /// The rules for texts that a definition names.
 pub(crate) fn analysis(definition: &proto::TextIndex) -> Result<TextAnalysis, Error> {
+    let version = TokenizerVersion::from_number(definition.analysis_version).ok_or_else(|| {
+        Error::UnknownOperation(format!("text index version {}", definition.analysis_version))
+    })?;
     let language = TextLanguage::from_name(&definition.language);
     let language = language.ok_or_else(|| {
         Error::UnknownOperation(format!("text search language {:?}", definition.language))
     })?;
-    Ok(TextAnalysis::with_stop_words(language, definition.stop_words.iter().cloned()))
+    Ok(TextAnalysis::new(version, language, definition.stop_words.iter().cloned()))
 }
 
 /// The texts that `path` reaches, also as elements of arrays.
@@ -168,7 +167,7 @@ mod tests {
     fn text_index_has_an_entry_for_every_word() {
         let field = |path: &str, weight| proto::TextField { path: path.to_owned(), weight };
         let definition = proto::TextIndex {
-            analysis_version: ANALYSIS_VERSION,
+            analysis_version: TokenizerVersion::LATEST.number(),
             language: "english".to_owned(),
             fields: vec![field("title", 3), field("tags", 1)],
             stop_words: vec!["the".to_owned()],

@@ -1,13 +1,13 @@
-//! Searches that forgive a wrong letter: a word that no text has is taken for the most frequent one
-//! that differs from it by a letter.
+//! Fuzzy search: a word that no document contains is replaced with the most frequent word that is
+//! one edit away.
 //!
-//! For callers under policies only documents count that they may read: a word that is taken for
-//! another one would tell them what the others say.
+//! For callers under policies, only readable documents count. Otherwise a correction would reveal
+//! the contents of the others.
 
 use std::sync::Arc;
 
 use aerodb_proto::Collection;
-use aerodb_search::text::{SearchSyntax, TextSearch, near_words};
+use aerodb_search::text::{SearchSyntax, TermRange, TextSearch, TypedWord, near_words};
 use parking_lot::Mutex;
 
 use super::cursor;
@@ -18,8 +18,8 @@ use super::scan::entries::IndexWalk;
 use super::scan::run::{MemberReads, QueryRun};
 use super::{QueryError, StateView};
 use crate::filter::{Filter, FilterCondition, TextCondition, TextTest};
-use crate::index::{CompiledIndex, SearchIndex, TextFields, entries_of_terms};
-use crate::json::FieldPath;
+use crate::index::{CompiledIndex, EntryRange, SearchIndex, TextFields, entries_of_terms};
+use crate::json::{FieldPath, Value};
 
 /// Entries up to which words are compared by how frequent they are.
 const COUNTED_MAX: usize = 1_000;
@@ -100,7 +100,7 @@ impl StateView {
         };
         let mut failure = None;
         let corrected = test.search.with_words(&mut |word| {
-            counter.nearest_word(word).unwrap_or_else(|error| {
+            counter.find_correction(word).unwrap_or_else(|error| {
                 failure = Some(error);
                 None
             })
@@ -116,15 +116,31 @@ impl StateView {
 }
 
 impl WordCounter<'_> {
-    /// What a word is taken for; nothing if there are texts with it.
-    fn nearest_word(&self, word: &str) -> Result<Option<String>, QueryError> {
-        if self.count(word)? > 0 {
-            return Ok(None);
+    /// The replacement for `word`, or `None` if it matches as typed or nothing similar does.
+    fn find_correction(&self, word: TypedWord<'_>) -> Result<Option<String>, QueryError> {
+        for form in std::iter::once(&word.form).chain(word.joined_forms) {
+            if self.count_word(form)? > 0 || (word.is_prefix && self.has_prefix(form)?) {
+                return Ok(None);
+            }
         }
+        // Whole words come first, so that a prefix gets the same correction as the word alone.
+        let whole = self.find_most_frequent(word.form, Self::count_word)?;
+        if whole.is_some() || !word.is_prefix {
+            return Ok(whole);
+        }
+        self.find_most_frequent(word.form, Self::count_prefix)
+    }
+
+    /// The string one edit away from `word` that has the highest nonzero `count`.
+    fn find_most_frequent(
+        &self,
+        word: &str,
+        count: impl Fn(&Self, &str) -> Result<usize, QueryError>,
+    ) -> Result<Option<String>, QueryError> {
         let mut best: Option<(usize, String)> = None;
         for near in near_words(word) {
             deadline::check(self.expired)?;
-            let found = self.count(&near)?;
+            let found = count(self, &near)?;
             if found > best.as_ref().map_or(0, |(most, _)| *most) {
                 best = Some((found, near));
             }
@@ -132,26 +148,76 @@ impl WordCounter<'_> {
         Ok(best.map(|(_, near)| near))
     }
 
-    /// Texts with `word` that the caller may read, up to a number that is enough to compare.
-    fn count(&self, word: &str) -> Result<usize, QueryError> {
-        let Self { view, collection, index, revision, expired, .. } = *self;
-        let analysis = self.test.search.analysis().clone();
-        let Ok(search) = TextSearch::new(word, SearchSyntax::Plain, analysis) else { return Ok(0) };
-        let groups = search.words();
-        let Some(group) = groups.first() else { return Ok(0) };
-        let is_bound = self.query.policy_conditions > 0;
-        let most = if is_bound { 1 } else { COUNTED_MAX };
+    fn parse_search(&self, text: &str, syntax: SearchSyntax) -> Option<TextSearch> {
+        TextSearch::new(text, syntax, self.test.search.analysis().clone()).ok()
+    }
+
+    fn count_word(&self, word: &str) -> Result<usize, QueryError> {
+        let Some(search) = self.parse_search(word, SearchSyntax::Plain) else { return Ok(0) };
+        let Some(group) = search.words().into_iter().next() else { return Ok(0) };
+        let found = self.count_entries(entries_of_terms(&group.ranges))?;
+        if self.has_policies() && found > 0 {
+            self.count_readable(search, |_| true)
+        } else {
+            Ok(found)
+        }
+    }
+
+    /// Counts only terms that start with `prefix`. A prefix search also looks up shorter stems, but
+    /// those are merely candidates: `electoin*` looks up `elect`.
+    fn count_prefix(&self, prefix: &str) -> Result<usize, QueryError> {
+        let search = self.parse_search(&format!("{prefix}*"), SearchSyntax::Web);
+        let Some(search) = search else { return Ok(0) };
+        let Some(mut group) = search.words().into_iter().next() else { return Ok(0) };
+        group.ranges.retain(|range| matches!(range, TermRange::Beginning(_)));
         let ranges = entries_of_terms(&group.ranges);
+        let found = self.count_entries(ranges.clone())?;
+        if !self.has_policies() || found == 0 {
+            return Ok(found);
+        }
+        // The readable document must have such a term itself. Otherwise the result would reveal
+        // that a hidden document has one.
+        let is_in_range = |key: &Vec<u8>| ranges.iter().any(|(from, to)| from <= key && key < to);
+        self.count_readable(search, |document| {
+            self.fields.entries(document).is_some_and(|entries| entries.keys().any(is_in_range))
+        })
+    }
+
+    /// Whether a readable document has a word that starts with `prefix`. If the prefix is longer
+    /// than the word's stem, as in `electio*`, only the document can confirm that.
+    fn has_prefix(&self, prefix: &str) -> Result<bool, QueryError> {
+        if self.count_prefix(prefix)? > 0 {
+            return Ok(true);
+        }
+        let search = self.parse_search(&format!("{prefix}*"), SearchSyntax::Web);
+        let Some(search) = search else { return Ok(false) };
+        Ok(self.count_readable(search, |_| true)? > 0)
+    }
+
+    fn has_policies(&self) -> bool {
+        self.query.policy_conditions > 0
+    }
+
+    /// Counts index entries, up to a number that is enough to compare frequencies. Under policies,
+    /// it only checks whether there are any.
+    fn count_entries(&self, ranges: Vec<EntryRange>) -> Result<usize, QueryError> {
+        let Self { view, collection, index, revision, expired, .. } = *self;
+        let most = if self.has_policies() { 1 } else { COUNTED_MAX };
         let walk = IndexWalk::new(view, collection.id, index, revision, ranges, false);
         let (mut walk, mut found) = (walk.until(expired), 0);
         while found < most && walk.advance()? {
             found += 1;
         }
-        if is_bound && found > 0 { self.count_readable(search) } else { Ok(found) }
+        Ok(found)
     }
 
-    /// Documents that `search` finds and the policies of the query admit.
-    fn count_readable(&self, search: TextSearch) -> Result<usize, QueryError> {
+    /// Counts the documents that pass `is_counted` among the first ones that `search` finds and the
+    /// policies of the query admit.
+    fn count_readable(
+        &self,
+        search: TextSearch,
+        is_counted: impl Fn(&Value) -> bool,
+    ) -> Result<usize, QueryError> {
         let Self { view, collection, revision, expired, .. } = *self;
         let policy_conditions = self.query.policy_conditions;
         let mut test = self.test.clone();
@@ -169,10 +235,11 @@ impl WordCounter<'_> {
         let plan = view.plan_to_take(collection, query, revision)?;
         let actual = Mutex::default();
         let run = QueryRun::new(view, collection, query, revision, expired, &actual);
-        let mut found = 0;
-        run.each_by(&plan.access, None, HIDDEN_MAX, MemberReads::ForTheFilter, &mut |_, _| {
-            found += 1;
-            Ok(found < READABLE_MAX)
+        let (mut visited, mut found) = (0, 0);
+        run.each_by(&plan.access, None, HIDDEN_MAX, MemberReads::ForTheFilter, &mut |_, value| {
+            visited += 1;
+            found += usize::from(is_counted(value));
+            Ok(visited < READABLE_MAX)
         })?;
         Ok(found)
     }

@@ -2,15 +2,19 @@
 
 use std::collections::HashSet;
 use std::fmt;
+use std::ops::Range;
 
 use rust_stemmers::Stemmer;
 
-use super::fold;
 use super::language::TextLanguage;
 use super::term::{COMPOUND_LETTERS_MIN, PART_LETTERS_MIN, compound_part, whole_form};
+use super::version::TokenizerVersion;
+use super::{accents, fold, punctuation};
 
 /// Letters of a word that count; whatever follows them is passed over.
 const WORD_LETTERS_MAX: usize = 64;
+/// The maximum number of words in a joined spelling. A longer sequence is split.
+pub(super) const JOINED_WORDS_MAX: usize = 8;
 
 /// A word of a text, or a run of letters between which nobody writes spaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,13 +25,35 @@ pub struct Word {
     pub form: String,
     /// What its forms have in common. Of a run: the run.
     pub stem: String,
-    /// The stem of the word when it is typed without its accents, where that is another one:
-    /// endings such as `-ción` are not recognised then. Of a word of a search: that of its other
-    /// spelling.
+    /// The stem that the word has when it is typed without accents, if that differs from `stem`. In
+    /// a German query, the stem of the spelling with umlauts.
     pub plain_stem: Option<String>,
+    /// The joined spellings that start with this word: at most two.
+    pub(crate) joined: Vec<JoinedWord>,
 }
 
+/// Words that are separated by hyphens or apostrophes, spelled as one: `kx450` for `KX-450`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct JoinedWord {
+    /// The spelling without separators.
+    pub(crate) word: Word,
+    /// The number of words that it replaces.
+    pub(crate) parts: usize,
+    /// The length of those words and their separators in the text.
+    pub(crate) text_bytes: usize,
+}
+
+/// A word and its byte range in the text.
+type LocatedWord = (Range<usize>, Word);
+
 impl Word {
+    /// The word itself and the joined spellings that start with it, each with the number of words
+    /// that it covers.
+    pub(crate) fn spellings(&self) -> impl Iterator<Item = (&Word, usize)> {
+        let joined = self.joined.iter().map(|joined| (&joined.word, joined.parts));
+        std::iter::once((self, 1)).chain(joined)
+    }
+
     /// Its stems. Two words are forms of one if they share a stem.
     pub(crate) fn stems(&self) -> impl Iterator<Item = &str> {
         std::iter::once(self.stem.as_str()).chain(self.plain_stem.as_deref())
@@ -43,35 +69,48 @@ pub enum WordKind {
     Stop,
     /// Any number of words, such as `東京都庁`.
     Run,
+    /// Several words without the hyphens or apostrophes between them.
+    Joined,
 }
 
 /// The rules of one language, with its stop words.
 pub struct TextAnalysis {
+    version: TokenizerVersion,
     language: TextLanguage,
     stemmer: Option<Stemmer>,
     stop_words: HashSet<String>,
 }
 
 impl TextAnalysis {
-    /// The rules of `language`, with its own stop words.
+    /// The latest rules for `language`, with its default stop words.
     pub fn of(language: TextLanguage) -> Self {
-        Self::with_stop_words(language, language.stop_words().map(str::to_owned))
+        Self::new(TokenizerVersion::LATEST, language, language.stop_words().map(str::to_owned))
     }
 
-    /// The rules of `language` with other stop words.
-    pub fn with_stop_words(
+    /// The rules of an index definition.
+    pub fn new(
+        version: TokenizerVersion,
         language: TextLanguage,
         stop_words: impl IntoIterator<Item = String>,
     ) -> Self {
         let stop_words = stop_words.into_iter();
         let stop_words =
             stop_words.map(|word| fold::without_accents(&fold::lower_case(&word))).collect();
-        Self { language, stemmer: language.algorithm().map(Stemmer::create), stop_words }
+        Self { version, language, stemmer: language.algorithm().map(Stemmer::create), stop_words }
     }
 
     /// Its language.
     pub fn language(&self) -> TextLanguage {
         self.language
+    }
+
+    /// `query` with typographic and full-width operators replaced by ASCII. Version 1 recognizes
+    /// only ASCII operators.
+    pub(super) fn normalize_operators(&self, query: &str) -> String {
+        match self.version {
+            TokenizerVersion::V1 => query.to_owned(),
+            TokenizerVersion::V2 => query.chars().map(punctuation::to_ascii_operator).collect(),
+        }
     }
 
     /// The words of `text`, in their order.
@@ -110,33 +149,109 @@ impl TextAnalysis {
 
     /// Calls `visit` with each word of `text`: where it begins, how it is written, and the word.
     pub(super) fn each_word_at(&self, text: &str, visit: &mut dyn FnMut(usize, &str, Word)) {
-        let mut rest = text;
-        // Marks that follow no letter are those of signs, such as an emoji.
-        while let Some(begin) = rest.find(char::is_alphanumeric) {
-            rest = &rest[begin..];
-            let first = rest.chars().next().is_some_and(fold::is_unseparated);
-            let ends = |letter: char| {
-                !fold::is_of_word(letter)
-                    || (letter.is_alphanumeric() && fold::is_unseparated(letter) != first)
-            };
-            let (word, behind) = rest.split_at(rest.find(ends).unwrap_or(rest.len()));
-            let at = text.len() - rest.len();
-            visit(at, word, if first { run(word) } else { self.single(word) });
-            rest = behind;
+        // Consecutive words with a hyphen or an apostrophe between them.
+        let mut chain: Vec<LocatedWord> = Vec::new();
+        let mut at = 0;
+        while let Some((range, word)) = self.read_word(text, at) {
+            at = range.end;
+            let extends_chain = self.version >= TokenizerVersion::V2
+                && chain.len() < JOINED_WORDS_MAX
+                && word.kind != WordKind::Run
+                && chain.last().is_some_and(|(before, last)| {
+                    last.kind != WordKind::Run
+                        && punctuation::is_joiner(&text[before.end..range.start])
+                });
+            if !extends_chain {
+                self.flush_chain(text, &mut chain, visit);
+            }
+            chain.push((range, word));
         }
+        self.flush_chain(text, &mut chain, visit);
+    }
+
+    /// The first word of `text` at or after the byte offset `from`.
+    fn read_word(&self, text: &str, from: usize) -> Option<LocatedWord> {
+        let knows_punctuation = self.version >= TokenizerVersion::V2;
+        let is_apostrophe = |letter: char| knows_punctuation && punctuation::is_apostrophe(letter);
+        // A combining mark that follows no letter belongs to a symbol, such as an emoji.
+        let starts = |letter: char| letter.is_alphanumeric() && !is_apostrophe(letter);
+        let start = from + text[from..].find(starts)?;
+        let rest = &text[start..];
+        let is_run = rest.starts_with(fold::is_unseparated);
+        let ends = |letter: char| {
+            !fold::is_of_word(letter)
+                || is_apostrophe(letter)
+                || (letter.is_alphanumeric() && fold::is_unseparated(letter) != is_run)
+        };
+        let mut length = rest.find(ends).unwrap_or(rest.len());
+        if knows_punctuation && !is_run {
+            length += punctuation::name_suffix_bytes(&rest[..length], &rest[length..]);
+        }
+        let word = if is_run { run(&rest[..length]) } else { self.single(&rest[..length]) };
+        Some((start..start + length, word))
+    }
+
+    /// Visits and removes the words of `chain`. Each adjacent pair and the whole chain get a joined
+    /// spelling, so there are no more joined spellings than words.
+    fn flush_chain(
+        &self,
+        text: &str,
+        chain: &mut Vec<LocatedWord>,
+        visit: &mut dyn FnMut(usize, &str, Word),
+    ) {
+        for second in 1..chain.len() {
+            let pair = self.join_words(text, &chain[second - 1..=second]);
+            chain[second - 1].1.joined.extend(pair);
+        }
+        if chain.len() > 2 {
+            let whole = self.join_words(text, chain);
+            chain[0].1.joined.extend(whole);
+        }
+        for (range, word) in chain.drain(..) {
+            visit(range.start, &text[range], word);
+        }
+    }
+
+    /// The spelling of `parts` as one word, unless it is redundant or misleading.
+    fn join_words(&self, text: &str, parts: &[LocatedWord]) -> Option<JoinedWord> {
+        let (first, last) = (parts.first()?, parts.last()?);
+        let written = &text[first.0.start..last.0.end];
+        // `we'll` is not `well`.
+        let is_contraction = written.contains(punctuation::is_apostrophe)
+            && parts.iter().all(|(_, part)| part.kind == WordKind::Stop);
+        if is_contraction || written.chars().nth(WORD_LETTERS_MAX).is_some() {
+            return None;
+        }
+        let letters: String = parts.iter().map(|(range, _)| &text[range.clone()]).collect();
+        let word = self.single(&letters);
+        // A possessive such as `sailor's` would count its stem twice.
+        if word.kind == WordKind::Stop || word.stem == first.1.stem {
+            return None;
+        }
+        let word = Word { kind: WordKind::Joined, ..word };
+        Some(JoinedWord { word, parts: parts.len(), text_bytes: written.len() })
     }
 
     fn single(&self, word: &str) -> Word {
         let cut = word.char_indices().nth(WORD_LETTERS_MAX).map_or(word.len(), |(end, _)| end);
-        let lower = fold::lower_case(&word[..cut]);
-        let form = fold::without_accents(&lower);
-        let kind = match self.stop_words.contains(&form) {
-            true => WordKind::Stop,
-            false => WordKind::Single,
+        let word = &word[..cut];
+        let lower = if self.version >= TokenizerVersion::V2 && !word.is_ascii() {
+            fold::lower_case(&fold::to_plain_characters(word))
+        } else {
+            fold::lower_case(word)
         };
+        let form = fold::without_accents(&lower);
+        let kind = if self.stop_words.contains(&form) { WordKind::Stop } else { WordKind::Single };
         let stem = self.stem(&lower, &form);
-        let plain_stem = (lower != form).then(|| self.stem(&form, &form));
-        Word { kind, plain_stem: plain_stem.filter(|plain| *plain != stem), stem, form }
+        let restored = match self.version {
+            TokenizerVersion::V1 => None,
+            TokenizerVersion::V2 => accents::restore_suffix(self.language, &form),
+        };
+        // This depends only on `form`, so all spellings of a word share it.
+        let plain = restored.as_deref().unwrap_or(&form);
+        let plain_stem = (lower != plain).then(|| self.stem(plain, &form));
+        let plain_stem = plain_stem.filter(|plain| *plain != stem);
+        Word { kind, form, stem, plain_stem, joined: Vec::new() }
     }
 
     /// The stem of a word in lower case; `form` is the word without accents.
@@ -154,25 +269,28 @@ impl TextAnalysis {
     pub fn each_term(&self, word: &Word, add: &mut dyn FnMut(&str)) {
         match word.kind {
             WordKind::Stop => {}
-            WordKind::Single => {
+            WordKind::Single | WordKind::Joined => {
                 for stem in word.stems() {
                     add(stem);
                 }
                 if !word.form.starts_with(&word.stem) {
                     add(&whole_form(&word.form));
                 }
-                if self.language.has_compounds() {
+                if word.kind == WordKind::Single && self.language.has_compounds() {
                     each_part(&word.stem, add);
                 }
             }
             WordKind::Run => each_pair(&word.form, add),
+        }
+        for joined in &word.joined {
+            self.each_term(&joined.word, add);
         }
     }
 }
 
 fn run(word: &str) -> Word {
     let form = fold::without_accents(&fold::lower_case(word));
-    Word { kind: WordKind::Run, stem: form.clone(), plain_stem: None, form }
+    Word { kind: WordKind::Run, stem: form.clone(), plain_stem: None, form, joined: Vec::new() }
 }
 
 /// `ä` for `ae`, and so on. In `neue`, `Bauer` and `Quelle` the `u` is one.
@@ -218,13 +336,18 @@ fn each_pair(run: &str, add: &mut dyn FnMut(&str)) {
 
 impl fmt::Debug for TextAnalysis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TextAnalysis").field("language", &self.language).finish_non_exhaustive()
+        f.debug_struct("TextAnalysis")
+            .field("version", &self.version)
+            .field("language", &self.language)
+            .finish_non_exhaustive()
     }
 }
 
 impl PartialEq for TextAnalysis {
     fn eq(&self, other: &Self) -> bool {
-        self.language == other.language && self.stop_words == other.stop_words
+        self.version == other.version
+            && self.language == other.language
+            && self.stop_words == other.stop_words
     }
 }
 
@@ -233,7 +356,12 @@ mod tests {
     use super::*;
 
     fn terms(language: TextLanguage, text: &str) -> String {
-        let (analysis, mut terms) = (TextAnalysis::of(language), Vec::new());
+        terms_in(TokenizerVersion::V1, language, text)
+    }
+
+    fn terms_in(version: TokenizerVersion, language: TextLanguage, text: &str) -> String {
+        let stop_words = language.stop_words().map(str::to_owned);
+        let (analysis, mut terms) = (TextAnalysis::new(version, language, stop_words), Vec::new());
         analysis.each_word(text, &mut |word| {
             analysis.each_term(&word, &mut |term| terms.push(term.to_owned()));
         });
@@ -268,6 +396,35 @@ mod tests {
         );
     }
 
+    /// Stored index entries depend on both columns, so neither may change.
+    #[test]
+    fn each_tokenizer_version_keeps_its_terms() {
+        use TextLanguage::{English, Simple, Spanish};
+        for (language, text, first, second) in [
+            (Simple, "C++ C# F♯ c++17 C", "c c f c 17 c", "c++ c# f# c++ 17 c"),
+            (Simple, "Ｃ＋＋ C#开发", "c c 开发 发", "c++ c# 开发 发"),
+            (Simple, "/a#top Notepad++ 1++", "a top notepad 1", "a top notepad 1"),
+            (Simple, "KX-450 ＫＸ－４５０", "kx 450 kx 450", "kx kx450 450 kx kx450 450"),
+            (Simple, "a–b‑c", "a b c", "a ab abc b bc c"),
+            (Simple, "a - b--c 3.14", "a b c 3 14", "a b c 3 14"),
+            (Simple, "O’Neil O\u{2bc}Neil", "o neil o\u{2bc}neil", "o oneil neil o oneil neil"),
+            (Simple, "ra\u{ad}ft 𝐀", "ra ft A", "ra raft ft a"),
+            (Simple, "x-東京-y", "x 東京 京 y", "x 東京 京 y"),
+            (English, "we'll sailor's T-shirt", "sailor shirt", "sailor tshirt shirt"),
+            (Spanish, "informacion", "informacion", "informacion inform"),
+        ] {
+            assert_eq!(terms_in(TokenizerVersion::V1, language, text), first, "{text}");
+            assert_eq!(terms_in(TokenizerVersion::V2, language, text), second, "{text}");
+        }
+    }
+
+    #[test]
+    fn joined_spellings_at_most_double_the_terms() {
+        let terms = terms_in(TokenizerVersion::V2, TextLanguage::Simple, &"ab-".repeat(1_000));
+        assert_eq!(terms.split(' ').count(), 2_000);
+        assert!(terms.split(' ').all(|term| term.len() <= 2 * JOINED_WORDS_MAX));
+    }
+
     /// Entries of stored documents follow from this: if it fails after an update of a dependency,
     /// the new rules need another version beside these.
     #[test]
@@ -284,6 +441,6 @@ mod tests {
                 digest = (digest ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
             }
         }
-        assert_eq!(digest, 5_719_455_083_528_238_244, "version {}", crate::text::ANALYSIS_VERSION);
+        assert_eq!(digest, 5_719_455_083_528_238_244, "version 1");
     }
 }

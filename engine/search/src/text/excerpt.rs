@@ -64,8 +64,18 @@ impl TextSearch {
                         _ => marks.push((from, to)),
                     }
                 }
-            } else if found.count() > 0 {
-                marks.push((at, at + slice.len()));
+                return;
+            }
+            let own = (found.count() > 0).then_some(slice.len());
+            let joined = word
+                .joined
+                .iter()
+                .filter(|joined| wanted.iter().any(|wanted| wanted.finds(&joined.word, self)));
+            // A prefix such as `wi*` marks only the word that it matches, not all of `Wi-Fi`.
+            let Some(bytes) = own.or(joined.map(|joined| joined.text_bytes).min()) else { return };
+            match marks.last_mut() {
+                Some((_, end)) if *end > at => *end = (at + bytes).max(*end),
+                _ => marks.push((at, at + bytes)),
             }
         });
         marks
@@ -80,9 +90,10 @@ struct MarkedWord<'s> {
 
 impl MarkedWord<'_> {
     fn finds(&self, word: &Word, search: &TextSearch) -> bool {
-        match self.is_beginning && word.kind == WordKind::Single {
-            true => is_begun(self.word, word, search.analysis()),
-            false => is_found(self.word, word, search.analysis()),
+        if self.is_beginning && matches!(word.kind, WordKind::Single | WordKind::Joined) {
+            is_begun(self.word, word, search.analysis())
+        } else {
+            is_found(self.word, word, search.analysis())
         }
     }
 }
@@ -92,13 +103,14 @@ impl SearchNode {
         match self {
             Self::Word(word) => words.push(MarkedWord { word, is_beginning: false }),
             Self::Beginning(word) => words.push(MarkedWord { word, is_beginning: true }),
-            Self::Phrase(all) => {
-                words.extend(all.iter().map(|word| MarkedWord { word, is_beginning: false }));
-            }
-            Self::BegunPhrase(all) => {
-                let last = all.len().saturating_sub(1);
-                let each = all.iter().enumerate();
-                words.extend(each.map(|(at, word)| MarkedWord { word, is_beginning: at == last }));
+            Self::Phrase(all) | Self::BegunPhrase(all) => {
+                let is_prefix = matches!(self, Self::BegunPhrase(_));
+                for (at, first) in all.iter().enumerate() {
+                    words.extend(first.spellings().map(|(word, parts)| MarkedWord {
+                        word,
+                        is_beginning: is_prefix && at + parts == all.len(),
+                    }));
+                }
             }
             Self::All(nodes) | Self::Any(nodes) => {
                 nodes.iter().for_each(|node| node.add_marked(words));
@@ -200,6 +212,10 @@ mod tests {
             (English, "the log", "the log", "the <mark>log</mark>"),
             (German, "schiff", "Die Dampfschifffahrt", "Die <mark>Dampfschifffahrt</mark>"),
             (Simple, "都庁", "東京都庁へ行く", "東京<mark>都庁</mark>へ行く"),
+            (English, "kx450", "Pump KX-450", "Pump <mark>KX-450</mark>"),
+            (English, "kx450 450", "Pump KX-450", "Pump <mark>KX-450</mark>"),
+            (English, "kx-450", "Pump KX450", "Pump <mark>KX450</mark>"),
+            (English, "c++", "C and C++", "C and <mark>C++</mark>"),
             (Simple, "creme", "Crème brûlée", "<mark>Crème</mark> brûlée"),
         ] {
             assert_eq!(excerpt(language, wanted, text).as_deref(), Some(expected), "{wanted}");

@@ -35,12 +35,7 @@ pub(crate) fn web(text: &str, analysis: &TextAnalysis) -> Option<SearchNode> {
                 alternatives.extend(SearchNode::all(std::mem::take(&mut all)));
                 continue;
             }
-            // There may be several, as in `e-mail`.
-            let words = joined_words(word, analysis);
-            node = match word.ends_with('*') {
-                true => SearchNode::begun_phrase(words),
-                false => SearchNode::phrase(words),
-            };
+            node = web_word(word, analysis);
         }
         all.extend(match negated {
             true => node.map(|node| SearchNode::Not(Box::new(node))),
@@ -51,17 +46,33 @@ pub(crate) fn web(text: &str, analysis: &TextAnalysis) -> Option<SearchNode> {
     SearchNode::any(alternatives)
 }
 
-/// The words of a text between two signs of a search. What only an apostrophe joins to them need
-/// not be in a text, as in `sailor's` and `l'école`.
-fn joined_words(text: &str, analysis: &TextAnalysis) -> Vec<Word> {
-    let mut words = analysis.search_words(text);
-    if text.contains(['\'', '’']) {
+/// The node for an unquoted token, which may consist of several words, as in `e-mail`.
+fn web_word(token: &str, analysis: &TextAnalysis) -> Option<SearchNode> {
+    let build = if token.ends_with('*') { SearchNode::begun_phrase } else { SearchNode::phrase };
+    let words = analysis.search_words(token);
+    let count = words.len();
+    let whole = words.first().and_then(|first| first.joined.iter().find(|it| it.parts == count));
+    let whole = whole.map(|joined| joined.word.clone());
+    let words = without_clitics(token, words);
+    // `D'Angelo` is reduced to `Angelo`, but must still match `DAngelo`.
+    let whole = whole.filter(|_| words.len() < count).and_then(|whole| build(vec![whole]));
+    SearchNode::any(build(words).into_iter().chain(whole).collect())
+}
+
+/// The `words` of `token` without the stop words that an apostrophe attaches to them, as in
+/// `sailor's` and `l'école`. A matching text need not contain those.
+fn without_clitics(token: &str, mut words: Vec<Word>) -> Vec<Word> {
+    if token.contains(['\'', '’']) {
         let is_stop = |word: &Word| word.kind == WordKind::Stop;
         while words.len() > 1 && words.last().is_some_and(is_stop) {
             words.pop();
         }
         while words.len() > 1 && words.first().is_some_and(is_stop) {
             words.remove(0);
+        }
+        let count = words.len();
+        for (position, word) in words.iter_mut().enumerate() {
+            word.joined.retain(|joined| position + joined.parts <= count);
         }
     }
     words
@@ -186,7 +197,8 @@ impl OperatorReader<'_> {
             self.rest = behind;
         }
         self.rest = self.rest.trim_start();
-        let words = joined_words(&text, self.analysis);
+        let text = self.analysis.normalize_operators(&text);
+        let words = without_clitics(&text, self.analysis.search_words(&text));
         Ok(match begins {
             true => SearchNode::begun_phrase(words),
             false => SearchNode::phrase(words),

@@ -10,6 +10,12 @@ pub(crate) fn lower_case(text: &str) -> String {
     text.chars().flat_map(char::to_lowercase).nfkc().collect()
 }
 
+/// `text` with compatibility characters, such as `𝐀` and `♯`, replaced by their plain equivalents.
+/// Some of them have no lower case, so this must precede [`lower_case`].
+pub(crate) fn to_plain_characters(text: &str) -> String {
+    text.nfkc().map(|letter| if letter == '♯' { '#' } else { letter }).collect()
+}
+
 /// `text`, which is in lower case, without accents.
 pub(crate) fn without_accents(text: &str) -> String {
     if text.is_ascii() {

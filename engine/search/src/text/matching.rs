@@ -1,7 +1,8 @@
 //! Whether texts have what a search asks for.
 
 use super::analysis::{TextAnalysis, Word, WordKind};
-use super::search::{SearchNode, TextSearch, may_end_in_stop_word};
+use super::phrase::contains_phrase;
+use super::search::{SearchNode, TextSearch};
 use super::term::{COMPOUND_LETTERS_MIN, INNER_LETTERS_MIN, PART_LETTERS_MIN};
 
 impl TextSearch {
@@ -17,27 +18,19 @@ impl TextSearch {
 
 impl SearchNode {
     fn matches(&self, texts: &[Vec<Word>], analysis: &TextAnalysis) -> bool {
-        let any = |test: &dyn Fn(&Word) -> bool| texts.iter().flatten().any(test);
+        let any = |test: &dyn Fn(&Word) -> bool| {
+            texts.iter().flatten().flat_map(Word::spellings).any(|(word, _)| test(word))
+        };
         match self {
             Self::Word(wanted) => any(&|word| is_found(wanted, word, analysis)),
             Self::Beginning(wanted) => {
                 any(&|word| word.kind != WordKind::Stop && is_begun(wanted, word, analysis))
             }
-            Self::Phrase(wanted) => texts.iter().any(|words| {
-                words.windows(wanted.len()).any(|words| {
-                    wanted.iter().zip(words).all(|(wanted, word)| is_found(wanted, word, analysis))
-                })
-            }),
+            Self::Phrase(wanted) => {
+                texts.iter().any(|words| contains_phrase(words, wanted, false, analysis))
+            }
             Self::BegunPhrase(wanted) => {
-                let Some((last, before)) = wanted.split_last() else { return false };
-                let takes_stop_word = may_end_in_stop_word(last, before);
-                texts.iter().flat_map(|words| words.windows(wanted.len())).any(|words| {
-                    let mut pairs = before.iter().zip(words);
-                    let end = &words[before.len()];
-                    (takes_stop_word || end.kind != WordKind::Stop)
-                        && is_begun(last, end, analysis)
-                        && pairs.all(|(wanted, word)| is_found(wanted, word, analysis))
-                })
+                texts.iter().any(|words| contains_phrase(words, wanted, true, analysis))
             }
             Self::All(nodes) => nodes.iter().all(|node| node.matches(texts, analysis)),
             Self::Any(nodes) => nodes.iter().any(|node| node.matches(texts, analysis)),
@@ -51,9 +44,13 @@ pub(super) fn is_found(wanted: &Word, word: &Word, analysis: &TextAnalysis) -> b
     match (wanted.kind, word.kind) {
         (WordKind::Run, WordKind::Run) => word.form.contains(&wanted.form),
         // No index has stop words: only another one leads to them.
-        (WordKind::Run, _) | (_, WordKind::Run) | (WordKind::Single, WordKind::Stop) => false,
+        (WordKind::Run, _)
+        | (_, WordKind::Run)
+        | (WordKind::Single | WordKind::Joined, WordKind::Stop) => false,
         _ if wanted.stems().any(|stem| word.stems().any(|other| other == stem)) => true,
-        (WordKind::Single, WordKind::Single) if analysis.language().has_compounds() => {
+        (WordKind::Single | WordKind::Joined, WordKind::Single)
+            if analysis.language().has_compounds() =>
+        {
             wanted.stems().any(|stem| has_part(&word.stem, stem))
         }
         _ => false,
@@ -163,6 +160,52 @@ mod tests {
     }
 
     #[test]
+    fn queries_match_other_spellings() {
+        use SearchSyntax::{Expression, Phrase, Plain, Web};
+        for (syntax, text, wanted, expected) in [
+            (Web, "C++ developer", "c++", true),
+            (Web, "C++ developer", "C#", false),
+            (Web, "Vitamin C", "C++", false),
+            (Web, "Pump KX-450", "KX450", true),
+            (Web, "Pump KX-450-B", "kx450", true),
+            (Web, "Pump KX-450", "kx4*", true),
+            (Web, "Pump KX450", "KX–450", true),
+            (Web, "Pump KX450", "kx-4*", true),
+            (Web, "Pump KX450", "KX-451", false),
+            (Web, "Pump KX450", "pump -kx-450", false),
+            (Plain, "Pump KX450", "KX-450 pump", true),
+            (Phrase, "A Wi-Fi router", "wifi router", true),
+            (Phrase, "A wifi router", "wi-fi router", true),
+            (Phrase, "A Wi-Fi mesh router", "wifi router", false),
+            (Expression, "A wifi router", "wi-fi <-> router", true),
+            (Web, "O’Brien’s pub", "obrien", true),
+            (Web, "DAngelo", "D´Angelo", true),
+            (Web, "We'll see", "well", false),
+            (Web, "raft log", "“raft log”", true),
+            (Web, "log raft", "“raft log”", false),
+            (Web, "raft log", "raft －log", false),
+            (Web, "raft log", "ｒａ＊", true),
+        ] {
+            let found = search(TextLanguage::English, syntax, wanted).matches([text]);
+            assert_eq!(found, expected, "{wanted} in {text}");
+        }
+        let forms = ["informação", "informações", "informacao", "informacoes"];
+        for wanted in forms {
+            let search = search(TextLanguage::Portuguese, Web, wanted);
+            assert!(forms.iter().all(|text| search.matches([*text])), "{wanted}");
+        }
+    }
+
+    /// Backtracking over the joined spellings of this phrase would not terminate.
+    #[test]
+    fn phrases_with_many_spellings_take_polynomial_time() {
+        let wanted = format!("{}y", "x-".repeat(60));
+        let search = search(TextLanguage::Simple, SearchSyntax::Web, &wanted);
+        assert!(!search.matches(["x-".repeat(200).as_str()]));
+        assert!(search.matches([wanted.as_str()]));
+    }
+
+    #[test]
     fn wrong_searches_name_their_place() {
         let analysis = Arc::new(TextAnalysis::of(TextLanguage::English));
         let error = |text: &str, syntax| {
@@ -198,8 +241,8 @@ mod tests {
         /// Whatever a search finds, its terms lead there.
         #[test]
         fn terms_lead_to_every_match(
-            words in proptest::collection::vec("[a-e]{1,9}|dampfschiff|müsliriegel|müsli|fahrt|東京都|京都|ดี|running|runs|dying|happy|beings|be|résumé|resume|créée", 1..8),
-            wanted in "[a-e]{1,3}[*]?|schiff|muesli[*]?|京|東京|runn[*]|dyi[*]|happ[*]|happy[*]|beings|be[*]|run|résumé|resume[*]?|creee|ran or run|runs[*]|\"(a|be|dying) [a-e]{1,2}|\"a b\"|schiff -fahrt",
+            words in proptest::collection::vec("[a-e]{1,9}|dampfschiff|müsliriegel|müsli|fahrt|東京都|京都|ดี|running|runs|dying|happy|beings|be|résumé|resume|créée|[a-e]{1,2}[-'][a-e]{1,2}(-[a-e])?|c[+][+]|informação", 1..8),
+            wanted in "[a-e]{1,3}[*]?|schiff|muesli[*]?|京|東京|runn[*]|dyi[*]|happ[*]|happy[*]|beings|be[*]|run|résumé|resume[*]?|creee|ran or run|runs[*]|\"(a|be|dying) [a-e]{1,2}|\"a b\"|schiff -fahrt|[a-e]{1,2}[-'][a-e]{1,2}(-[a-e])?[*]?|dampf-schiff|c[+][+]|informacoes",
             language in 0_usize..19,
         ) {
             let language = TextLanguage::ALL[language];

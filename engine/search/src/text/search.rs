@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::analysis::{TextAnalysis, Word, WordKind};
 use super::expression;
+use super::phrase::joined_at;
 use super::term::{INNER_LETTERS_MIN, TermGroup, TermRange, compound_part, whole_form};
 
 /// Words of a search, at most.
@@ -103,11 +104,8 @@ impl TextSearch {
             return Err(SearchError::TooManyWords);
         }
         let root = match syntax {
-            SearchSyntax::Web => expression::web(text, &analysis),
-            SearchSyntax::Plain => {
-                let words = analysis.search_words(text).into_iter();
-                SearchNode::all(words.map(SearchNode::Word).collect())
-            }
+            SearchSyntax::Web => expression::web(&analysis.normalize_operators(text), &analysis),
+            SearchSyntax::Plain => SearchNode::all_words(&analysis.search_words(text)),
             SearchSyntax::Phrase => SearchNode::phrase(analysis.search_words(text)),
             SearchSyntax::Expression => expression::operators(text, &analysis)?,
         };
@@ -185,6 +183,20 @@ impl SearchNode {
         if nodes.len() > 1 { Some(Self::All(nodes)) } else { nodes.pop() }
     }
 
+    /// Requires each of `words`, by itself or as part of a joined spelling.
+    fn all_words(words: &[Word]) -> Option<Self> {
+        let spellings = |(position, word): (usize, &Word)| {
+            let mut nodes = vec![Self::Word(word.clone())];
+            // A stop word stays a plain word, so that it can be dropped.
+            if word.kind != WordKind::Stop {
+                let joined = joined_at(words, position).into_iter();
+                nodes.extend(joined.map(|(joined, _)| Self::Word(joined.clone())));
+            }
+            Self::any(nodes)
+        };
+        Self::all(words.iter().enumerate().filter_map(spellings).collect())
+    }
+
     pub(crate) fn any(mut nodes: Vec<Self>) -> Option<Self> {
         if nodes.len() > 1 { Some(Self::Any(nodes)) } else { nodes.pop() }
     }
@@ -203,7 +215,8 @@ impl SearchNode {
 
     fn words(&self) -> usize {
         match self {
-            Self::Word(_) | Self::Beginning(_) => 1,
+            // A joined spelling is an alternative to words that are already counted.
+            Self::Word(word) | Self::Beginning(word) => usize::from(word.kind != WordKind::Joined),
             Self::Phrase(words) | Self::BegunPhrase(words) => words.len(),
             Self::All(nodes) | Self::Any(nodes) => nodes.iter().map(Self::words).sum(),
             Self::Not(node) => node.words(),
@@ -241,14 +254,13 @@ impl SearchNode {
             Self::Word(word) => groups.extend(groups_of(word, analysis)),
             Self::Beginning(word) => groups.extend(groups_of_beginning(word, analysis)),
             Self::Phrase(words) => {
-                groups.extend(words.iter().flat_map(|word| groups_of(word, analysis)));
+                groups.extend(groups_of_phrase(words, words.len(), false, analysis));
             }
             Self::BegunPhrase(words) => {
                 let Some((last, before)) = words.split_last() else { return };
-                groups.extend(before.iter().flat_map(|word| groups_of(word, analysis)));
-                if !may_end_in_stop_word(last, before) {
-                    groups.extend(groups_of_beginning(last, analysis));
-                }
+                let required =
+                    if may_end_in_stop_word(last, before) { before.len() } else { words.len() };
+                groups.extend(groups_of_phrase(words, required, true, analysis));
             }
             Self::All(nodes) => nodes.iter().for_each(|node| node.add_groups(analysis, groups)),
             Self::Any(nodes) => {
@@ -269,12 +281,10 @@ impl SearchNode {
             Self::Word(word) => words.extend(groups_of(word, analysis)),
             Self::Beginning(word) => words.extend(groups_of_beginning(word, analysis)),
             Self::Phrase(all) => {
-                words.extend(all.iter().flat_map(|word| groups_of(word, analysis)))
+                words.extend(groups_of_phrase(all, all.len(), false, analysis));
             }
             Self::BegunPhrase(all) => {
-                let Some((last, before)) = all.split_last() else { return };
-                words.extend(before.iter().flat_map(|word| groups_of(word, analysis)));
-                words.extend(groups_of_beginning(last, analysis));
+                words.extend(groups_of_phrase(all, all.len(), true, analysis));
             }
             Self::All(nodes) | Self::Any(nodes) => {
                 nodes.iter().for_each(|node| node.add_words(analysis, words));
@@ -290,11 +300,38 @@ pub(super) fn may_end_in_stop_word(last: &Word, before: &[Word]) -> bool {
     last.kind == WordKind::Stop || before.iter().any(|word| word.kind != WordKind::Stop)
 }
 
+/// The term groups for the first `count` words of a phrase. A text may have a joined spelling
+/// instead of a word, so each group includes those. With `is_prefix`, the phrase's last word may be
+/// incomplete.
+fn groups_of_phrase(
+    words: &[Word],
+    count: usize,
+    is_prefix: bool,
+    analysis: &TextAnalysis,
+) -> Vec<TermGroup> {
+    let groups_up_to = |word: &Word, end: usize| {
+        if is_prefix && end == words.len() {
+            groups_of_beginning(word, analysis)
+        } else {
+            groups_of(word, analysis)
+        }
+    };
+    let mut groups = Vec::new();
+    for (position, word) in words.iter().enumerate().take(count) {
+        for own in groups_up_to(word, position + 1) {
+            let joined = joined_at(words, position).into_iter();
+            let joined = joined.flat_map(|(joined, end)| groups_up_to(joined, end));
+            groups.push(joined.fold(own, TermGroup::or));
+        }
+    }
+    groups
+}
+
 /// Groups of terms of which every text with `word` has one each.
 fn groups_of(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
     match word.kind {
         WordKind::Stop => Vec::new(),
-        WordKind::Single => {
+        WordKind::Single | WordKind::Joined => {
             let exact = |stem: &str| TermRange::Exact(stem.to_owned());
             let mut ranges: Vec<TermRange> = word.stems().map(exact).collect();
             if analysis.language().has_compounds() {

@@ -1,6 +1,7 @@
 //! Words that differ by one letter, for searches that forgive a slip.
 
 use super::analysis::WordKind;
+use super::phrase::joined_at;
 use super::search::{SearchSyntax, TextSearch};
 
 /// Letters of a word that may be taken for another one, at least: shorter ones are near to many.
@@ -11,29 +12,52 @@ const LETTERS_MAX: usize = 24;
 const ALPHABETS: [(char, char); 6] =
     [('a', 'z'), ('α', 'ω'), ('а', 'я'), ('א', 'ת'), ('ء', 'ي'), ('அ', 'ஹ')];
 
+/// A word of a query that may contain a typo.
+#[derive(Clone, Copy, Debug)]
+pub struct TypedWord<'w> {
+    /// The word in lower case and without accents.
+    pub form: &'w str,
+    /// Whether the query treats it as a prefix.
+    pub is_prefix: bool,
+    /// The joined spellings that include it, such as `ab1234` for the `1234` of `AB-1234`.
+    pub joined_forms: &'w [&'w str],
+}
+
 impl TextSearch {
-    /// The same search with other words, where `replace` gives one for a word of it. Only for
-    /// searches as people type them; beginnings and operators stay.
-    pub fn with_words(&self, replace: &mut dyn FnMut(&str) -> Option<String>) -> Option<Self> {
+    /// This search with each word for which `replace` returns a correction replaced. Returns `None`
+    /// if nothing was replaced. Only the `web` and `plain` syntaxes are corrected.
+    pub fn with_words(
+        &self,
+        replace: &mut dyn FnMut(TypedWord<'_>) -> Option<String>,
+    ) -> Option<Self> {
         if !matches!(self.syntax(), SearchSyntax::Web | SearchSyntax::Plain) {
             return None;
         }
-        let (text, mut replaced, mut end) = (self.text(), String::new(), 0);
+        let text = &self.analysis().normalize_operators(self.text());
+        let (mut ranges, mut words) = (Vec::new(), Vec::new());
         self.analysis().each_word_at(text, &mut |at, slice, word| {
-            let behind = at + slice.len();
-            let letters = word.form.chars().count();
-            if word.kind != WordKind::Single
-                || !(LETTERS_MIN..=LETTERS_MAX).contains(&letters)
-                || text[behind..].starts_with('*')
-            {
-                return;
-            }
-            if let Some(other) = replace(&word.form) {
-                replaced.push_str(&text[end..at]);
-                replaced.push_str(&other);
-                end = behind;
-            }
+            ranges.push(at..at + slice.len());
+            words.push(word);
         });
+        let has_open_quote = !text.matches('"').count().is_multiple_of(2);
+        let (mut replaced, mut end) = (String::new(), 0);
+        for (position, (range, word)) in ranges.iter().zip(&words).enumerate() {
+            let letters = word.form.chars().count();
+            if word.kind != WordKind::Single || !(LETTERS_MIN..=LETTERS_MAX).contains(&letters) {
+                continue;
+            }
+            let is_last = position + 1 == words.len();
+            let is_prefix = self.syntax() == SearchSyntax::Web
+                && (text[range.end..].starts_with('*') || (has_open_quote && is_last));
+            let joined = joined_at(&words, position);
+            let joined: Vec<&str> = joined.iter().map(|(word, _)| word.form.as_str()).collect();
+            let typed = TypedWord { form: &word.form, is_prefix, joined_forms: &joined };
+            if let Some(other) = replace(typed) {
+                replaced.push_str(&text[end..range.start]);
+                replaced.push_str(&other);
+                end = range.end;
+            }
+        }
         if end == 0 {
             return None;
         }
@@ -94,11 +118,11 @@ mod tests {
         let replaced = |text: &str, syntax| {
             let search = TextSearch::new(text, syntax, analysis.clone()).unwrap();
             let other = |word: &str| word.strip_prefix("x").map(str::to_owned);
-            search.with_words(&mut |word| other(word)).map(|search| search.text().to_owned())
+            search.with_words(&mut |word| other(word.form)).map(|search| search.text().to_owned())
         };
         let web = SearchSyntax::Web;
         assert_eq!(replaced("a xraft -xpaxos", web).as_deref(), Some("a raft -paxos"));
-        assert_eq!(replaced("raft xlog*", web), None);
+        assert_eq!(replaced("raft xlog*", web).as_deref(), Some("raft log*"));
         assert_eq!(replaced("xraft", SearchSyntax::Phrase), None);
     }
 }

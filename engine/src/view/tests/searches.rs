@@ -211,6 +211,16 @@ fn a_wrong_letter_is_forgiven_where_asked() {
     assert_eq!(found(r#"{"search":"nothing","forgiving":true}"#), 0);
     assert_eq!(found(r#"{"search":"electoins","fuzzy":true}"#), 2);
     assert_eq!(found(r#"{"search":"electoins","fuzzy":false}"#), 0);
+    for (typed, expected) in [
+        ("electoin*", 2),
+        ("elcet*", 2),
+        ("electio*", 2),
+        ("selecti*", 1),
+        ("slect*", 2),
+        ("nothing*", 0),
+    ] {
+        assert_eq!(found(&format!(r#"{{"search":"{typed}","fuzzy":true}}"#)), expected, "{typed}");
+    }
     // Filters are forwarded with the name that older nodes know.
     let forwarded = filter(r#"{"$text":{"search":"a","fuzzy":true}}"#).unwrap().to_string();
     assert!(forwarded.contains(r#""forgiving":true"#), "{forwarded}");
@@ -301,6 +311,20 @@ fn corrections_tell_nothing_of_hidden_documents() {
 }
 
 #[test]
+fn prefix_corrections_ignore_hidden_documents() {
+    let mut leader = TestLeader::new();
+    leader.submit(&create_index("c", r#"{"name":"words","text":["title"]}"#));
+    build(&mut leader);
+    leader.submit(&put("c", "a", r#"{"title":"Consensus","of":"me"}"#));
+    let access = crate::policy::DocumentAccess::Where(filter(r#"{"of":"me"}"#).unwrap());
+    let filter = filter(r#"{"$text":{"search":"cosne*","fuzzy":true}}"#);
+    let mine = ListQuery { filter, ..query(9) }.within(&access);
+    assert_eq!(list(&leader, "c", &mine).unwrap().items.len(), 1);
+    leader.submit(&put("c", "b", r#"{"title":"Cosnefroy","of":"you"}"#));
+    assert_eq!(list(&leader, "c", &mine).unwrap().items.len(), 1);
+}
+
+#[test]
 fn two_searches_make_one_order() {
     let mut leader = TestLeader::new();
     // The nearer, the later; every third one has the word.
@@ -330,6 +354,26 @@ fn two_searches_make_one_order() {
     assert_eq!(first[10], "d00029");
     assert_eq!(ids(&either, 0, 99).len(), 30);
     assert_eq!(ids(&either, 4, 7), first[4..]);
+}
+
+#[test]
+fn hybrid_pages_are_slices_of_one_order() {
+    let mut leader = TestLeader::new();
+    fill(&mut leader, 600, |n| {
+        let title = if n.is_multiple_of(7) { "paxos" } else { "raft" };
+        format!(r#""title":"{title}","v":[1,{}]"#, (n * 37 % 600) as f64 / 600.0)
+    });
+    leader.submit(&create_index("c", r#"{"name":"words","text":["title"]}"#));
+    leader.build(1_000);
+    let read_page = |offset: usize, limit: usize| {
+        let filter = filter(r#"{"$or":[{"$text":"raft"},{"v":{"$near":{"vector":[1,0]}}}]}"#);
+        let order = SortOrder::parse("_relevance,_distance").unwrap();
+        list(&leader, "c", &ListQuery { filter, order, offset, ..query(limit) }).unwrap().items
+    };
+    let all = read_page(0, 1_000);
+    assert_eq!(all.iter().collect::<std::collections::BTreeSet<_>>().len(), 600);
+    let pages: Vec<_> = (0..700).step_by(125).flat_map(|offset| read_page(offset, 125)).collect();
+    assert_eq!(pages, all);
 }
 
 #[test]

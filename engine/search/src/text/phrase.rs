@@ -1,0 +1,61 @@
+//! Phrase matching. Both the query and the text may spell several words as one, as in `wifi router`
+//! and `Wi-Fi router`, so a phrase matches if any spelling of it equals any spelling of the text.
+
+use super::analysis::{JOINED_WORDS_MAX, TextAnalysis, Word, WordKind};
+use super::matching::{is_begun, is_found};
+use super::search::may_end_in_stop_word;
+
+/// Whether `words` contain `phrase`. With `is_prefix`, its last word may be incomplete.
+pub(super) fn contains_phrase(
+    words: &[Word],
+    phrase: &[Word],
+    is_prefix: bool,
+    analysis: &TextAnalysis,
+) -> bool {
+    let Some((last, before)) = phrase.split_last() else { return false };
+    let accepts_stop_word = may_end_in_stop_word(last, before);
+    let is_match = |wanted: &Word, word: &Word, is_last: bool| {
+        if !(is_prefix && is_last) {
+            return is_found(wanted, word, analysis);
+        }
+        let may_be_stop_word = accepts_stop_word && wanted.kind != WordKind::Joined;
+        (may_be_stop_word || word.kind != WordKind::Stop) && is_begun(wanted, word, analysis)
+    };
+    // `ends[n]` holds the text positions that follow a match of the phrase's first `n` words.
+    // Visiting each pair of positions once avoids the exponential cost of backtracking.
+    let mut ends: Vec<Vec<usize>> = vec![Vec::new(); phrase.len()];
+    ends[0].extend(0..words.len());
+    for (at, next) in phrase.iter().enumerate() {
+        let mut starts = std::mem::take(&mut ends[at]);
+        starts.sort_unstable();
+        starts.dedup();
+        for start in starts {
+            let Some(first) = words.get(start) else { continue };
+            for (wanted, wanted_parts) in next.spellings() {
+                let is_last = at + wanted_parts >= phrase.len();
+                for (word, parts) in first.spellings() {
+                    if !is_match(wanted, word, is_last) {
+                        continue;
+                    }
+                    if is_last {
+                        return true;
+                    }
+                    ends[at + wanted_parts].push(start + parts);
+                }
+            }
+        }
+    }
+    false
+}
+
+/// The joined spellings that include the word at `position`, each with the position that follows
+/// it.
+pub(super) fn joined_at(words: &[Word], position: usize) -> Vec<(&Word, usize)> {
+    let mut found = Vec::new();
+    let first = position.saturating_sub(JOINED_WORDS_MAX);
+    for (start, word) in (first..).zip(&words[first..=position]) {
+        let all = word.joined.iter().map(|joined| (&joined.word, start + joined.parts));
+        found.extend(all.filter(|(_, end)| position < *end));
+    }
+    found
+}

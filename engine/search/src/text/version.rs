@@ -1,0 +1,26 @@
+//! Tokenizer versions. An index stores the version that it was built with.
+
+/// The rules that split text into terms. The output of a released version must never change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TokenizerVersion {
+    /// Splits text at every character that is not a letter, a digit or a combining mark.
+    V1 = 1,
+    /// Also keeps `C++` and `C#` whole, indexes `KX-450` as `KX450` too, accepts typographic
+    /// punctuation, and stems suffixes that were typed without their accents.
+    V2 = 2,
+}
+
+impl TokenizerVersion {
+    /// The version for new indexes, and for fields without an index.
+    pub const LATEST: Self = Self::V2;
+
+    /// The number that an index definition stores.
+    pub const fn number(self) -> u32 {
+        self as u32
+    }
+
+    /// The version with this number, if this binary supports it.
+    pub fn from_number(number: u32) -> Option<Self> {
+        [Self::V1, Self::V2].into_iter().find(|version| version.number() == number)
+    }
+}

@@ -26,6 +26,9 @@ pub const FEATURE_LEVEL_7: u32 = 7;
 /// From this level on, collections and settings may have fields that nodes at level 7 would drop or
 /// ignore, such as size quotas and rate limit rules.
 pub const FEATURE_LEVEL_8: u32 = 8;
+/// The value of `Index::replaces` that makes a `CreateIndex` command rebuild the existing text
+/// index of the same name. It is never stored.
+pub const REPLACES_BY_NAME: u32 = u32::MAX;
 /// The level from which on events say how many bytes of history were written up to them: below it,
 /// no node writes that down.
 pub const FEATURE_LEVEL_HISTORY_BYTES: u32 = 4;

@@ -50,6 +50,7 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("POST", "/admin/collections/{collection}/indexes", [401, 403, 403, IN, IN]),
     ("GET", "/admin/collections/{collection}/indexes/{index}", [401, 403, 403, IN, IN]),
     ("DELETE", "/admin/collections/{collection}/indexes/{index}", [401, 403, 403, IN, IN]),
+    ("POST", "/admin/collections/{collection}/indexes/{index}/rebuild", [401, 403, 403, IN, IN]),
     ("GET", "/admin/collections/{collection}/policies", [401, 403, 403, IN, IN]),
     ("POST", "/admin/collections/{collection}/policies", [401, 403, 403, IN, IN]),
     ("GET", "/admin/collections/{collection}/policies/{policy}", [401, 403, 403, IN, IN]),

@@ -299,3 +299,123 @@ async fn leader_finds_groups_of_many_vectors_by_itself() {
     }
     cluster.wait_converged(SOON).await.unwrap();
 }
+
+/// Starts a node with a collection `notes` that has `indexes` and `documents`.
+async fn start_with_notes(indexes: &[Value], documents: Value) -> (Cluster, TestClient) {
+    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let client = cluster.client(1);
+    client.post("/admin/collections", &json!({ "name": "notes" })).await.unwrap().ok().unwrap();
+    for index in indexes {
+        client.post("/admin/collections/notes/indexes", index).await.unwrap().ok().unwrap();
+    }
+    let is_ready = || async {
+        let list = client.get("/admin/collections/notes/indexes").await?.ok()?.body;
+        let mut all = list["items"].as_array().into_iter().flatten();
+        anyhow::ensure!(all.all(|index| index["state"] == "ready"), "{list}");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "indexes", is_ready).await.unwrap();
+    client.post("/api/notes", &documents).await.unwrap().ok().unwrap();
+    (cluster, client)
+}
+
+async fn find_ids(client: &TestClient, query: Value) -> Vec<String> {
+    let found = items(client, &query).await;
+    found.iter().map(|item| item["id"].as_str().unwrap().to_owned()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn text_search_matches_what_users_type() {
+    let indexes = [
+        json!({ "name": "en", "text": ["en"] }),
+        json!({ "name": "pt", "text": { "fields": ["pt"], "language": "portuguese" } }),
+    ];
+    let documents = json!([
+        { "id": "c", "en": "C developer" },
+        { "id": "cpp", "en": "C++ developer" },
+        { "id": "sharp", "en": "C# developer" },
+        { "id": "pump", "en": "Pump KX-450" },
+        { "id": "valve", "en": "Valve AB1234" },
+        { "id": "pub", "en": "O’Brien’s pub" },
+        { "id": "vote", "en": "Election results" },
+        { "id": "info", "pt": "Muitas informações" },
+    ]);
+    let (_cluster, client) = start_with_notes(&indexes, documents).await;
+    for (field, search, expected) in [
+        ("en", json!("C++"), "cpp"),
+        ("en", json!("C#"), "sharp"),
+        ("en", json!("ＫＸ４５０"), "pump"),
+        ("en", json!("AB–1234"), "valve"),
+        ("en", json!("obrien"), "pub"),
+        ("en", json!({ "search": "election resluts*", "fuzzy": true }), "vote"),
+        ("pt", json!("informacao"), "info"),
+    ] {
+        for order in ["", "_relevance"] {
+            let query = json!({ "filter": { field: { "$text": search } }, "order": order });
+            assert_eq!(find_ids(&client, query).await, [expected], "{search}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn text_index_is_rebuilt_while_searches_continue() {
+    let indexes =
+        [json!({ "name": "words", "text": ["title"] }), json!({ "name": "n", "fields": ["n"] })];
+    let documents = (0..200).map(|n| json!({ "title": "raft", "n": n })).collect();
+    let (cluster, client) = start_with_notes(&indexes, documents).await;
+    let (path, empty) = ("/admin/collections/notes/indexes", json!({}));
+    for (name, code) in [("n", "invalid_index"), ("missing", "index_not_found")] {
+        let response = client.post(&format!("{path}/{name}/rebuild"), &empty).await.unwrap();
+        assert_eq!(response.body["code"], code);
+    }
+    let before = client.get(&format!("{path}/words")).await.unwrap().ok().unwrap().body;
+    client.post(&format!("{path}/words/rebuild"), &empty).await.unwrap().ok().unwrap();
+    let is_rebuilt = || async {
+        let index = client.get(&format!("{path}/words")).await?.ok()?.body;
+        let query = json!({ "filter": { "$text": "raft" }, "order": "_relevance", "limit": 500 });
+        assert_eq!(find_ids(&client, query).await.len(), 200);
+        anyhow::ensure!(index["created_revision"] != before["created_revision"], "{index}");
+        assert!(index["tokenizer_version"] == 2 && index["replacement"].is_null(), "{index}");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "the rebuilt index", is_rebuilt).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hybrid_pages_contain_each_document_once() {
+    let dice = &mut SeededDice(1);
+    let documents = (0..600).map(|_| json!({ "title": "raft", "v": [1.0, number(dice)] }));
+    let indexes = [json!({ "name": "words", "text": ["title"] })];
+    let (_cluster, client) = start_with_notes(&indexes, documents.collect()).await;
+    let filter = json!({ "$text": "raft", "v": { "$near": { "vector": [1, 0] } } });
+    let mut found = Vec::new();
+    for offset in (0..600).step_by(50) {
+        let order = "_relevance,_distance";
+        let query = json!({ "filter": filter, "order": order, "limit": 50, "offset": offset });
+        found.extend(find_ids(&client, query).await);
+    }
+    found.sort_unstable();
+    found.dedup();
+    assert_eq!(found.len(), 600);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn areas_may_cross_the_antimeridian() {
+    let documents = json!([
+        { "id": "east", "at": [175, 5] },
+        { "id": "middle", "at": [0, 5] },
+        { "id": "west", "at": [-175, 5] },
+    ]);
+    let indexes = [json!({ "name": "at", "place": "at" })];
+    let (_cluster, client) = start_with_notes(&indexes, documents).await;
+    let strip = |west: i32, east: i32| json!([[[west, 0], [east, 0], [east, 9], [west, 9]]]);
+    let strips = [strip(170, 180), strip(-180, -170)];
+    for (area, expected) in [
+        (json!({ "box": [-200, 0, 200, 9] }), "east middle west"),
+        (json!({ "box": [170, 0, 190, 9] }), "east west"),
+        (json!({ "type": "MultiPolygon", "coordinates": strips }), "east west"),
+    ] {
+        let query = json!({ "filter": { "at": { "$within": area } } });
+        assert_eq!(find_ids(&client, query).await.join(" "), expected, "{area}");
+    }
+}

@@ -11,6 +11,7 @@
 use aerodb_proto as proto;
 use proto::{Collection, DateTimeFields, Index, IndexState, VectorCenters, VectorIndex};
 
+use super::index_rebuilds::find_failed_rebuilds;
 use crate::date_time::fields_of_schema;
 use crate::error::Error;
 use crate::filter::Filter;
@@ -57,12 +58,14 @@ pub(crate) fn settle(
         }
     }
     collection.indexes.extend(new);
-    let mut replacements = collection.indexes.iter().filter(|index| index.replaces != 0);
+    let failed = find_failed_rebuilds(collection);
+    let is_pending = |index: &Index| index.replaces != 0 && !failed.contains(&index.id);
+    let mut replacements = collection.indexes.iter().filter(|index| is_pending(index));
     if !replacements.all(|index| index.state() == IndexState::Ready) {
         return Ok(gone);
     }
     let (replacements, mut indexes): (Vec<_>, Vec<_>) =
-        std::mem::take(&mut collection.indexes).into_iter().partition(|index| index.replaces != 0);
+        std::mem::take(&mut collection.indexes).into_iter().partition(is_pending);
     for replacement in replacements {
         if let Some(replaced) = indexes.iter_mut().find(|index| index.id == replacement.replaces) {
             gone.push(replaced.id);
@@ -118,8 +121,10 @@ fn drop_useless(collection: &mut Collection, wanted: &[String]) -> Result<Vec<u3
         let is_needed = match replaced {
             Some(index) => {
                 let reads = read_by(index, wanted)?;
+                // A text index may also be rebuilt on request.
+                let has_reason = is_made_again(index) || index.text.is_some();
                 reads == replacement.date_time_fields
-                    && (reads != index.date_time_fields || is_made_again(index))
+                    && (reads != index.date_time_fields || has_reason)
             }
             None => false,
         };

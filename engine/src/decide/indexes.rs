@@ -18,7 +18,7 @@ use proto::{
 
 use super::documents::{CommitStamp, DecideError, TargetCollection};
 use super::overlay::Overlay;
-use super::{OperationDecision, date_times, recent_changes, references, refusal};
+use super::{OperationDecision, date_times, index_rebuilds, recent_changes, references, refusal};
 use crate::body::BodyReader;
 use crate::error::Error;
 use crate::index::{CompiledIndex, EntryRole, IndexEntries, IndexingError};
@@ -232,7 +232,12 @@ pub(super) fn create(
     limits: &Limits,
 ) -> Result<OperationDecision, DecideError> {
     let mut collection = writable(overlay, &create.collection, "create it first")?;
-    let new = create.index.clone().unwrap_or_default();
+    let mut new = create.index.clone().unwrap_or_default();
+    if new.replaces == proto::REPLACES_BY_NAME {
+        return index_rebuilds::begin_rebuild(overlay, collection, &new.name, place);
+    }
+    let level = overlay.feature_level();
+    new.text = new.text.map(|text| index_rebuilds::with_latest_tokenizer(text, level));
     if collection.indexes.iter().any(|index| index.name == new.name) {
         let detail =
             format!("collection {:?} already has an index named {:?}", collection.name, new.name);

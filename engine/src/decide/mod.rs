@@ -22,6 +22,7 @@ mod expire;
 mod file_names;
 mod guard;
 mod idempotency;
+mod index_rebuilds;
 mod indexes;
 mod levels;
 mod numbers;

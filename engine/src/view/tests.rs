@@ -26,6 +26,7 @@ mod reads;
 mod searches;
 mod sequences;
 mod times;
+mod tokenizers;
 
 /// A list of `limit` items of everything, by id.
 pub(super) fn query(limit: usize) -> ListQuery {

@@ -1,6 +1,7 @@
-//! `aerodb index list | create | drop`.
+//! `aerodb index list | create | rebuild | drop`.
 
 mod build;
+mod rebuild;
 mod table;
 
 use clap::{Args, Subcommand};
@@ -30,6 +31,8 @@ pub(crate) enum IndexCommand {
     },
     /// Create an index without blocking reads or writes
     Create(IndexCreateCommand),
+    /// Rebuild a full-text index with the latest tokenizer, without blocking searches or writes
+    Rebuild(rebuild::IndexRebuildCommand),
     /// Drop an index
     Drop(IndexDropCommand),
 }
@@ -174,6 +177,7 @@ pub(crate) async fn run(command: IndexCommand, output: CommandOutput) -> anyhow:
             })?)
         }
         IndexCommand::Create(command) => create(command, output).await,
+        IndexCommand::Rebuild(command) => rebuild::run(command, output).await,
         IndexCommand::Drop(command) => drop(command, output).await,
     }
 }

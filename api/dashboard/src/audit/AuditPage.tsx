@@ -39,6 +39,7 @@ const ACTIONS = [
   'collection_dropped',
   'index_created',
   'index_dropped',
+  'index_rebuild_started',
   'documents_written',
   'documents_read',
   'node_promoted',

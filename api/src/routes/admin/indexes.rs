@@ -127,6 +127,9 @@ pub(super) struct IndexDescription {
     /// The configuration, if this is a full-text index.
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<TextIndexSpec>,
+    /// The version of the tokenizer, if this is a full-text index. Rebuild the index to upgrade it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tokenizer_version: Option<u32>,
     /// The indexed field, if this is a geospatial index.
     #[serde(skip_serializing_if = "Option::is_none")]
     place: Option<String>,
@@ -170,9 +173,9 @@ pub(super) struct IndexDescription {
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<String>,
     created_revision: u64,
-    /// The index that is being built to replace this one after a schema change altered which fields
-    /// are `date-time`. Those fields keep their previous comparison rules until all of the
-    /// collection's replacement indexes are ready.
+    /// The index that is being built to replace this one, after a rebuild request or a schema
+    /// change that altered which fields are `date-time`. Queries keep their previous behavior until
+    /// all of the collection's replacement indexes are ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     replacement: Option<IndexReplacement>,
 }
@@ -185,7 +188,7 @@ struct IndexReplacement {
     /// The fraction of documents processed by the build, from 0 to 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     progress: Option<f64>,
-    /// The reason for the failure. Fix the cause and set the schema again.
+    /// The reason for the failure. Fix the cause, then repeat the rebuild or the schema change.
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<String>,
 }
@@ -228,6 +231,7 @@ impl TryFrom<IndexInfo> for IndexDescription {
         Ok(Self {
             name: definition.name,
             fields: definition.fields.into_iter().map(field).collect(),
+            tokenizer_version: definition.text.as_ref().map(|text| text.analysis_version),
             text: definition.text.map(Into::into),
             place: definition.place.map(|place| place.path),
             trained_documents: definition.vector.as_ref().map(|vector| vector.trained_documents),
@@ -302,7 +306,7 @@ pub(super) async fn create(
         Op::CreateIndex(proto::CreateIndex { collection: collection.clone(), index: Some(index) });
     let entry = ("index_created", &*collection, json!({ "index": name }));
     let outcome = write_with_audit_entry(&state, &caller, (key, op), entry).await?;
-    let made = built(&state, &collection, &name, outcome.revision).await?;
+    let made = wait_for_index(&state, &collection, &name, outcome.revision, is_built).await?;
     if let Some(failure) = &made.failure {
         let detail = format!(
             "the index build failed: {failure}. The index is not maintained; fix the cause, then \
@@ -318,13 +322,77 @@ pub(super) async fn create(
     Ok(ReadRevision::revision(outcome.revision).add_to(answer))
 }
 
-/// The index as this node has it at `revision` or later: once it is built, or as far as it is when
-/// patience ends.
-async fn built(
+/// Rebuilds a full-text index with the latest tokenizer.
+///
+/// The replacement is built in the background, and searches use the existing index until it is
+/// ready. `replacement` in the index description reports the progress, and disappears when the
+/// rebuild is complete. If a rebuild is already in progress, the request does not restart it.
+#[utoipa::path(
+    post, path = "/admin/collections/{collection}/indexes/{index}/rebuild", tag = "admin", operation_id = "rebuildIndex",
+    params(
+        IndexPath,
+        IdempotencyParam,
+    ),
+    responses((status = 200, body = IndexDescription, description = "The index has been rebuilt"), (status = 202, body = IndexDescription, description = "The index is being rebuilt"), ProblemResponses)
+)]
+pub(super) async fn rebuild(
+    State(state): State<ApiState>,
+    caller: Caller,
+    path: IndexPath,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (parts, body) = request.into_parts();
+    QueryParams::parse(parts.uri.query())?.finish()?;
+    let body =
+        body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
+            .await?;
+    if !matches!(body.bytes.trim_ascii(), b"" | b"{}") {
+        let detail = "a rebuild accepts no options: to change the definition, create a new index";
+        return Err(Problem::new(Code::InvalidParameter, detail));
+    }
+    let key = idempotency::build_scoped_key(
+        &parts.headers,
+        &parts.method,
+        parts.uri.path(),
+        &body.bytes,
+    )?;
+    super::check_known(&state, proto::FEATURE_LEVEL_8, "Rebuilding an index").await?;
+    let IndexPath { collection, index: name } = path;
+    let index = Some(proto::Index {
+        name: name.clone(),
+        replaces: proto::REPLACES_BY_NAME,
+        ..Default::default()
+    });
+    let op = Op::CreateIndex(proto::CreateIndex { collection: collection.clone(), index });
+    let entry = ("index_rebuild_started", &*collection, json!({ "index": name }));
+    let outcome = write_with_audit_entry(&state, &caller, (key, op), entry).await?;
+    let index = wait_for_index(&state, &collection, &name, outcome.revision, is_rebuilt).await?;
+    if let Some(failure) = index.replacement.as_ref().and_then(|it| it.failure.as_ref()) {
+        let detail = format!(
+            "the rebuild failed: {failure}. The existing index still serves searches; fix the \
+             cause and retry"
+        );
+        return Err(Problem::new(Code::IndexFailed, detail).at_revision(outcome.revision));
+    }
+    let status = if index.replacement.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
+    Ok(ReadRevision::revision(outcome.revision).add_to(serialized(status, &index)?))
+}
+
+fn is_built(index: &IndexInfo) -> bool {
+    index.definition.state() != IndexState::Building
+}
+
+fn is_rebuilt(index: &IndexInfo) -> bool {
+    index.replacement.as_ref().is_none_or(|it| it.definition.state() == IndexState::Failed)
+}
+
+/// Describes the index at `revision` or later, as soon as `is_done` holds or a short wait ends.
+async fn wait_for_index(
     state: &ApiState,
     collection: &str,
     name: &str,
     revision: u64,
+    is_done: fn(&IndexInfo) -> bool,
 ) -> Result<IndexDescription, Problem> {
     let look = |view: &StateView| {
         let indexes = match view.collection(collection) {
@@ -333,7 +401,7 @@ async fn built(
         };
         let found = indexes.into_iter().find(|info| info.definition.name == name);
         Ok(found.map(|info| {
-            let over = info.definition.state() != IndexState::Building;
+            let over = is_done(&info);
             (info, over)
         }))
     };

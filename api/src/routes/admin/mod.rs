@@ -53,6 +53,7 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(stats))
         .routes(routes!(indexes::list, indexes::create))
         .routes(routes!(indexes::describe, indexes::drop_index))
+        .routes(routes!(indexes::rebuild))
         .routes(routes!(policies::list, policies::create))
         .routes(routes!(policies::describe, policies::put, policies::patch, policies::delete))
         .routes(routes!(policy_templates::list))

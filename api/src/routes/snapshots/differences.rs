@@ -181,6 +181,8 @@ fn changed_settings(before: Option<Collection>, now: Option<Collection>) -> Vec<
 fn definition(index: &Index) -> Index {
     let Index { name, fields, unique, filter, ttl_seconds, text, place, vector, .. } =
         index.clone();
+    // A rebuild changes the tokenizer version, but not the definition.
+    let text = text.map(|text| aerodb_proto::TextIndex { analysis_version: 0, ..text });
     let vector = vector.map(|vector| {
         let VectorIndex { path, dimensions, distance, .. } = vector;
         VectorIndex { path, dimensions, distance, ..VectorIndex::default() }

@@ -1,7 +1,7 @@
 //! The member `text` of an index: which texts it has the words of, and in which language.
 
 use aerodb_proto as proto;
-use aerodb_search::text::{ANALYSIS_VERSION, TextLanguage};
+use aerodb_search::text::{TextLanguage, TokenizerVersion};
 
 use super::{INDEX_FIELDS_MAX, invalid};
 use crate::filter::read_language;
@@ -46,7 +46,8 @@ pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
     // The list stays with the index, whatever a later version has for the language.
     let stop_words =
         stop_words.unwrap_or_else(|| language.stop_words().map(str::to_owned).collect());
-    let (analysis_version, language) = (ANALYSIS_VERSION, language.name().to_owned());
+    // Every leader supports version 1. From feature level 8, the leader substitutes the latest.
+    let (analysis_version, language) = (TokenizerVersion::V1.number(), language.name().to_owned());
     Ok(proto::TextIndex { analysis_version, language, fields, stop_words })
 }
 

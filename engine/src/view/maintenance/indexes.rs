@@ -20,7 +20,7 @@ pub struct IndexInfo {
     pub built_documents: Option<u64>,
     /// The progress of the build, from 0 to 1.
     pub built_part: Option<f64>,
-    /// The index that takes its place once it is ready: one that compares other fields as moments.
+    /// The index that is being built to replace this one.
     pub replacement: Option<Box<IndexInfo>>,
 }
 

@@ -71,8 +71,9 @@ impl<'a> RankedRun<'a> {
         start: Option<&RankedStart>,
     ) -> Result<Box<dyn RankedSource + 'a>, QueryError> {
         let Some((index, words)) = self.ranked_words() else {
-            let problem =
-                "ordering by relevance requires a text index on the fields that `$text` searches";
+            let problem = "ordering by relevance requires a text index on the fields that `$text` \
+                 searches; if the index was built or rebuilt after the requested revision, retry \
+                 without `cursor` and `as_of`";
             return Err(QueryError::InvalidOrder(problem.to_owned()));
         };
         let Self { view, collection, query, revision, expired, preselected, .. } = *self;

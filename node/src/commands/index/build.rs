@@ -11,7 +11,7 @@ use crate::exit::UserError;
 use crate::output::{CommandOutput, cell};
 
 /// How often the build is looked at.
-const POLL_EVERY: Duration = Duration::from_millis(300);
+pub(super) const POLL_EVERY: Duration = Duration::from_millis(300);
 
 /// Looks at the index until it is built or has failed, and returns what it is then.
 pub(super) async fn wait(

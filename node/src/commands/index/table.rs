@@ -32,9 +32,13 @@ pub(in crate::commands) fn render(indexes: &[Value]) -> String {
     });
     let of_texts = indexes.iter().filter(|index| !index["replacement"]["failure"].is_null());
     let of_texts = of_texts.map(|index| {
+        let (purpose, remedy) = if index["text"].is_object() {
+            ("", "run `aerodb index rebuild`")
+        } else {
+            (" for the schema's date-time fields", "set the schema again")
+        };
         format!(
-            "\n{} cannot be rebuilt for the schema's date-time fields: {}. Fix this, then set \
-             the schema again",
+            "\n{} cannot be rebuilt{purpose}: {}. Fix this, then {remedy}",
             cell(index.get("name")),
             cell(index["replacement"].get("failure"))
         )
@@ -127,8 +131,10 @@ fn kind(index: &Value) -> String {
 /// State of the index, with the progress of a build: 100 % only at its end.
 fn state(index: &Value) -> String {
     let state = cell(index.get("state"));
-    match index["progress"].as_f64() {
-        Some(part) => format!("{state} {:.0} %", (part * 100.0).floor().min(99.0)),
-        None => state,
+    let percent = |part: f64| (part * 100.0).floor().min(99.0);
+    match (index["progress"].as_f64(), index["replacement"]["progress"].as_f64()) {
+        (Some(part), _) => format!("{state} {:.0} %", percent(part)),
+        (None, Some(part)) => format!("{state}, rebuilding {:.0} %", percent(part)),
+        (None, None) => state,
     }
 }

@@ -1,0 +1,85 @@
+//! Tokenizer versions of text indexes, and rebuilds that move an index to the latest one.
+//!
+//! A rebuild adds a replacement index, which is built like any other index. Searches use the
+//! original until `date_times::settle` swaps the two.
+
+use aerodb_proto as proto;
+use aerodb_search::text::TokenizerVersion;
+use proto::{Collection, Index, IndexState, TextIndex, outcome};
+
+use super::documents::{CommitStamp, DecideError};
+use super::overlay::Overlay;
+use super::{OperationDecision, indexes, refusal};
+
+/// `text` with the latest tokenizer that all nodes at `feature_level` support.
+pub(super) fn with_latest_tokenizer(text: TextIndex, feature_level: u32) -> TextIndex {
+    let version = if feature_level >= proto::FEATURE_LEVEL_8 {
+        TokenizerVersion::V2
+    } else {
+        TokenizerVersion::V1
+    };
+    TextIndex { analysis_version: version.number(), ..text }
+}
+
+/// Starts a rebuild of the text index `name`. Does nothing if one is already in progress, and
+/// retries one that has failed.
+pub(super) fn begin_rebuild(
+    overlay: &mut Overlay,
+    mut collection: Collection,
+    name: &str,
+    stamp: CommitStamp,
+) -> Result<OperationDecision, DecideError> {
+    overlay.require_level(proto::FEATURE_LEVEL_8, "Rebuilding an index")?;
+    let is_requested = |index: &&Index| index.name == name && index.replaces == 0;
+    let Some(original) = collection.indexes.iter().find(is_requested).cloned() else {
+        let detail = format!("collection {:?} has no index named {name:?}", collection.name);
+        return Err(refusal("index_not_found", detail).into());
+    };
+    let Some(text) = original.text.clone().filter(|_| original.state() == IndexState::Ready) else {
+        let detail = format!(
+            "index {:?} cannot be rebuilt because it is not a full-text index in state `ready`: \
+             wait for its build, or drop and recreate it",
+            original.name
+        );
+        return Err(refusal("invalid_index", detail).into());
+    };
+    let text = Some(with_latest_tokenizer(text, overlay.feature_level()));
+    let mut cleared = Vec::new();
+    if let Some(earlier) = collection.indexes.iter().find(|index| index.replaces == original.id) {
+        if earlier.text == text && earlier.state() != IndexState::Failed {
+            let info = proto::CollectionInfo { collection: Some(Box::new(collection)) };
+            let result = outcome::Result::Collection(info);
+            return Ok(OperationDecision::Noop { revision: stamp.revision - 1, result });
+        }
+        cleared.push(earlier.id);
+    }
+    collection.indexes.retain(|index| index.replaces != original.id);
+    collection.next_index_id += 1;
+    collection.indexes.push(Index {
+        id: collection.next_index_id,
+        state: IndexState::Building.into(),
+        created_revision: stamp.revision,
+        ready_revision: 0,
+        replaces: original.id,
+        lacks_entries: false,
+        text,
+        ..original
+    });
+    indexes::replace_collection(overlay, collection, stamp, cleared, Vec::new())
+}
+
+/// The IDs of requested rebuilds that have failed. They stay in the catalog to report the failure,
+/// but their originals still work, so the collection's other replacements need not wait for them.
+pub(super) fn find_failed_rebuilds(collection: &Collection) -> Vec<u32> {
+    let has_usable_original = |replacement: &Index| {
+        collection.indexes.iter().any(|original| {
+            original.id == replacement.replaces
+                && !original.lacks_entries
+                && original.date_time_fields == replacement.date_time_fields
+        })
+    };
+    let failed = collection.indexes.iter().filter(|index| {
+        index.text.is_some() && index.state() == IndexState::Failed && has_usable_original(index)
+    });
+    failed.map(|index| index.id).collect()
+}

@@ -2,11 +2,14 @@
 //! collections, users, buckets and files, and reports what cannot be migrated. This crate only
 //! reads the source; `aerodb move` writes the result to a cluster.
 
+#[cfg(test)]
+mod damage_tests;
 mod error;
 pub mod mongodb;
 mod plan;
 pub mod pocketbase;
 pub mod postgres;
+mod providers;
 mod record;
 mod storable;
 

@@ -75,6 +75,26 @@ pub struct PlanNote {
     pub advice: String,
 }
 
+impl PlanNote {
+    /// A note without a place or advice.
+    pub(crate) fn new(kind: NoteKind, subject: impl Into<String>, text: impl Into<String>) -> Self {
+        let (place, advice) = (String::new(), String::new());
+        Self { kind, subject: subject.into(), place, text: text.into(), advice }
+    }
+
+    /// The same note, with its location in the source.
+    pub(crate) fn at(mut self, place: &str) -> Self {
+        place.clone_into(&mut self.place);
+        self
+    }
+
+    /// The same note, with what to do.
+    pub(crate) fn advise(mut self, advice: &str) -> Self {
+        advice.clone_into(&mut self.advice);
+        self
+    }
+}
+
 /// How much a note matters.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -83,4 +103,6 @@ pub enum NoteKind {
     Differs,
     /// It stays behind.
     Missing,
+    /// The source's format cannot show whether it is complete or intact.
+    Unverified,
 }

@@ -1,14 +1,16 @@
-//! Archives of `mongodump --archive`: blocks of documents from several collections at once. They
-//! are sorted into a folder as `mongodump --out` writes it.
+//! Extracts a `mongodump --archive` file into the directory layout of `mongodump --out`.
 //!
-//! A block has a header, documents, and a mark at its end. The documents of the first block
-//! describe the collections; the header of each other one names the collection of its documents.
+//! An archive is a sequence of blocks, each with a header, documents and a terminator. The first
+//! block lists the collections. The header of every other block names the collection of its
+//! documents, and blocks of different collections are interleaved. Each collection ends with a
+//! block whose header has `EOF` set and holds the CRC-64 of all its documents.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
+use crc_fast::{CrcAlgorithm, Digest};
 use tempfile::TempDir;
 
 use super::bson::{BsonDocument, BsonItem, BsonReader, BsonValue, elements};
@@ -19,7 +21,13 @@ use crate::SourceError;
 /// The beginning of an archive.
 const ARCHIVE_MAGIC: [u8; 4] = [0x6d, 0xe2, 0x99, 0x81];
 
-/// Writes the collections of an archive, which may be packed, to a new folder.
+const COPY_AGAIN: &str = "copy the file again, or rerun mongodump";
+
+/// A database and a collection in it. The oplog has no database.
+type CollectionKey = (String, String);
+
+/// Extracts an archive, which may be compressed, into a temporary directory. Fails unless every
+/// collection has its end marker and checksum.
 pub(super) fn unpack_archive(path: &Path) -> Result<TempDir, SourceError> {
     let failed = |error: std::io::Error| SourceError::new(error).at(path.display());
     let mut beginning = Vec::new();
@@ -35,76 +43,113 @@ pub(super) fn unpack_archive(path: &Path) -> Result<TempDir, SourceError> {
     let folder = tempfile::tempdir().map_err(failed)?;
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let mut reader = BsonReader::new(source, name);
-    let mut unpacked = UnpackedArchive { folder: folder.path().to_owned(), files: HashMap::new() };
-    let mut is_first = true;
-    while let BsonItem::Document(header) = reader.read()? {
-        let collection = if is_first { None } else { Some(unpacked.open(&header)?) };
-        loop {
-            match reader.read()? {
-                BsonItem::BlockEnd => break,
-                BsonItem::End => {
-                    return Err(SourceError::new("the archive ends in the middle of a collection")
-                        .at(path.display())
-                        .advise("copy the file again, or rerun mongodump"));
-                }
-                BsonItem::Document(document) => match &collection {
-                    Some(collection) => unpacked.write(collection, &document)?,
-                    None => unpacked.describe(&document)?,
-                },
-            }
-        }
-        if let Some(collection) = collection.filter(|_| is_last(&header)) {
-            unpacked.close(&collection)?;
-        }
-        is_first = false;
-    }
-    let open: Vec<PathBuf> = unpacked.files.keys().cloned().collect();
-    open.iter().try_for_each(|collection| unpacked.close(collection))?;
+    let mut unpacked = UnpackedArchive {
+        folder: folder.path().to_owned(),
+        open: BTreeMap::new(),
+        unfinished: BTreeSet::new(),
+    };
+    unpacked
+        .read_blocks(&mut reader)
+        .map_err(|error| if error.place.is_empty() { error.at(path.display()) } else { error })?;
     Ok(folder)
 }
 
-/// The folder with the files that are being written.
+/// The state of an extraction.
 struct UnpackedArchive {
     folder: PathBuf,
-    files: HashMap<PathBuf, BufWriter<File>>,
+    /// Collections whose blocks have started.
+    open: BTreeMap<CollectionKey, OpenCollection>,
+    /// Collections whose end marker is still expected.
+    unfinished: BTreeSet<CollectionKey>,
+}
+
+/// The file of a collection, and the checksum of its documents so far.
+struct OpenCollection {
+    file: BufWriter<File>,
+    checksum: Digest,
 }
 
 impl UnpackedArchive {
-    /// The file of a collection without its ending, from a document that names the collection.
-    fn path(&self, document: &BsonDocument) -> Result<PathBuf, SourceError> {
-        let [database, collection] = ["db", "collection"].map(|name| text_of(document, name));
-        let (database, collection) =
-            database.zip(collection).ok_or_else(|| damaged(&document.place))?;
-        let folder = self.folder.join(escaped(&database));
-        fs::create_dir_all(&folder).map_err(|error| self.full(&error))?;
-        Ok(folder.join(escaped(&collection)))
-    }
-
-    fn describe(&self, document: &BsonDocument) -> Result<(), SourceError> {
-        let path = self.path(document)?;
-        let metadata = text_of(document, "metadata").unwrap_or_default();
-        fs::write(with_ending(&path, ".metadata.json"), metadata).map_err(|error| self.full(&error))
-    }
-
-    fn open(&mut self, header: &BsonDocument) -> Result<PathBuf, SourceError> {
-        let path = with_ending(&self.path(header)?, ".bson");
-        if !self.files.contains_key(&path) {
-            let file = File::options().create(true).append(true).open(&path);
-            let file = file.map_err(|error| self.full(&error))?;
-            self.files.insert(path.clone(), BufWriter::new(file));
+    fn read_blocks(&mut self, reader: &mut BsonReader<impl Read>) -> Result<(), SourceError> {
+        next_in_block(reader)?.ok_or_else(missing_header)?;
+        while let Some(description) = next_in_block(reader)? {
+            self.describe(&description)?;
         }
-        Ok(path)
+        loop {
+            match reader.read()? {
+                BsonItem::Document(header) => self.read_block(&header, reader)?,
+                BsonItem::BlockEnd => return Err(missing_header()),
+                BsonItem::End => break,
+            }
+        }
+        let Some((database, collection)) = self.unfinished.first() else { return Ok(()) };
+        let problem =
+            format!("the archive is truncated: `{database}.{collection}` has no end marker");
+        Err(SourceError::new(problem).advise(COPY_AGAIN))
     }
 
-    fn write(&mut self, path: &Path, document: &BsonDocument) -> Result<(), SourceError> {
-        let written =
-            self.files.get_mut(path).map_or(Ok(()), |file| file.write_all(&document.bytes));
-        written.map_err(|error| self.full(&error))
+    fn describe(&mut self, description: &BsonDocument) -> Result<(), SourceError> {
+        let key = collection_key(description)?;
+        let metadata = text_of(description, "metadata").unwrap_or_default();
+        if !metadata.is_empty() {
+            let written = fs::write(self.create_path(&key, ".metadata.json")?, metadata);
+            written.map_err(|error| self.full(&error))?;
+        }
+        self.unfinished.insert(key);
+        Ok(())
     }
 
-    fn close(&mut self, path: &Path) -> Result<(), SourceError> {
-        let flushed = self.files.remove(path).map_or(Ok(()), |mut file| file.flush());
-        flushed.map_err(|error| self.full(&error))
+    fn read_block(
+        &mut self,
+        header: &BsonDocument,
+        reader: &mut BsonReader<impl Read>,
+    ) -> Result<(), SourceError> {
+        let key = collection_key(header)?;
+        let mut open = match self.open.remove(&key) {
+            Some(open) => open,
+            None => self.start_collection(&key)?,
+        };
+        while let Some(document) = next_in_block(reader)? {
+            open.checksum.update(&document.bytes);
+            open.file.write_all(&document.bytes).map_err(|error| self.full(&error))?;
+        }
+        let fields = elements(&header.bytes).map_err(|_| damaged(&header.place))?;
+        let has = |wanted: &str, expected: BsonValue<'_>| {
+            fields.iter().any(|(name, value)| name == wanted && *value == expected)
+        };
+        if !has("EOF", BsonValue::Bool(true)) {
+            self.open.insert(key, open);
+            return Ok(());
+        }
+        let (database, collection) = &key;
+        if !has("CRC", BsonValue::Int64(open.checksum.finalize() as i64)) {
+            let problem = format!(
+                "the archive is corrupt: the checksum of `{database}.{collection}` does not match"
+            );
+            return Err(SourceError::new(problem).advise(COPY_AGAIN));
+        }
+        // A time series is listed under its own name, but its blocks are those of its buckets.
+        if let Some(series) = collection.strip_prefix("system.buckets.") {
+            self.unfinished.remove(&(database.clone(), series.to_owned()));
+        }
+        self.unfinished.remove(&key);
+        open.file.flush().map_err(|error| self.full(&error))
+    }
+
+    fn start_collection(&mut self, key: &CollectionKey) -> Result<OpenCollection, SourceError> {
+        let path = self.create_path(key, ".bson")?;
+        let file = File::options().create(true).append(true).open(path);
+        let file = BufWriter::new(file.map_err(|error| self.full(&error))?);
+        self.unfinished.insert(key.clone());
+        // Go's `crc64.ECMA`, which mongodump uses, is CRC-64/XZ.
+        Ok(OpenCollection { file, checksum: Digest::new(CrcAlgorithm::Crc64Xz) })
+    }
+
+    /// Returns the path of a collection's file, and creates its directory.
+    fn create_path(&self, key: &CollectionKey, ending: &str) -> Result<PathBuf, SourceError> {
+        let folder = self.folder.join(escaped(&key.0));
+        fs::create_dir_all(&folder).map_err(|error| self.full(&error))?;
+        Ok(folder.join(escaped(&key.1) + ending))
     }
 
     fn full(&self, error: &std::io::Error) -> SourceError {
@@ -114,10 +159,25 @@ impl UnpackedArchive {
     }
 }
 
-fn with_ending(path: &Path, ending: &str) -> PathBuf {
-    let mut path = path.as_os_str().to_owned();
-    path.push(ending);
-    path.into()
+/// The next document of a block; `None` at the block's terminator.
+fn next_in_block(reader: &mut BsonReader<impl Read>) -> Result<Option<BsonDocument>, SourceError> {
+    match reader.read()? {
+        BsonItem::Document(document) => Ok(Some(document)),
+        BsonItem::BlockEnd => Ok(None),
+        BsonItem::End => {
+            let problem = "the archive ends in the middle of a block";
+            Err(SourceError::new(problem).advise(COPY_AGAIN))
+        }
+    }
+}
+
+fn missing_header() -> SourceError {
+    SourceError::new("the archive is corrupt: a block has no header").advise(COPY_AGAIN)
+}
+
+fn collection_key(document: &BsonDocument) -> Result<CollectionKey, SourceError> {
+    let [database, collection] = ["db", "collection"].map(|name| text_of(document, name));
+    database.zip(collection).ok_or_else(|| damaged(&document.place))
 }
 
 fn text_of(document: &BsonDocument, wanted: &str) -> Option<String> {
@@ -125,12 +185,6 @@ fn text_of(document: &BsonDocument, wanted: &str) -> Option<String> {
         BsonValue::Text(text) if name == wanted => Some(text.into_owned()),
         _ => None,
     })
-}
-
-/// Whether a header says that no more documents of its collection follow.
-fn is_last(header: &BsonDocument) -> bool {
-    let elements = elements(&header.bytes).unwrap_or_default();
-    elements.iter().any(|(name, value)| name == "EOF" && *value == BsonValue::Bool(true))
 }
 
 /// A name as a part of a path, with other characters as in a URL.

@@ -123,6 +123,11 @@ pub(super) enum BsonValue<'a> {
         bytes: &'a [u8],
     },
     ObjectId(&'a [u8]),
+    /// The deprecated DBPointer type.
+    Pointer {
+        collection: Cow<'a, str>,
+        id: &'a [u8],
+    },
     Bool(bool),
     /// Milliseconds since 1970.
     Date(i64),
@@ -233,11 +238,7 @@ impl<'a> BsonBytes<'a> {
             0x08 => BsonValue::Bool(self.take(1)?[0] != 0),
             0x09 => BsonValue::Date(i64::from_le_bytes(self.array()?)),
             0x0b => BsonValue::Regex { pattern: self.name()?, options: self.name()? },
-            // A reference: the collection, and the id.
-            0x0c => {
-                self.text()?;
-                BsonValue::ObjectId(self.take(12)?)
-            }
+            0x0c => BsonValue::Pointer { collection: self.text()?, id: self.take(12)? },
             0x0f => {
                 self.length()?;
                 BsonValue::CodeWithScope { code: self.text()?, scope: self.document()? }

@@ -1,5 +1,4 @@
-//! Documents of BSON as AeroDB takes them: the values are those that `aerodb import` makes of
-//! extended JSON.
+//! Converts BSON documents to the JSON that AeroDB stores.
 
 use std::borrow::Cow;
 
@@ -16,8 +15,6 @@ use crate::{SourceDocument, SourceError};
 const DIGITS_MAX: usize = 17;
 /// Levels that MongoDB takes at most; more are the sign of a damaged file.
 const BSON_DEPTH_MAX: usize = 250;
-/// Internal fields of libraries.
-const INTERNAL: [&str; 2] = ["__v", "_class"];
 
 /// A document, with its id.
 pub(super) fn source_document(
@@ -69,7 +66,6 @@ fn document_json(
                 conversion.changed("field `id`", text, "update the app's queries");
                 members.push(("id_".to_owned(), json));
             }
-            name if INTERNAL.contains(&name) => {}
             name => members.push((name.to_owned(), json)),
         }
     }
@@ -88,12 +84,6 @@ pub(super) fn value_json(
     Ok(match value {
         BsonValue::Document(bytes) => {
             let elements = elements(bytes)?;
-            if let [(first, _), (second, id), ..] = elements.as_slice()
-                && (&**first, &**second) == ("$ref", "$id")
-            {
-                // A reference to a document: its id says which.
-                return value_json(id, depth, conversion);
-            }
             let members = elements
                 .iter()
                 .map(|(name, value)| {
@@ -127,9 +117,12 @@ pub(super) fn value_json(
         BsonValue::Bool(is) => is.to_string(),
         BsonValue::Null => "null".to_owned(),
         BsonValue::ObjectId(bytes) => quoted(&hexadecimal(bytes)),
-        BsonValue::Date(millis) => match jiff::Timestamp::from_millisecond(*millis) {
-            Ok(time) => quoted(&time.to_string()),
-            Err(_) => {
+        BsonValue::Pointer { collection, id } => {
+            format!("{{\"ref_\":{},\"id_\":\"{}\"}}", quoted(collection), hexadecimal(id))
+        }
+        BsonValue::Date(millis) => match format_date(*millis) {
+            Some(date) => quoted(&date),
+            None => {
                 let change = "are outside the range of four-digit years and are stored as numbers";
                 conversion.changed("dates", change, "");
                 millis.to_string()
@@ -152,6 +145,12 @@ pub(super) fn value_json(
         BsonValue::MinKey => quoted("minKey"),
         BsonValue::MaxKey => quoted("maxKey"),
     })
+}
+
+/// Formats a date with exactly three fractional digits, as JavaScript's `toISOString()` does, so
+/// that the strings sort chronologically. `None` if the year has more than four digits.
+pub(super) fn format_date(millis: i64) -> Option<String> {
+    jiff::Timestamp::from_millisecond(millis).ok().map(|time| format!("{time:.3}"))
 }
 
 /// A decimal number, or its text where a number would lose digits.

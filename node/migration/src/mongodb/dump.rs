@@ -10,6 +10,7 @@ use flate2::read::MultiGzDecoder;
 
 use super::bson::BsonReader;
 use super::metadata::CollectionMetadata;
+use super::oplog::is_oplog;
 use crate::SourceError;
 
 /// Databases of the server itself.
@@ -37,14 +38,17 @@ impl DumpedCollection {
         format!("{}.{}", self.database, self.name)
     }
 
-    /// The documents, from the beginning.
+    /// The documents, from the beginning. mongodump writes a file even for an empty collection, so
+    /// a missing one means that the dump is incomplete.
     pub(super) fn read(&self) -> Result<Documents, SourceError> {
         match &self.data {
             Some(path) => {
                 let name = path.file_name().unwrap_or_default().to_string_lossy();
                 Ok(BsonReader::new(unpacked(path)?, format!("{}/{name}", self.database)))
             }
-            None => Ok(BsonReader::new(Box::new(std::io::empty()), self.full_name())),
+            None => Err(SourceError::new("the collection's `.bson` file is missing")
+                .at(&self.place)
+                .advise("rerun mongodump, or delete this file to skip the collection")),
         }
     }
 }
@@ -117,8 +121,7 @@ fn of_database(folder: &Path, database: &str) -> Result<Vec<DumpedCollection>, S
                 (_, Some(stem)) => (stem, true),
                 _ => continue,
             };
-        // The log of changes during a dump of a whole server.
-        if is_data && stem == "oplog" {
+        if is_oplog(&path) {
             continue;
         }
         let collection = found.entry(stem.to_owned()).or_insert_with(|| DumpedCollection {

@@ -66,6 +66,9 @@ pub(super) fn indexes(
                 for (text, advice) in differences {
                     note(NoteKind::Differs, text, advice);
                 }
+                if let Some(options) = index.list_dropped() {
+                    note(NoteKind::Differs, &format!("options are not migrated: {options}"), "");
+                }
                 body.insert("name".to_owned(), name.into());
                 made.push(body.into());
             }

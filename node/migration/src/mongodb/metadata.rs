@@ -4,9 +4,10 @@ use std::io::Read;
 use std::path::Path;
 
 use serde::{Deserialize, Deserializer};
-use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_json::{Map, Value};
 
+use super::documents::format_date;
 use super::dump::unpacked;
 use crate::SourceError;
 
@@ -34,6 +35,16 @@ pub(super) struct CollectionOptions {
     pub(super) view_on: Option<String>,
     pub(super) pipeline: Option<Value>,
     pub(super) capped: Option<Value>,
+    /// All other options.
+    #[serde(flatten)]
+    others: Map<String, Value>,
+}
+
+impl CollectionOptions {
+    /// The options that are not migrated and that no other note covers.
+    pub(super) fn list_dropped(&self) -> Option<String> {
+        list_options(&self.others, &["size", "max", "validationLevel", "validationAction"])
+    }
 }
 
 /// An index. Numbers and yes or no are extended JSON, or plain in older dumps.
@@ -52,6 +63,23 @@ pub(super) struct IndexMetadata {
     pub(super) weights: Option<Value>,
     #[serde(rename = "default_language")]
     pub(super) default_language: Option<String>,
+    /// All other options.
+    #[serde(flatten)]
+    others: Map<String, Value>,
+}
+
+impl IndexMetadata {
+    /// The options that are not migrated, except those that only describe MongoDB's storage.
+    pub(super) fn list_dropped(&self) -> Option<String> {
+        let internal = ["v", "ns", "background", "textIndexVersion", "2dsphereIndexVersion"];
+        list_options(&self.others, &internal)
+    }
+}
+
+fn list_options(options: &Map<String, Value>, ignored: &[&str]) -> Option<String> {
+    let names = options.keys().filter(|name| !ignored.contains(&name.as_str()));
+    let names: Vec<String> = names.map(|name| format!("`{name}`")).collect();
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// Empty parts are null in some versions.
@@ -75,9 +103,6 @@ impl CollectionMetadata {
         let mut text = String::new();
         let read = unpacked(path)?.take(METADATA_BYTES_MAX).read_to_string(&mut text);
         read.map_err(|error| failed(&error))?;
-        if text.trim().is_empty() {
-            return Ok(Self::default());
-        }
         serde_json::from_str(&text).map_err(|error| failed(&error))
     }
 }
@@ -121,12 +146,8 @@ pub(super) fn plain_value(value: &Value) -> Value {
         },
         Some((name, inner)) if name == "$oid" => inner.clone(),
         Some((name, inner)) if name == "$date" => {
-            let time =
-                number_of(inner).map(|millis| jiff::Timestamp::from_millisecond(millis as i64));
-            match time {
-                Some(Ok(time)) => Value::from(time.to_string()),
-                _ => inner.clone(),
-            }
+            let date = number_of(inner).and_then(|millis| format_date(millis as i64));
+            date.map_or_else(|| inner.clone(), Value::from)
         }
         _ => members.iter().map(|(name, inner)| (name.clone(), plain_value(inner))).collect(),
     }

@@ -5,10 +5,12 @@ mod bson;
 mod decimal;
 mod documents;
 mod dump;
+mod expiry;
 mod gridfs;
 mod ids;
 mod indexes;
 mod metadata;
+mod oplog;
 mod plan;
 mod validator;
 
@@ -23,12 +25,14 @@ use tempfile::TempDir;
 
 use crate::storable::{ConversionLog, collection_name, new_name};
 use crate::{
-    ProjectPlan, RecordStream, SourceDocument, SourceError, SourceFile, SourceProject, SourceUser,
+    NoteKind, PlanNote, ProjectPlan, RecordStream, SourceDocument, SourceError, SourceFile,
+    SourceProject, SourceUser,
 };
 use archive::unpack_archive;
 use documents::source_document;
-use dump::{DumpedCollection, collections};
+use dump::{DumpedCollection, collections, is_packed};
 use gridfs::GridBucket;
+use oplog::describe_oplog;
 
 /// Opens the folder that `mongodump` has written, with one or several databases, or an archive,
 /// which is unpacked to a temporary folder.
@@ -38,6 +42,7 @@ use gridfs::GridBucket;
 pub fn open(folder: &Path) -> Result<MongoProject, SourceError> {
     let unpacked = folder.is_file().then(|| unpack_archive(folder)).transpose()?;
     let found = collections(unpacked.as_ref().map_or(folder, TempDir::path))?;
+    let notes = describe_dump(&found, unpacked.is_some())?;
     let mut dumped: BTreeMap<String, DumpedCollection> =
         found.into_iter().map(|one| (one.full_name(), one)).collect();
     let mut names: BTreeMap<String, usize> = BTreeMap::new();
@@ -69,7 +74,27 @@ pub fn open(folder: &Path) -> Result<MongoProject, SourceError> {
         MongoCollection { dumped: one, target, shared_ids: BTreeMap::new() }
     });
     let collections = collections.collect();
-    Ok(MongoProject { folder: folder.to_owned(), collections, buckets, _unpacked: unpacked })
+    Ok(MongoProject { folder: folder.to_owned(), collections, buckets, notes, _unpacked: unpacked })
+}
+
+/// Reports what concerns the whole dump: its oplog, and files whose integrity cannot be verified.
+fn describe_dump(
+    collections: &[DumpedCollection],
+    is_archive: bool,
+) -> Result<Vec<PlanNote>, SourceError> {
+    let mut files = collections.iter().filter_map(|collection| collection.data.as_deref());
+    let mut notes = Vec::new();
+    // The oplog is beside the directories of the databases, even if only one of them is migrated.
+    if let Some(database) = files.clone().find_map(Path::parent) {
+        notes.extend(describe_oplog(&database.join(".."))?);
+    }
+    if !is_archive && !files.all(is_packed) {
+        let text = "uncompressed `.bson` files have no end marker or checksum, so a file that was \
+                    cut between two documents or modified cannot be detected";
+        let advice = "compare the document counts with the source, or dump with `--archive`";
+        notes.push(PlanNote::new(NoteKind::Unverified, "dump", text).advise(advice));
+    }
+    Ok(notes)
 }
 
 /// A dump of MongoDB.
@@ -77,6 +102,8 @@ pub struct MongoProject {
     folder: PathBuf,
     collections: Vec<MongoCollection>,
     buckets: Vec<GridBucket>,
+    /// Notes about the whole dump.
+    notes: Vec<PlanNote>,
     /// Where an archive was unpacked. Dropped last.
     _unpacked: Option<TempDir>,
 }

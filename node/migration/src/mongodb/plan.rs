@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, json};
 
+use super::bson::elements;
 use super::documents::source_document;
+use super::dump::DumpedCollection;
+use super::expiry::ExpiryCheck;
 use super::ids::{IdKind, shared_ids};
 use super::indexes::indexes;
 use super::metadata::is_set;
@@ -15,6 +18,11 @@ use crate::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan, SourceE
 
 /// Ids that several documents would have, and that a note names.
 const SHARED_NAMED_MAX: usize = 5;
+/// Dropped fields of GridFS files that a note names.
+const DROPPED_FIELDS_NAMED_MAX: usize = 100;
+/// The fields of a GridFS file that are migrated or only describe its chunks.
+const FILE_FIELDS: [&str; 7] =
+    ["_id", "filename", "length", "chunkSize", "uploadDate", "contentType", "metadata"];
 
 /// Reads the whole dump once, so that whatever cannot be read is found before anything is written.
 pub(super) fn plan(project: &mut MongoProject) -> Result<ProjectPlan, SourceError> {
@@ -56,9 +64,13 @@ pub(super) fn plan(project: &mut MongoProject) -> Result<ProjectPlan, SourceErro
                 format!("{count} files have missing chunks, for example {first}"),
             );
         }
+        if let Some(fields) = list_dropped_file_fields(&bucket.files)? {
+            note(NoteKind::Missing, format!("fields of files are not migrated: {fields}"));
+        }
         let definition = Map::from_iter([("id".to_owned(), json!(bucket.target))]);
         buckets.push(BucketPlan { definition, files: Some(files), bytes: Some(bytes) });
     }
+    notes.extend(project.notes.iter().cloned());
     Ok(ProjectPlan {
         origin: format!("MongoDB, {}", project.folder.display()),
         collections,
@@ -69,11 +81,30 @@ pub(super) fn plan(project: &mut MongoProject) -> Result<ProjectPlan, SourceErro
     })
 }
 
+/// The fields of a GridFS `files` collection that have no counterpart in AeroDB.
+fn list_dropped_file_fields(files: &DumpedCollection) -> Result<Option<String>, SourceError> {
+    let mut dropped = BTreeSet::new();
+    for file in files.read()? {
+        let file = file?;
+        for (name, _) in elements(&file.bytes).unwrap_or_default() {
+            if !FILE_FIELDS.contains(&&*name) && dropped.len() < DROPPED_FIELDS_NAMED_MAX {
+                dropped.insert(format!("`{name}`"));
+            }
+        }
+    }
+    Ok((!dropped.is_empty()).then(|| Vec::from_iter(dropped).join(", ")))
+}
+
 fn collection_plan(collection: &mut MongoCollection) -> Result<CollectionPlan, SourceError> {
     let MongoCollection { dumped, target, shared_ids: shared } = collection;
     let (mut log, mut kinds, mut count) = (ConversionLog::default(), BTreeSet::new(), 0);
+    let mut expiry_checks = ExpiryCheck::for_indexes(&dumped.metadata.indexes);
     for document in dumped.read()? {
-        let (_, id) = source_document(&document?, &mut log)?;
+        let document = document?;
+        let (_, id) = source_document(&document, &mut log)?;
+        for check in &mut expiry_checks {
+            check.add_document(&document.bytes);
+        }
         kinds.insert(id.kind);
         count += 1;
     }
@@ -102,6 +133,9 @@ fn collection_plan(collection: &mut MongoCollection) -> Result<CollectionPlan, S
                 .to_owned();
         note("size limit", text, "create an index with `ttl_seconds`");
     }
+    if let Some(options) = dumped.metadata.options.list_dropped() {
+        note("options", format!("options are not migrated: {options}"), "");
+    }
     let mut definition = Map::new();
     if let Some(validator) = &dumped.metadata.options.validator {
         let mut left_out = BTreeSet::new();
@@ -109,6 +143,8 @@ fn collection_plan(collection: &mut MongoCollection) -> Result<CollectionPlan, S
             Some(source) => {
                 definition.insert("schema".to_owned(), schema(source, true, &mut left_out));
                 definition.insert("validation".to_owned(), json!("warn"));
+                let conditions = validator.as_object().into_iter().flat_map(Map::keys);
+                left_out.extend(conditions.filter(|name| *name != "$jsonSchema").cloned());
                 let text =
                     "documents that do not match the schema are written with a warning".to_owned();
                 let advice =
@@ -125,7 +161,13 @@ fn collection_plan(collection: &mut MongoCollection) -> Result<CollectionPlan, S
             note("validator", format!("omitted from the schema: {left_out}"), "");
         }
     }
-    let indexes = indexes(&dumped.metadata.indexes, &dumped.place, &mut notes);
+    let mut source_indexes = dumped.metadata.indexes.clone();
+    for check in expiry_checks {
+        notes.extend(
+            check.remove_unsafe_ttl(&mut source_indexes).map(|note| note.at(&dumped.place)),
+        );
+    }
+    let indexes = indexes(&source_indexes, &dumped.place, &mut notes);
     Ok(CollectionPlan {
         name: target.clone(),
         source: dumped.full_name(),

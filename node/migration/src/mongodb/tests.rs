@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::open;
-use crate::{SourceFile, SourceProject};
+use crate::damage_tests::fixture_path;
+use crate::{NoteKind, SourceFile, SourceProject};
 
 /// A document with a value of each type.
 const TYPES: &str = "\
@@ -36,24 +37,6 @@ const CHUNKS: &str = "\
 const COMPOUND: &str = "\
     26000000035f69640015000000106100010000000262000200000078000010760001000000001a000000105f6964\
     000500000002696400040000006f776e0000\
-    ";
-
-/// Two collections whose documents are mixed, as `mongodump --archive` writes them.
-const ARCHIVE: &str = "\
-    6de299816600000010636f6e63757272656e745f636f6c6c656374696f6e7300040000000276657273696f6e0004\
-    000000302e3100027365727665725f76657273696f6e0006000000372e302e350002746f6f6c5f76657273696f6e\
-    00080000003130302e392e34000056000000026462000500000073686f700002636f6c6c656374696f6e00040000\
-    00612f6200026d6574616461746100030000007b7d001073697a6500010000000274797065000b000000636f6c6c\
-    656374696f6e000054000000026462000500000073686f700002636f6c6c656374696f6e00020000006300026d65\
-    74616461746100030000007b7d001073697a6500010000000274797065000b000000636f6c6c656374696f6e0000\
-    ffffffff39000000026462000500000073686f700002636f6c6c656374696f6e0004000000612f620008454f4600\
-    0012435243000000000000000000000e000000105f6964000100000000ffffffff37000000026462000500000073\
-    686f700002636f6c6c656374696f6e0002000000630008454f46000012435243000000000000000000000e000000\
-    105f6964000200000000ffffffff39000000026462000500000073686f700002636f6c6c656374696f6e00040000\
-    00612f620008454f46000012435243000000000000000000000e000000105f6964000300000000ffffffff390000\
-    00026462000500000073686f700002636f6c6c656374696f6e0004000000612f620008454f460001124352430000\
-    0000000000000000ffffffff37000000026462000500000073686f700002636f6c6c656374696f6e000200000063\
-    0008454f4600011243524300000000000000000000ffffffff\
     ";
 
 fn bytes(hex: &str) -> Vec<u8> {
@@ -85,7 +68,7 @@ fn documents(folder: &Path, collection: &str) -> Vec<Value> {
 }
 
 #[test]
-fn documents_are_those_of_an_import() {
+fn every_bson_type_is_converted() {
     let description = json!({ "indexes": [{ "name": "_id_", "key": { "_id": 1 } }],
                               "collectionName": "all types" });
     let folder = dump(&[
@@ -97,7 +80,16 @@ fn documents_are_those_of_an_import() {
     let collection = &plan.collections[0];
     assert_eq!((&*collection.name, collection.documents), ("all_types", Some(1)));
     let notes: Vec<&str> = collection.notes.iter().map(|note| note.subject.as_str()).collect();
-    let expected = ["decimal numbers", "field `$x`", "field `a.b`", "field `id`", "name"];
+    let expected = [
+        "decimal numbers",
+        "field `$id`",
+        "field `$ref`",
+        "field `$x`",
+        "field `__v`",
+        "field `a.b`",
+        "field `id`",
+        "name",
+    ];
     assert_eq!(notes, expected);
     let id = "507d95d5719dbef170f15bf9";
     assert_eq!(
@@ -106,7 +98,8 @@ fn documents_are_those_of_an_import() {
             "id": id, "id_": 7, "n": 9_007_199_254_740_993_u64, "i": 3, "f": 1.0, "d": 3.10,
             "big": "1234567890.1234567890", "at": "2024-05-01T10:00:00.123Z",
             "u": "01234567-89ab-cdef-0123-456789abcdef", "b": "AQI=",
-            "a_b": [null, true, { "x_": 1 }], "r": id, "re": { "pattern": "^a", "options": "i" },
+            "a_b": [null, true, { "x_": 1 }], "r": { "ref_": "users", "id_": id }, "v__": 0,
+            "re": { "pattern": "^a", "options": "i" },
             "t": { "t": 1, "i": 2 }, "c": "f()", "m": "minKey", "inf": "Infinity",
         })]
     );
@@ -194,20 +187,55 @@ fn damaged_dumps_are_named_with_their_place() {
 }
 
 #[test]
-fn archives_are_sorted_into_collections() {
-    let archive = bytes(ARCHIVE);
-    for content in [archive.clone(), packed(&archive)] {
-        let folder = dump(&[("all.archive", &content)]);
-        let path = folder.path().join("shop/all.archive");
-        let plan = open(&path).unwrap().plan().unwrap();
+fn every_format_of_mongodump_is_read() {
+    for (name, has_oplog, is_verified) in [
+        ("shop.archive", false, true),
+        ("shop.archive.gz", false, true),
+        ("oplog.archive", true, true),
+        ("gzip", true, true),
+        ("gzip/shop", true, true),
+        ("plain", false, false),
+    ] {
+        let plan = open(&fixture_path("mongodb").join(name)).unwrap().plan().unwrap();
         let found: Vec<_> =
-            plan.collections.iter().map(|one| (&*one.source, one.documents)).collect();
-        assert_eq!(found, [("shop.a/b", Some(2)), ("shop.c", Some(1))]);
-        assert_eq!(documents(&path, "a_b"), [json!({ "id": "1" }), json!({ "id": "3" })]);
+            plan.collections.iter().map(|one| (one.name.as_str(), one.documents)).collect();
+        assert_eq!(found, [("empty", Some(0)), ("orders", Some(5)), ("payments", Some(1))]);
+        assert_eq!(plan.notes.iter().any(|note| note.subject == "oplog"), has_oplog, "{name}");
+        let is_unverified = plan.notes.iter().any(|note| note.kind == NoteKind::Unverified);
+        assert_ne!(is_unverified, is_verified, "{name}");
     }
-    let folder = dump(&[("all.archive", &archive[..archive.len() - 8])]);
-    let error = open(&folder.path().join("shop/all.archive")).err().unwrap().to_string();
-    assert!(error.contains("ends in the middle"), "{error}");
+}
+
+#[test]
+fn dates_keep_their_order_and_type_fields_are_kept() {
+    let path = fixture_path("mongodb/shop.archive");
+    let dates: Vec<Value> =
+        documents(&path, "orders").iter().map(|order| order["at"].clone()).collect();
+    let expected = ["000", "100", "120", "123", "500"];
+    assert_eq!(dates, expected.map(|millis| json!(format!("2026-01-01T00:00:00.{millis}Z"))));
+    let payment = &documents(&path, "payments")[0];
+    assert_eq!(payment["class_"], "Refund");
+    assert_eq!(payment["order"], json!({ "ref_": "orders", "id_": 1 }));
+}
+
+#[test]
+fn ttl_on_strings_and_other_dropped_options_are_reported() {
+    let plan = open(&fixture_path("mongodb/shop.archive")).unwrap().plan().unwrap();
+    let [empty, orders, payments] = &plan.collections[..] else { panic!("{plan:?}") };
+    assert_eq!(orders.indexes[0]["ttl_seconds"], i32::MAX);
+    assert_eq!(payments.indexes[0].get("ttl_seconds"), None);
+    for (collection, expected) in
+        [(empty, "`collation`"), (orders, "`hidden`"), (payments, "`steps.at` is a string")]
+    {
+        let notes = &collection.notes;
+        assert!(notes.iter().any(|note| note.text.contains(expected)), "{expected}: {notes:?}");
+    }
+}
+
+#[test]
+fn collection_named_oplog_is_migrated() {
+    let folder = dump(&[("oplog.bson", &bytes(COMPOUND)), ("oplog.metadata.json", b"{}")]);
+    assert_eq!(documents(folder.path(), "oplog").len(), 2);
 }
 
 #[test]
@@ -224,6 +252,6 @@ fn views_and_time_series_stay_behind() {
     let notes: Vec<&str> = plan.notes.iter().map(|note| note.subject.as_str()).collect();
     assert_eq!(
         (plan.collections.len(), notes),
-        (0, vec!["collection `best`", "collection `weather`"])
+        (0, vec!["collection `best`", "collection `weather`", "dump"])
     );
 }

@@ -44,12 +44,31 @@ impl ProjectDatabase {
             Err(error) => return Err(unreadable(&path, &error)),
         };
         let database = Self { connection, path, _copy: copy };
+        database.check_integrity()?;
         if !database.has_table("_collections")? {
             let problem = "this SQLite database is not a PocketBase database";
             let advice = "specify the project's `pb_data` directory";
             return Err(SourceError::new(problem).at(database.path.display()).advise(advice));
         }
         Ok(database)
+    }
+
+    /// Fails if the file is truncated or its structure is corrupt. SQLite itself reads a partial
+    /// last page as if the rest were zeros.
+    fn check_integrity(&self) -> Result<(), SourceError> {
+        let corrupt = |problem: &str| {
+            SourceError::new(format!("the database is corrupt: {problem}"))
+                .at(self.path.display())
+                .advise("copy the directory again, or use a backup of the project")
+        };
+        let file = fs::metadata(&self.path);
+        let file = file.map_err(|error| SourceError::new(error).at(self.path.display()))?;
+        if file.len().checked_rem(self.number("PRAGMA page_size", [])?) != Some(0) {
+            return Err(corrupt("the file ends in the middle of a page"));
+        }
+        let result = self.connection.query_row("PRAGMA quick_check(1)", [], |row| row.get(0));
+        let result: String = result.map_err(|error| self.failed(&error))?;
+        if result == "ok" { Ok(()) } else { Err(corrupt(&result)) }
     }
 
     /// The folder of the database.

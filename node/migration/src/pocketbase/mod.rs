@@ -1,5 +1,6 @@
 //! Projects in PocketBase: its SQLite file, and the folder of its files.
 
+mod auth_options;
 mod collections;
 mod database;
 mod documents;
@@ -40,7 +41,7 @@ pub fn open(data_dir: &Path) -> Result<PocketBaseProject, SourceError> {
     let collections = read_collections(&database)?;
     let files = FileFolder::new(database.folder().join("storage"));
     let roles = UserRoles::of(&collections);
-    Ok(PocketBaseProject { database, collections, files, roles })
+    Ok(PocketBaseProject { database, collections, files, roles, confirms_emails: false })
 }
 
 /// A project in PocketBase.
@@ -51,6 +52,18 @@ pub struct PocketBaseProject {
     files: FileFolder,
     /// What rules ask of users, as roles.
     roles: UserRoles,
+    /// Users who could sign in with an unverified email address are migrated as verified.
+    confirms_emails: bool,
+}
+
+impl PocketBaseProject {
+    /// Sets whether users who could sign in with an unverified email address are migrated as
+    /// verified. Otherwise they cannot sign in until they verify it.
+    #[must_use]
+    pub fn with_confirmed_emails(mut self, confirms_emails: bool) -> Self {
+        self.confirms_emails = confirms_emails;
+        self
+    }
 }
 
 impl SourceProject for PocketBaseProject {
@@ -70,7 +83,7 @@ impl SourceProject for PocketBaseProject {
     }
 
     fn users(&mut self) -> Result<RecordStream<'_, SourceUser>, SourceError> {
-        users::users(&self.database, &self.collections, &self.roles)
+        users::users(&self.database, &self.collections, &self.roles, self.confirms_emails)
     }
 
     fn files(&mut self) -> Result<RecordStream<'_, SourceFile>, SourceError> {

@@ -22,7 +22,7 @@ const FILES_NAMED_MAX: usize = 10;
 /// Reads the whole project once, so that whatever cannot be read is found before anything is
 /// written.
 pub(super) fn plan(project: &PocketBaseProject) -> Result<ProjectPlan, SourceError> {
-    let mut notes = user_notes(&project.database, &project.collections)?;
+    let mut notes = user_notes(&project.database, &project.collections, project.confirms_emails)?;
     let hooks = read_hooks(project.database.folder())?;
     let mut collections = Vec::new();
     for collection in &project.collections {
@@ -38,6 +38,10 @@ pub(super) fn plan(project: &PocketBaseProject) -> Result<ProjectPlan, SourceErr
     notes.extend(rule_notes(project));
     let (buckets, missing) = buckets(project)?;
     notes.extend(missing);
+    let text = "SQLite has no checksums, so modified values and a missing or truncated \
+                `data.db-wal` cannot be detected";
+    let advice = "copy `pb_data` only while PocketBase is stopped, or use one of its backups";
+    notes.push(PlanNote::new(NoteKind::Unverified, "data.db", text).advise(advice));
     Ok(ProjectPlan {
         origin: format!("PocketBase, {}", project.database.folder().display()),
         collections: referred_first(collections),

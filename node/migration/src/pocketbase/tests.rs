@@ -7,6 +7,7 @@ use rusqlite::Connection;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::damage_tests::random_positions;
 use crate::{ProjectPlan, SourceProject, SourceUser};
 
 /// Tables of the system, and a project with users and posts.
@@ -228,6 +229,47 @@ fn projects_of_both_forms_are_read() {
         let mut content = String::new();
         project.open_file(&files[0]).unwrap().unwrap().read_to_string(&mut content).unwrap();
         assert_eq!(content, "meow");
+    }
+}
+
+#[test]
+fn sign_in_differences_are_reported_and_emails_can_be_confirmed() {
+    let folder = project(&NEW);
+    let database = Connection::open(folder.path().join("data.db")).unwrap();
+    let check = |options: Value, confirms: bool, expected: &[&str], is_confirmed: bool| {
+        let sql = "UPDATE _collections SET options = ?1 WHERE name = 'users'";
+        database.execute(sql, [options.to_string()]).unwrap();
+        let mut project = super::open(folder.path()).unwrap().with_confirmed_emails(confirms);
+        let notes = project.plan().unwrap().notes;
+        for text in expected {
+            assert!(notes.iter().any(|note| note.text.contains(*text)), "{text}: {notes:#?}");
+        }
+        let bob = project.users().unwrap().nth(1).unwrap().unwrap();
+        assert_eq!(bob.email_confirmed_at.is_some(), is_confirmed, "{options}");
+    };
+    check(json!({ "authRule": "" }), false, &["(1) could sign in", "github (1)"], false);
+    check(json!({ "authRule": "" }), true, &["(1) are migrated as verified"], true);
+    check(json!({ "authRule": "verified = true" }), true, &[], false);
+    check(json!({ "onlyVerified": true }), true, &[], false);
+    let options = json!({
+        "passwordAuth": { "enabled": false, "identityFields": ["email", "username"] },
+        "mfa": { "enabled": true },
+        "otp": { "enabled": true },
+    });
+    check(options, false, &["not with `username`", "was disabled, but", "MFA", "`otp`"], false);
+}
+
+#[test]
+fn truncated_databases_are_refused() {
+    let folder = project(&NEW);
+    let path = folder.path().join("data.db");
+    Connection::open(&path).unwrap().execute_batch("PRAGMA wal_checkpoint(TRUNCATE)").unwrap();
+    let content = fs::read(&path).unwrap();
+    let page_boundaries = (0..content.len()).step_by(4096);
+    for length in page_boundaries.chain(random_positions(0..content.len())).chain([content.len()]) {
+        let copy = tempfile::tempdir().unwrap();
+        fs::write(copy.path().join("data.db"), &content[..length]).unwrap();
+        assert_eq!(super::open(copy.path()).is_ok(), length == content.len(), "{length}");
     }
 }
 

@@ -3,6 +3,7 @@
 use rusqlite::types::ValueRef;
 use serde_json::Map;
 
+use super::auth_options::{admits_unverified, describe_auth_options, describe_identities};
 use super::collections::{CollectionKind, ProjectCollection};
 use super::database::{ProjectDatabase, quoted_name};
 use super::documents::{text_of, time_of};
@@ -62,9 +63,11 @@ pub(super) fn users<'a>(
     database: &'a ProjectDatabase,
     collections: &'a [ProjectCollection],
     roles: &'a UserRoles,
+    confirms_emails: bool,
 ) -> Result<RecordStream<'a, SourceUser>, SourceError> {
     note_addresses(database, collections)?;
-    let tables = auth_collections(collections).map(|one| of_collection(database, one, roles));
+    let tables = auth_collections(collections)
+        .map(|one| of_collection(database, one, roles, confirms_emails && admits_unverified(one)));
     Ok(Box::new(tables.collect::<Result<Vec<_>, _>>()?.into_iter().flatten()))
 }
 
@@ -72,6 +75,7 @@ fn of_collection<'a>(
     database: &'a ProjectDatabase,
     collection: &'a ProjectCollection,
     roles: &'a UserRoles,
+    confirms_emails: bool,
 ) -> Result<TableRows<'a, SourceUser>, SourceError> {
     let table = quoted_name(&collection.name);
     let has = |column: &str| {
@@ -100,7 +104,8 @@ fn of_collection<'a>(
         let created_at = time_of(&text(5)?);
         let has_address = matches!(cell(7)?, ValueRef::Integer(1));
         let email = given(text(2)?).filter(|_| has_address);
-        let is_verified = matches!(cell(3)?, ValueRef::Integer(1)) && email.is_some();
+        let is_verified =
+            (confirms_emails || matches!(cell(3)?, ValueRef::Integer(1))) && email.is_some();
         let could_sign_in = matches!(cell(8)?, ValueRef::Integer(1));
         // PocketBase does not say when.
         let confirmed = || created_at.clone().unwrap_or_else(|| "1970-01-01T00:00:00Z".to_owned());
@@ -167,6 +172,7 @@ impl UserIdentities<'_> {
 pub(super) fn user_notes(
     database: &ProjectDatabase,
     collections: &[ProjectCollection],
+    confirms_emails: bool,
 ) -> Result<Vec<PlanNote>, SourceError> {
     let mut notes = Vec::new();
     let mut note = |kind, subject: &str, text: String, advice: &str| {
@@ -220,19 +226,16 @@ pub(super) fn user_notes(
         }
     }
     for collection in auth_collections(collections) {
-        let option = |name: &str| collection.options.get(name);
         let rule = SignInRule::of(collection);
         if let Some(text) = rule.remark {
             let is_open = rule.condition == "1";
             let advice = if is_open { "" } else { "to lift a ban, set `ban_duration` to \"none\"" };
             note(NoteKind::Differs, &format!("sign-in of `{}`", collection.name), text, advice);
         }
-        if collection.field("username").is_some()
-            && option("allowUsernameAuth").and_then(serde_json::Value::as_bool) == Some(true)
-        {
-            let text = "users sign in with their email address, not with `username`".to_owned();
-            note(NoteKind::Differs, &format!("sign-in of `{}`", collection.name), text, "");
-        }
     }
+    for collection in auth_collections(collections) {
+        notes.extend(describe_auth_options(database, collection, confirms_emails)?);
+    }
+    notes.extend(describe_identities(database)?);
     Ok(notes)
 }

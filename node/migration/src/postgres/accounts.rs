@@ -1,6 +1,6 @@
 //! Users of Supabase, with their accounts at other services.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Seek, SeekFrom, Write};
 
@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use crate::postgres::documents::date_time;
 use crate::postgres::table_reader::{NamedRow, TableReader};
+use crate::providers::describe_providers;
 use crate::{NoteKind, PlanNote, SourceError, SourceIdentity, SourceUser};
 
 /// Identities that are the user's own address or number, and no account elsewhere.
@@ -48,6 +49,33 @@ pub(crate) fn count_users(
         });
     }
     Ok((Some(count), roles))
+}
+
+/// Reports the sign-in methods that need attention: OAuth providers and MFA. Unreadable identities
+/// are reported when the users are migrated.
+pub(crate) fn describe_sign_in(
+    mut identities: TableReader<'_>,
+    mut factors: TableReader<'_>,
+) -> Vec<PlanNote> {
+    let mut providers: BTreeMap<String, u64> = BTreeMap::new();
+    while let Some(provider) = identities.next_named(|row| Ok(row.text("provider"))) {
+        if let Ok(Some(provider)) = provider
+            && !OWN_PROVIDERS.contains(&provider.as_str())
+        {
+            *providers.entry(provider).or_default() += 1;
+        }
+    }
+    let mut notes = Vec::from_iter(describe_providers(&providers));
+    let mut verified = 0_u64;
+    while let Some(read) = factors.next_named(|row| Ok(row.get("status") == Some("verified"))) {
+        verified += u64::from(matches!(read, Ok(true)));
+    }
+    if verified > 0 {
+        let text = format!("MFA factors ({verified}) are not migrated: a password alone signs in");
+        let note = PlanNote::new(NoteKind::Missing, "MFA", text);
+        notes.push(note.advise("ask these users to enroll again"));
+    }
+    notes
 }
 
 /// Reads users together with their identities.

@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::path::PathBuf;
 
-use crate::postgres::accounts::{AccountReader, count_users};
+use crate::postgres::accounts::{AccountReader, count_users, describe_sign_in};
 use crate::postgres::connection::read_database;
 use crate::postgres::documents::{DocumentWriter, changed_values};
 use crate::postgres::dump::DumpContent;
@@ -104,7 +104,8 @@ impl PostgresProject {
             })
             .collect();
         undefined.sort_unstable_by_key(|(table, _)| *table);
-        let mut notes = content.notes;
+        let mut notes = content.describe_limits();
+        notes.extend(content.notes);
         notes.extend(large_ids);
         for ((table_schema, name), parts) in undefined {
             let place = parts.first().map(|part| format!("{}{}", part.place, part.first));
@@ -158,13 +159,16 @@ impl PostgresProject {
     fn make_plan(&mut self) -> Result<ProjectPlan, SourceError> {
         let mut user_notes = Vec::new();
         let (users, roles) = count_users(self.table("auth", "users"), &mut user_notes)?;
+        let (identities, factors) =
+            (self.table("auth", "identities"), self.table("auth", "mfa_factors"));
+        user_notes.extend(describe_sign_in(identities, factors));
         self.schema.user_roles = roles;
         let mut plan = plan_project(&self.schema, self.origin.clone());
         plan.notes.extend(self.notes.iter().cloned());
         for collection in &mut plan.collections {
             let Some(table) = self.table_of(&collection.source) else { continue };
             let parts = self.parts(&table.schema, &table.name);
-            collection.documents = parts.iter().map(|part| part.count).sum();
+            collection.documents = parts.iter().map(RowPart::count_rows).sum();
             collection.notes.extend(changed_values(table, &self.schema, parts));
             collection.notes.extend(refused_ids(table, parts));
         }

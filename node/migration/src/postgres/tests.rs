@@ -10,11 +10,12 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use tempfile::TempDir;
 
+use crate::damage_tests::fixture_path;
 use crate::postgres::dump::DumpContent;
 use crate::postgres::open_dump;
 use crate::postgres::sources::read_paths;
 use crate::postgres::table_reader::TableReader;
-use crate::{SourceError, SourceProject};
+use crate::{NoteKind, SourceError, SourceProject};
 
 /// The rows of each table, with their values.
 type TableTexts = BTreeMap<String, Vec<Vec<String>>>;
@@ -84,6 +85,48 @@ fn every_form_of_a_dump_has_the_same_rows() {
         let (_folder, path) = file(name, &content);
         assert_eq!(read(&[path]), plain, "{name}");
     }
+}
+
+#[test]
+fn every_format_of_pg_dump_18_is_read() {
+    for (name, has_checksum) in [
+        ("plain.sql", false),
+        ("plain.sql.gz", true),
+        ("plain.sql.zst", false),
+        ("gzip.dump", true),
+        ("redirected.dump", true),
+        ("zstd.dump", false),
+        ("none.dump", false),
+        ("archive.tar", false),
+        ("directory", true),
+    ] {
+        let mut project = open_dump(&[fixture_path("postgres").join(name)]).unwrap();
+        let plan = project.plan().unwrap();
+        let found: BTreeMap<_, _> = plan
+            .collections
+            .iter()
+            .map(|it| (it.name.as_str(), (it.documents, it.policies.len())))
+            .collect();
+        // The policy needs the grant that includes `MAINTAIN`.
+        let expected = [("jars", (Some(20), 1)), ("sales", (Some(5), 0))];
+        assert_eq!(found, BTreeMap::from(expected), "{name}");
+        let subjects = |kind: NoteKind| -> Vec<String> {
+            let notes = plan.notes.iter().filter(|note| note.kind == kind);
+            notes.map(|note| note.subject.clone()).collect()
+        };
+        assert_eq!(subjects(NoteKind::Missing), ["large objects"], "{name}");
+        assert_eq!(subjects(NoteKind::Unverified).len(), usize::from(!has_checksum), "{name}");
+        let jar = project.documents("jars").unwrap().next().unwrap().unwrap();
+        let jar: serde_json::Value = serde_json::from_str(&jar.json).unwrap();
+        assert_eq!(jar["labels"], serde_json::json!(["plum\u{a0}", "null\u{3000}"]));
+        assert_eq!(jar["shelves"], serde_json::json!(["(1,1),(0,0)", "(3,3),(2,2)"]));
+    }
+}
+
+#[test]
+fn script_without_an_end_marker_is_reported() {
+    let (_, notes) = moved("CREATE TABLE t (id text PRIMARY KEY);\n", "t");
+    assert!(notes.iter().any(|note| note.contains("dump.sql: no end marker")), "{notes:#?}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -21,6 +21,12 @@ use crate::postgres::rows::{RowFormat, RowPart, RowSource, RowValues, skip_copy_
 /// A block of rows, and one of large objects.
 const ROW_BLOCK: u8 = 1;
 const LARGE_OBJECT_BLOCK: u8 = 3;
+/// The first byte of a table of contents: the sign of its entry count. pg_dump finishes by
+/// rewriting the table in place. If its output is redirected to a file, recent versions have that
+/// file in append mode, so the copy lands after the last block.
+const REPEATED_CONTENTS: u8 = 0;
+/// The kind of the entries that hold the contents of large objects.
+const LARGE_OBJECTS: &str = "BLOBS";
 /// Bytes that the beginning of an `INSERT` has at most: a table has up to 1,600 columns, whose
 /// names have up to 63 bytes, or twice as many if all are quotes.
 const INSERT_START_BYTES: u64 = 1 << 18;
@@ -30,9 +36,9 @@ pub(crate) fn read_archive(file: Arc<InputFile>) -> Result<DumpContent, SourceEr
     let mut fields = FieldReader::new(file.reader_at(0)?, 0, 4);
     let header = read_header(&mut fields)?;
     let entries = read_entries(&mut fields, &header)?;
-    let blocks = find_blocks(&mut fields)?;
+    let blocks = find_blocks(&mut fields, &header, &entries)?;
     let integer_bytes = fields.integer_bytes;
-    gather(&file.name, &header, entries, |entry| {
+    gather(&file.name, &header, entries, file.has_checksum, |entry| {
         let start = *blocks.get(&entry.id)?;
         let lies = BlockPlace::Chunks { file: file.clone(), start, integer_bytes };
         Some((lies, header.compression))
@@ -45,7 +51,7 @@ pub(crate) fn read_folder(folder: &Path, contents: &InputFile) -> Result<DumpCon
     let header = read_header(&mut fields)?;
     let entries = read_entries(&mut fields, &header)?;
     let name = folder.file_name().unwrap_or(folder.as_os_str()).to_string_lossy();
-    gather(&name, &header, entries, |entry| {
+    gather(&name, &header, entries, false, |entry| {
         // The archive's own files only, whatever its table of contents names.
         let name = Path::new(&entry.file).file_name()?.to_string_lossy();
         [
@@ -68,19 +74,29 @@ pub(crate) fn read_tar(file: Arc<InputFile>) -> Result<DumpContent, SourceError>
     let mut fields = FieldReader::new(file.reader_at(start)?, start, 4);
     let header = read_header(&mut fields)?;
     let entries = read_entries(&mut fields, &header)?;
-    gather(&file.name, &header, entries, |entry| {
+    gather(&file.name, &header, entries, file.has_checksum, |entry| {
         let (start, bytes) = *files.get(&entry.file)?;
         let lies = BlockPlace::Range { file: file.clone(), start, bytes };
         Some((lies, ArchiveCompression::None))
     })
 }
 
-/// Where the rows of each entry begin. They are behind the table of contents.
+/// Where the data of each entry starts. The blocks follow the table of contents.
 fn find_blocks(
     fields: &mut FieldReader<BufReader<File>>,
+    header: &ArchiveHeader,
+    entries: &[ArchiveEntry],
 ) -> Result<HashMap<i64, u64>, SourceError> {
     let mut blocks = HashMap::new();
-    while !fields.input.fill_buf().map_err(truncated)?.is_empty() {
+    while let Some(first) = peek_byte(fields)? {
+        if first == REPEATED_CONTENTS {
+            let repeated = read_entries(fields, header)?;
+            let is_same = repeated.iter().map(|it| it.id).eq(entries.iter().map(|it| it.id));
+            if !is_same || peek_byte(fields)?.is_some() {
+                return Err(damaged("unexpected data after the last block"));
+            }
+            break;
+        }
         let kind = fields.byte()?;
         let id = fields.integer()?;
         match kind {
@@ -89,6 +105,7 @@ fn find_blocks(
                 pass_chunks(fields)?;
             }
             LARGE_OBJECT_BLOCK => {
+                blocks.insert(id, fields.position);
                 while fields.integer()? != 0 {
                     pass_chunks(fields)?;
                 }
@@ -96,7 +113,17 @@ fn find_blocks(
             _ => return Err(damaged("unknown block type")),
         }
     }
+    let is_missing = |entry: &ArchiveEntry| {
+        entry.kind == LARGE_OBJECTS && entry.has_rows && !blocks.contains_key(&entry.id)
+    };
+    if entries.iter().any(is_missing) {
+        return Err(truncated("the large objects are missing"));
+    }
     Ok(blocks)
+}
+
+fn peek_byte(fields: &mut FieldReader<BufReader<File>>) -> Result<Option<u8>, SourceError> {
+    Ok(fields.input.fill_buf().map_err(truncated)?.first().copied())
 }
 
 /// A jump behind the end is found by the next number that is read.
@@ -115,10 +142,12 @@ fn pass_chunks(fields: &mut FieldReader<BufReader<File>>) -> Result<(), SourceEr
 }
 
 /// Makes statements and parts of rows of the entries. `find` says where the rows of one are.
+/// `has_checksum`: a checksum of the whole file was verified.
 fn gather(
     name: &str,
     header: &ArchiveHeader,
     entries: Vec<ArchiveEntry>,
+    has_checksum: bool,
     find: impl Fn(&ArchiveEntry) -> Option<(BlockPlace, ArchiveCompression)>,
 ) -> Result<DumpContent, SourceError> {
     let named = entries.iter().find(|entry| entry.kind == "ENCODING").map(|entry| {
@@ -137,6 +166,7 @@ fn gather(
     };
     for entry in entries {
         let table = (decode(&entry.schema), decode(&entry.name));
+        content.has_large_objects |= entry.kind == LARGE_OBJECTS;
         if entry.kind != "TABLE DATA" {
             let place = format!("{name}: {} {}.{}", entry.kind.to_lowercase(), table.0, table.1);
             let statements = split_statements(&decode(&entry.definition), &place);
@@ -151,6 +181,15 @@ fn gather(
             return Err(truncated("the rows of the table are missing").at(place));
         };
         let copy = decode(&entry.copy);
+        // pg_dump writes zstd frames without checksums.
+        if !has_checksum && compression != ArchiveCompression::Deflate {
+            content.without_checksum.insert(name.to_owned());
+        }
+        let is_unframed =
+            matches!(lies, BlockPlace::File(_)) && compression == ArchiveCompression::None;
+        if is_unframed && copy.trim().is_empty() {
+            content.without_end_marker.insert(name.to_owned());
+        }
         let block = ArchiveBlock { lies, compression, encoding };
         let (format, columns) = if copy.trim().is_empty() {
             let columns = inserted_columns(&block).map_err(|error| error.at(&place))?;
@@ -188,7 +227,11 @@ fn inserted_columns(block: &ArchiveBlock) -> Result<Vec<String>, SourceError> {
 /// Reads all rows, so that a damaged archive is found before anything is made of it.
 fn count_rows(part: &RowPart) -> Result<u64, SourceError> {
     if let (RowSource::Archive(block), RowFormat::Copy) = (&part.source, part.format) {
-        return Ok(skip_copy_rows(&mut block.open()?)?.0);
+        let mut input = block.open()?;
+        let (count, _) = skip_copy_rows(&mut input)?;
+        // The decompressor verifies its checksum only at the end of the stream.
+        io::copy(&mut input, &mut io::sink()).map_err(|error| damaged(&error.to_string()))?;
+        return Ok(count);
     }
     let (mut reader, mut row, mut count) = (part.open()?, RowValues::default(), 0);
     while reader.read_row(&mut row)? {

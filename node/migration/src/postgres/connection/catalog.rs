@@ -20,8 +20,24 @@ pub(crate) const SESSION_SETTINGS: &str = "
     SET bytea_output = hex;
     SET extra_float_digits = 1;
     SET synchronize_seqscans = off;
-    BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
-    SAVEPOINT unread;";
+    BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;";
+
+/// Follows the locks, because a rollback to a savepoint releases the locks taken after it.
+pub(crate) const SAVEPOINT: &str = "SAVEPOINT unread";
+
+/// The readable tables that this session has not locked, and whether it can lock them (`t` or
+/// `f`): `LOCK` needs a privilege on the whole table. A lock on a table covers its partitions.
+const UNLOCKED_TABLES: &str = "
+    SELECT format('%I.%I', n.nspname, c.relname), has_table_privilege(c.oid, 'SELECT')
+    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND OWN
+        AND has_schema_privilege(n.oid, 'USAGE') AND has_any_column_privilege(c.oid, 'SELECT')
+        AND c.oid NOT IN (SELECT relation FROM pg_locks
+            WHERE pid = pg_backend_pid() AND locktype = 'relation')
+    ORDER BY c.oid";
+
+/// Returns a row if the database has large objects.
+pub(crate) const LARGE_OBJECTS: &str = "SELECT oid FROM pg_largeobject_metadata LIMIT 1";
 
 /// Goes on after a table that cannot be read: until then the transaction refuses everything.
 pub(crate) const PASS_ERROR: &str = "ROLLBACK TO SAVEPOINT unread";
@@ -54,7 +70,7 @@ const DEFINITIONS: [(&str, [&str; 3]); 17] = [
         ["p.oid", "n.nspname", "pg_proc"],
     ),
     (
-        "SELECT 'table ' || c.relname, format('CREATE TABLE %I.%I (%s)', n.nspname, c.relname,
+        "SELECT 'table ' || c.relname, format('CREATE TABLE %I.%I (%s)%s', n.nspname, c.relname,
             concat_ws(', ', (SELECT string_agg(format('%I %s%s%s', a.attname,
                 format_type(a.atttypid, a.atttypmod),
                 CASE WHEN a.attgenerated <> '' THEN format(' GENERATED ALWAYS AS (%s) STORED',
@@ -65,7 +81,9 @@ const DEFINITIONS: [(&str, [&str; 3]); 17] = [
              LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
              WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped),
             (SELECT string_agg(format('CONSTRAINT %I %s', k.conname, pg_get_constraintdef(k.oid)), ', ')
-             FROM pg_constraint k WHERE k.conrelid = c.oid AND k.contype = 'c')))
+             FROM pg_constraint k WHERE k.conrelid = c.oid AND k.contype = 'c')),
+            ' INHERITS (' || (SELECT string_agg(i.inhparent::regclass::text, ', ' ORDER BY i.inhseqno)
+             FROM pg_inherits i WHERE i.inhrelid = c.oid) || ')')
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
          WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND OWN
          ORDER BY n.nspname, c.relname",
@@ -230,6 +248,11 @@ pub(crate) fn definition_queries() -> Vec<String> {
 /// The query for the tables with rows.
 pub(crate) fn table_query() -> String {
     own(TABLES, ["c.oid", "n.nspname", "pg_class"])
+}
+
+/// The query for the tables that are not locked yet.
+pub(crate) fn unlocked_table_query() -> String {
+    own(UNLOCKED_TABLES, ["c.oid", "n.nspname", "pg_class"])
 }
 
 fn own(query: &str, [id, schema, catalog]: [&str; 3]) -> String {

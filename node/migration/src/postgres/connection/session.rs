@@ -13,16 +13,17 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
 use tokio_postgres::{Client, Config, CopyOutStream, SimpleQueryMessage};
 
-use crate::SourceError;
 use crate::postgres::SqlStatement;
 use crate::postgres::connection::address::DatabaseAddress;
 use crate::postgres::connection::catalog::{
-    PASS_ERROR, SESSION_SETTINGS, definition_queries, table_query,
+    LARGE_OBJECTS, PASS_ERROR, SAVEPOINT, SESSION_SETTINGS, definition_queries, table_query,
+    unlocked_table_query,
 };
 use crate::postgres::connection::failure::{failed, silent, unconnected};
 use crate::postgres::connection::tls::DatabaseTls;
 use crate::postgres::dump::DumpContent;
 use crate::postgres::rows::{RowFormat, RowPart, RowSource};
+use crate::{NoteKind, PlanNote, SourceError};
 
 /// The oldest version whose catalogs have all that is asked.
 const OLDEST_VERSION: u32 = 12;
@@ -64,6 +65,9 @@ struct DatabaseDefinitions {
     statements: Vec<(String, String)>,
     /// Schema, name, columns as JSON, and the `COPY`.
     tables: Vec<[String; 4]>,
+    has_large_objects: bool,
+    /// Notes about tables that could not be locked.
+    notes: Vec<PlanNote>,
 }
 
 /// Connects to a database, and reads what it has. The rows come when they are asked for.
@@ -88,6 +92,8 @@ pub(crate) fn read_database(url: &str) -> Result<DumpContent, SourceError> {
     let mut content = DumpContent {
         server_version: Some(definitions.server_version),
         has_all_grants: true,
+        has_large_objects: definitions.has_large_objects,
+        notes: definitions.notes,
         ..DumpContent::default()
     };
     for (place, text) in definitions.statements {
@@ -254,14 +260,43 @@ async fn read_definitions(client: &Client) -> Result<DatabaseDefinitions, Source
             SourceError::new(problem).advise("dump it with pg_dump, then specify the dump file")
         );
     }
-    answered(client.batch_execute(SESSION_SETTINGS), GREETING_MAX).await?;
+    let notes = begin_snapshot(client).await?;
     let mut statements = Vec::new();
     for query in definition_queries() {
         let found = texts::<2>(client, &query, ANSWER_MAX).await?;
         statements.extend(found.into_iter().map(|[place, text]| (place, text)));
     }
     let tables = texts::<4>(client, &table_query(), ANSWER_MAX).await?;
-    Ok(DatabaseDefinitions { server_version, statements, tables })
+    let has_large_objects = !texts::<1>(client, LARGE_OBJECTS, ANSWER_MAX).await?.is_empty();
+    Ok(DatabaseDefinitions { server_version, statements, tables, has_large_objects, notes })
+}
+
+/// Starts the transaction and locks all tables before its first query takes the snapshot.
+/// `TRUNCATE` and a rewriting `ALTER TABLE` are not MVCC-safe: they make an unlocked table look
+/// empty to earlier snapshots. Returns notes about the tables that the user cannot lock.
+async fn begin_snapshot(client: &Client) -> Result<Vec<PlanNote>, SourceError> {
+    let query = unlocked_table_query();
+    let tables = texts::<2>(client, &query, ANSWER_MAX).await?;
+    let mut begin = SESSION_SETTINGS.to_owned();
+    for [table, _] in tables.iter().filter(|[_, can_lock]| can_lock == "t") {
+        begin.push_str(&format!("LOCK TABLE {table} IN ACCESS SHARE MODE;"));
+    }
+    begin.push_str(SAVEPOINT);
+    let advice = "run the command again when no schema change is in progress";
+    let begun = timeout(ANSWER_MAX, client.batch_execute(&begin)).await;
+    let begun = begun.map_err(|_| silent(ANSWER_MAX))?;
+    begun.map_err(|error| failed("cannot lock the tables", &error).advise(advice))?;
+    let mut notes = Vec::new();
+    for [table, can_lock] in texts::<2>(client, &query, ANSWER_MAX).await? {
+        if can_lock == "t" {
+            let problem = format!("table {table} was created while the tables were being locked");
+            return Err(SourceError::new(problem).advise(advice));
+        }
+        let text = "the table cannot be locked, so it looks empty if it is altered meanwhile";
+        let note = PlanNote::new(NoteKind::Unverified, format!("table {table}"), text);
+        notes.push(note.advise("grant SELECT on the whole table to this user"));
+    }
+    Ok(notes)
 }
 
 /// The answer to a question about definitions, if it comes in time.

@@ -39,6 +39,8 @@ pub enum ColumnKind {
     Date,
     /// Bytes, as PostgreSQL and PostgREST write them: a text of `\x` and hexadecimal digits.
     Bytes,
+    /// A string in an array whose elements are separated by this character instead of a comma.
+    DelimitedText(u8),
     /// An array. Its elements may be null, or arrays.
     Array(Box<ColumnKind>),
 }
@@ -81,7 +83,16 @@ pub(super) fn kind_of(sql_type: &str, schema: &DatabaseSchema) -> ColumnKind {
     if let Some(element) = base.strip_suffix("[]") {
         // PostgreSQL does not tell `integer[]` from `integer[][]`.
         let element = element.trim_end_matches("[]");
-        return ColumnKind::Array(Box::new(kind_of(element, schema)));
+        let name = base_type(element, schema).split('(').next().unwrap_or_default();
+        let element = match name.rsplit('.').next().unwrap_or_default() {
+            "box" if matches!(name, "box" | "pg_catalog.box") => ColumnKind::DelimitedText(b';'),
+            // The types of PostGIS, in whichever schema it is installed.
+            "geometry" | "geography" if labels(element, schema).is_none() => {
+                ColumnKind::DelimitedText(b':')
+            }
+            _ => kind_of(element, schema),
+        };
+        return ColumnKind::Array(Box::new(element));
     }
     match base.split('(').next().unwrap_or_default() {
         "integer" | "bigint" | "smallint" => ColumnKind::Integer,
@@ -121,7 +132,10 @@ pub(super) fn json_schema(
         ColumnKind::Boolean => json!({ "type": of("boolean") }),
         ColumnKind::DateTime => json!({ "type": of("string"), "format": "date-time" }),
         ColumnKind::Date => json!({ "type": of("string"), "format": "date" }),
-        ColumnKind::LocalDateTime | ColumnKind::Bytes | ColumnKind::IntegerId => {
+        ColumnKind::LocalDateTime
+        | ColumnKind::Bytes
+        | ColumnKind::IntegerId
+        | ColumnKind::DelimitedText(_) => {
             json!({ "type": of("string") })
         }
         ColumnKind::Array(element) => {

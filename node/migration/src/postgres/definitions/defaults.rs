@@ -94,7 +94,7 @@ fn constant(value: &Expr, kind: &ColumnKind) -> Option<Value> {
             if items.contains(['{', '"', '\\']) {
                 return None;
             }
-            let items = items.split(',').map(str::trim).filter(|item| !item.is_empty());
+            let items = items.split(',').map(str::trim_ascii).filter(|item| !item.is_empty());
             let item = |item: &str| match **element {
                 ColumnKind::Text => Some(escaped(json!(item))),
                 ColumnKind::Integer | ColumnKind::Number => number(item),

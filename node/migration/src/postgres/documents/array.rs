@@ -8,8 +8,13 @@ pub(crate) enum ArrayItem {
     Value(Option<String>),
 }
 
-/// The parts of an array; `None` if the text is none.
+/// The parts of a comma-separated array; `None` if the string is not an array.
 pub(crate) fn array_items(text: &str) -> Option<Vec<ArrayItem>> {
+    split_array(text, b',')
+}
+
+/// The same for an element type with any delimiter.
+pub(super) fn split_array(text: &str, delimiter: u8) -> Option<Vec<ArrayItem>> {
     // `[0:1]={1,2}` begins at another position than 1, which JSON does not know.
     let text = if text.starts_with('[') { text.split_once('=')?.1 } else { text };
     let bytes = text.as_bytes();
@@ -29,7 +34,7 @@ pub(crate) fn array_items(text: &str) -> Option<Vec<ArrayItem>> {
                     return (at == bytes.len()).then_some(items);
                 }
             }
-            b',' | b' ' => at += 1,
+            byte if *byte == delimiter || byte.is_ascii_whitespace() => at += 1,
             b'"' => {
                 let mut value = Vec::new();
                 at += 1;
@@ -51,8 +56,9 @@ pub(crate) fn array_items(text: &str) -> Option<Vec<ArrayItem>> {
             }
             _ if depth == 0 => return None,
             _ => {
-                let length = text[at..].find([',', '}'])?;
-                let value = text[at..at + length].trim_end();
+                let length = text[at..].find([char::from(delimiter), '}'])?;
+                // PostgreSQL does not quote other whitespace, which is part of the value.
+                let value = text[at..at + length].trim_ascii_end();
                 let is_null = value.eq_ignore_ascii_case("null");
                 items.push(ArrayItem::Value((!is_null).then(|| value.to_owned())));
                 at += length;

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use crate::postgres::ColumnKind;
-use crate::postgres::documents::array::{ArrayItem, array_items};
+use crate::postgres::documents::array::{ArrayItem, split_array};
 use crate::postgres::documents::time::{check_date, date_time, local_date_time};
 use crate::storable::{DocumentConversion, plain_json};
 
@@ -31,7 +31,9 @@ pub(super) fn write_value(
         return Ok(Some(NO_TIME));
     }
     match kind {
-        ColumnKind::Text | ColumnKind::Bytes => write_text(text, into),
+        ColumnKind::Text | ColumnKind::Bytes | ColumnKind::DelimitedText(_) => {
+            write_text(text, into)
+        }
         ColumnKind::Integer => {
             if !write_integer(text, into) {
                 return Err("expected a 64-bit integer".to_owned());
@@ -163,7 +165,8 @@ fn write_array(
     document: &mut DocumentConversion<'_>,
     into: &mut Vec<u8>,
 ) -> Result<Option<&'static str>, String> {
-    let items = array_items(text).ok_or("expected an array")?;
+    let delimiter = if let ColumnKind::DelimitedText(delimiter) = kind { *delimiter } else { b',' };
+    let items = split_array(text, delimiter).ok_or("expected an array")?;
     let (mut needs_comma, mut change) = (false, None);
     for item in &items {
         if needs_comma && *item != ArrayItem::End {

@@ -21,6 +21,12 @@ pub(crate) struct DumpContent {
     pub(crate) dumped_at: Option<String>,
     /// The statements define tables with all grants: people did not write them.
     pub(crate) has_all_grants: bool,
+    /// The database has large objects, which are not migrated.
+    pub(crate) has_large_objects: bool,
+    /// Files whose format does not show whether they are complete.
+    pub(crate) without_end_marker: BTreeSet<String>,
+    /// Files whose rows no checksum covers.
+    pub(crate) without_checksum: BTreeSet<String>,
     /// What is not as it was in the database, or cannot be read.
     pub(crate) notes: Vec<PlanNote>,
 }
@@ -55,7 +61,36 @@ impl DumpContent {
         self.dumped_at = self.dumped_at.take().or(other.dumped_at);
         self.assumed.extend(other.assumed);
         self.has_all_grants |= other.has_all_grants;
+        self.has_large_objects |= other.has_large_objects;
+        self.without_end_marker.extend(other.without_end_marker);
+        self.without_checksum.extend(other.without_checksum);
         self.notes.extend(other.notes);
+    }
+
+    /// Reports large objects, and the files that cannot be verified.
+    pub(crate) fn describe_limits(&self) -> Vec<PlanNote> {
+        let mut notes = Vec::new();
+        if self.has_large_objects {
+            let text = "large objects are not migrated; columns keep only their OIDs";
+            let note = PlanNote::new(NoteKind::Missing, "large objects", text);
+            notes.push(note.advise("export them with `lo_export`, and upload them to a bucket"));
+        }
+        for (files, text, advice) in [
+            (
+                &self.without_end_marker,
+                "no end marker, so a file that was cut between two statements cannot be detected",
+                "compare the tables, policies and row counts in this report with the source",
+            ),
+            (&self.without_checksum, "no checksum, so modified bytes cannot be detected", ""),
+        ] {
+            let subject = match (files.first(), files.len()) {
+                (None, _) => continue,
+                (Some(first), 1) => first.clone(),
+                (Some(first), count) => format!("{first} and {} more", count - 1),
+            };
+            notes.push(PlanNote::new(NoteKind::Unverified, subject, text).advise(advice));
+        }
+        notes
     }
 
     /// Whether a table is defined or has rows.
@@ -99,7 +134,13 @@ pub(crate) fn choose_database(
             return Err(SourceError::new(problem)
                 .advise("dump only the database to migrate with `pg_dump NAME`"));
         }
-        found.retain(is_project);
+        let (project, others): (Vec<_>, Vec<_>) = found.into_iter().partition(is_project);
+        found = project;
+        for (name, _) in others {
+            let subject = format!("database {}", name.unwrap_or_default());
+            let note = PlanNote::new(NoteKind::Missing, subject, "only `postgres` is migrated");
+            found[0].1.notes.push(note.advise("dump it separately with `pg_dump NAME`"));
+        }
     }
     Ok(found.swap_remove(0).1)
 }

@@ -19,6 +19,8 @@ const START_BYTES: u64 = 1 << 14;
 const TAR_MARK: usize = 257;
 /// Compressions and encodings within each other that are undone.
 const LAYERS_MAX: usize = 5;
+/// The bit of a zstd frame descriptor that announces a content checksum.
+const ZSTD_CHECKSUM_FLAG: u8 = 1 << 2;
 
 /// What a file holds, by its first bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +42,8 @@ pub(crate) struct InputFile {
     pub(crate) kind: FileKind,
     /// What its text was decoded from, if that was not UTF-8.
     pub(crate) encoding: Option<&'static Encoding>,
+    /// It was compressed with a checksum, which decompression has verified.
+    pub(crate) has_checksum: bool,
     path: PathBuf,
     /// The unpacked file, which is deleted in the end.
     _unpacked: Option<TempPath>,
@@ -55,7 +59,7 @@ impl InputFile {
 
     fn unpack(path: &Path, name: &str) -> Result<Self, SourceError> {
         let mut unpacked: Option<TempPath> = None;
-        let mut decoded = None;
+        let (mut decoded, mut has_checksum) = (None, false);
         for _ in 0..LAYERS_MAX {
             let path = unpacked.as_deref().unwrap_or(path).to_owned();
             let mut file = File::open(&path).map_err(SourceError::new)?;
@@ -64,8 +68,12 @@ impl InputFile {
             file.rewind().map_err(SourceError::new)?;
             let file = BufReader::with_capacity(BUFFER_BYTES, file);
             let mut reader: Box<dyn Read> = match &start[..] {
-                [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(file)),
-                [0x28, 0xb5, 0x2f, 0xfd, ..] => {
+                [0x1f, 0x8b, ..] => {
+                    has_checksum = true;
+                    Box::new(MultiGzDecoder::new(file))
+                }
+                [0x28, 0xb5, 0x2f, 0xfd, descriptor, ..] => {
+                    has_checksum |= descriptor & ZSTD_CHECKSUM_FLAG != 0;
                     Box::new(zstd::Decoder::with_buffer(file).map_err(SourceError::new)?)
                 }
                 start => {
@@ -84,7 +92,14 @@ impl InputFile {
                     };
                     let Some(encoding) = encoding else {
                         let (name, encoding) = (name.to_owned(), decoded);
-                        return Ok(Self { name, kind, encoding, path, _unpacked: unpacked });
+                        return Ok(Self {
+                            name,
+                            kind,
+                            encoding,
+                            has_checksum,
+                            path,
+                            _unpacked: unpacked,
+                        });
                     };
                     decoded = Some(encoding);
                     Box::new(DecodingReader::new(file, encoding))

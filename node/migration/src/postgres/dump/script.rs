@@ -84,6 +84,14 @@ impl ScriptReader {
         }
         self.check_end()?;
         self.others.push((self.database, self.content));
+        for (_, content) in &mut self.others {
+            if !self.settings.has_end_marker {
+                content.without_end_marker.insert(self.file.name.clone());
+            }
+            if !self.file.has_checksum {
+                content.without_checksum.insert(self.file.name.clone());
+            }
+        }
         Ok(self.others)
     }
 
@@ -104,6 +112,8 @@ impl ScriptReader {
                     self.read_command(&line[at..]);
                     return Ok(0);
                 }
+                // `supabase db dump` appends this statement to the output of pg_dump.
+                self.settings.has_end_marker &= line[at..].starts_with(b"RESET ALL;");
                 self.statement.has_begun = true;
                 self.statement.line = self.line;
                 self.statement.start = self.offset + at as u64;
@@ -185,6 +195,7 @@ impl ScriptReader {
                     .to_owned(),
             });
         }
+        self.content.has_large_objects |= text.starts_with("SELECT pg_catalog.lo_create(");
         self.content.statements.push(SqlStatement { text: text.to_owned(), place });
         Ok(None)
     }

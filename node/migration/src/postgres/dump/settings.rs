@@ -19,6 +19,8 @@ pub(crate) struct ScriptSettings {
     pub(crate) is_dump: bool,
     /// The line of the first comment of a dump whose last comment was not there yet.
     pub(crate) open_dump: Option<u64>,
+    /// The script has pg_dump's closing comment, and no statement after it.
+    pub(crate) has_end_marker: bool,
     /// The version of the server.
     pub(crate) server_version: Option<String>,
     /// The line of the first comment of a dump of all databases.
@@ -34,6 +36,7 @@ impl ScriptSettings {
             has_crlf: false,
             is_dump: false,
             open_dump: None,
+            has_end_marker: false,
             server_version: None,
             open_cluster: None,
         }
@@ -49,12 +52,18 @@ impl ScriptSettings {
                 self.open_dump = Some(line);
                 self.is_dump = true;
             }
-            "-- PostgreSQL database dump complete" => self.open_dump = self.open_cluster,
+            "-- PostgreSQL database dump complete" => {
+                self.open_dump = self.open_cluster;
+                self.has_end_marker = true;
+            }
             "-- PostgreSQL database cluster dump" => {
                 self.open_cluster = Some(line);
                 self.open_dump = Some(line);
             }
-            "-- PostgreSQL database cluster dump complete" => self.open_dump = None,
+            "-- PostgreSQL database cluster dump complete" => {
+                self.open_dump = None;
+                self.has_end_marker = true;
+            }
             other => {
                 if let Some(version) = other.strip_prefix("-- Dumped from database version ") {
                     self.server_version = version.split(' ').next().map(str::to_owned);

@@ -75,6 +75,17 @@ impl RowPart {
         given.map(|column| column.name.clone()).collect()
     }
 
+    /// The number of rows. A running database counts them in the snapshot that they are read from.
+    /// `None` if it refuses to, which is reported when the rows are read.
+    pub(crate) fn count_rows(&self) -> Option<u64> {
+        let RowSource::Query { connection, sql } = &self.source else { return self.count };
+        let query = sql.strip_prefix("COPY ")?.strip_suffix(" TO STDOUT")?;
+        let sql = format!("COPY (SELECT count(*) FROM {query} AS counted) TO STDOUT");
+        let mut count = String::new();
+        connection.copy_out(&sql).ok()?.read_to_string(&mut count).ok()?;
+        count.trim().parse().ok()
+    }
+
     /// The same part; a running database sends only so many of its rows.
     pub(crate) fn beginning(&self, rows_max: usize) -> Self {
         self.narrowed(&format!("LIMIT {rows_max}"))

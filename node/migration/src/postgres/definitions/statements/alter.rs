@@ -8,6 +8,7 @@ use sqlparser::ast::{
 use super::SchemaReader;
 use super::create::{role_name, set_default};
 use crate::postgres::definitions::sql::{name_of, table_name, type_text};
+use crate::postgres::dump::attached_partition;
 use crate::postgres::{SqlStatement, TableSchema};
 
 impl SchemaReader {
@@ -104,7 +105,10 @@ impl SchemaReader {
                     }
                 }
             }
-            AlterTableOperation::AttachPartitionOf { partition, .. } => {
+            // Partitions that `attached_partition` recognizes are merged into their table.
+            AlterTableOperation::AttachPartitionOf { partition, .. }
+                if attached_partition(&source.text).is_none() =>
+            {
                 let (_, part) = table_name(&partition);
                 let text = format!("its partition {part} becomes a separate collection");
                 let subject = format!("table {}.{}", table.schema, table.name);

@@ -10,6 +10,7 @@ use sqlparser::ast::{
 use super::SchemaReader;
 use crate::postgres::definitions::names::is_app_schema;
 use crate::postgres::definitions::sql::{bare, name_of, parts_of, readable, table_name, type_text};
+use crate::postgres::dump::attached_partition;
 use crate::postgres::{
     DomainType, ForeignKey, PolicyStatement, SqlStatement, TableCheck, TableColumn, TableIndex,
     TableSchema,
@@ -41,15 +42,18 @@ impl SchemaReader {
         }
         for parent in create.inherits.iter().flatten().chain(&create.partition_of) {
             let (schema, parent) = table_name(parent);
-            self.note(
-                source,
-                &subject,
-                &format!(
-                    "the table is a partition or child table of {schema}.{parent} and becomes a \
-                     separate collection"
-                ),
-                "copy its documents into the parent collection if the app reads them from it",
-            );
+            // Partitions that `attached_partition` recognizes are merged into their table.
+            if attached_partition(&source.text).is_none() {
+                self.note(
+                    source,
+                    &subject,
+                    &format!(
+                        "the table is a partition or child table of {schema}.{parent} and becomes \
+                         a separate collection"
+                    ),
+                    "copy its documents into the parent collection if the app reads them from it",
+                );
+            }
             let parent =
                 self.schema.tables.iter().find(|it| it.schema == schema && it.name == parent);
             if let Some(parent) = parent {

@@ -2,6 +2,7 @@
 //! all rows, users, files and policies.
 
 mod dump;
+mod integrity;
 mod target;
 
 use std::path::Path;

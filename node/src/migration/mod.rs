@@ -45,8 +45,8 @@ use ledger::{EarlierMoves, MOVES, MoveLedger, SettledParts};
 pub(crate) use options::MoveCommand;
 use reader::{ProjectReader, unreadable};
 use report::MoveReport;
-use result::MoveResult;
-use source::ProjectSource;
+use result::{MoveResult, USER_COUNTS};
+use source::{ProjectSource, SourceOptions};
 use storage::ProjectStorage;
 use taken_ids::{SourceReference, TakenIds};
 use transfer::{MoveInterrupted, ProjectTransfer};
@@ -57,6 +57,10 @@ const GUIDE: &str = "docs/guides/migration.md, \"Connect the app\"";
 /// Moves a project, after a report.
 pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::Result<()> {
     let source = ProjectSource::find(&command.sources)?;
+    if command.confirm_emails && !matches!(source, ProjectSource::PocketBase(_)) {
+        let error = UserError::usage("--confirm-emails applies only to PocketBase projects");
+        return Err(error.remedy("remove the option").into());
+    }
     let storage = command.storage.as_deref().map(ProjectStorage::parse).transpose()?;
     let functions = match command.is_whole() || command.functions.is_some() {
         true => functions::find_functions(command.functions.as_deref(), &source.folders())?,
@@ -64,7 +68,11 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     };
     output.hint("reading the project …");
     let lacks_files = source.lacks_file_content() && storage.is_none();
-    let reader = ProjectReader::open(source, command.expose_schema.clone()).await?;
+    let options = SourceOptions {
+        exposed_schemas: command.expose_schema.clone(),
+        confirms_emails: command.confirm_emails,
+    };
+    let reader = ProjectReader::open(source, options).await?;
     let mut plan = reader.run(|project| project.plan()).await?.map_err(unreadable)?;
     command.select(&mut plan)?;
     if lacks_files && plan.buckets.iter().any(|bucket| bucket.files != Some(0)) {
@@ -469,7 +477,7 @@ impl ProjectMove<'_> {
         Ok(())
     }
 
-    /// Counts what the cluster has now.
+    /// Counts the documents in the cluster, and compares all counts with those of the source.
     async fn count(&mut self, collections: &[&CollectionPlan]) -> anyhow::Result<()> {
         let mut found = BTreeMap::new();
         for planned in collections.iter().filter(|planned| definitions::has_documents(planned)) {
@@ -478,6 +486,10 @@ impl ProjectMove<'_> {
         }
         for counts in &mut self.transfer.result.records {
             counts.cluster = found.get(counts.name.as_str()).copied();
+        }
+        let planned = collections.iter().map(|planned| (planned.name.as_str(), planned.documents));
+        for (name, expected) in planned.chain([(USER_COUNTS, self.plan.users)]) {
+            self.transfer.result.compare_counts(name, expected);
         }
         Ok(())
     }

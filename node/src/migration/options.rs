@@ -43,6 +43,10 @@ pub(crate) struct MoveCommand {
     /// default, users cannot access tables in other schemas
     #[arg(long, value_name = "SCHEMA", value_delimiter = ',')]
     pub(super) expose_schema: Vec<String>,
+    /// Treat the email addresses of PocketBase users as verified if they could sign in without
+    /// verifying them. By default, these users must verify their address before they can sign in
+    #[arg(long)]
+    pub(super) confirm_emails: bool,
     /// Print the report and exit without migrating
     #[arg(long, conflicts_with = "yes")]
     pub(super) report: bool,

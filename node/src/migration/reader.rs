@@ -5,7 +5,7 @@ use std::sync::mpsc as jobs;
 use aerodb_migration::{SourceError, SourceProject};
 use tokio::sync::oneshot;
 
-use super::source::ProjectSource;
+use super::source::{ProjectSource, SourceOptions};
 use crate::exit::UserError;
 
 type ReadingJob = Box<dyn FnOnce(&mut dyn SourceProject) + Send>;
@@ -19,12 +19,12 @@ impl ProjectReader {
     /// Opens a project on its thread.
     pub(super) async fn open(
         source: ProjectSource,
-        exposed_schemas: Vec<String>,
+        options: SourceOptions,
     ) -> anyhow::Result<Self> {
         let (jobs, todo) = jobs::channel::<ReadingJob>();
         let (opened, is_open) = oneshot::channel();
         std::thread::Builder::new().name("project reader".to_owned()).spawn(move || {
-            let mut project = match source.open(exposed_schemas) {
+            let mut project = match source.open(options) {
                 Ok(project) => project,
                 // A receiver that is gone needs no answer.
                 Err(error) => return drop(opened.send(Err(error))),

@@ -59,6 +59,7 @@ impl MoveReport<'_> {
         for (kind, heading) in [
             (NoteKind::Differs, "Migrated with differences:"),
             (NoteKind::Missing, "Not migrated:"),
+            (NoteKind::Unverified, "Could not be verified:"),
         ] {
             let lines: Vec<String> = self.notes(kind).collect();
             if !lines.is_empty() {

@@ -9,6 +9,8 @@ use crate::units;
 const LISTED_MAX: usize = 200;
 /// Documents that are named as changed here, for each collection.
 const KEPT_NAMED_MAX: usize = 5;
+/// The name under which users are counted.
+pub(super) const USER_COUNTS: &str = "(users)";
 
 /// A record that did not come.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -103,6 +105,24 @@ impl MoveResult {
         }
     }
 
+    /// Compares the records that were read under `name` with the number that the source reported
+    /// beforehand, and with the number in the cluster.
+    pub(super) fn compare_counts(&mut self, name: &str, expected: Option<u64>) {
+        let Some(counts) = self.records.iter().find(|counts| counts.name == name) else { return };
+        let (read, cluster) = (counts.source, counts.cluster);
+        let migrated = counts.created + counts.updated + counts.unchanged + counts.kept;
+        if let Some(expected) = expected.filter(|expected| *expected != read) {
+            self.refuse(name, format!("the source has {expected} records, but {read} were read"));
+        }
+        // Not a failure: every write was acknowledged, and there are legitimate causes.
+        if let Some(cluster) = cluster.filter(|cluster| *cluster < migrated) {
+            self.remark(format!(
+                "{name}: {migrated} records were migrated, but the cluster has {cluster}; the \
+                 others have expired, were deleted, or appear more than once in the source"
+            ));
+        }
+    }
+
     /// The result for people.
     pub(super) fn text(&self) -> String {
         let names = ["", "source", "cluster", "new", "updated", "unchanged", "kept", "refused"];
@@ -151,6 +171,26 @@ pub(super) fn one_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn counts_are_compared_with_the_source_and_the_cluster() {
+        let check = |expected: Option<u64>, cluster: u64, failures: u64, remarks: usize| {
+            let counts = RecordCounts {
+                name: "todos".into(),
+                source: 10,
+                cluster: Some(cluster),
+                created: 10,
+                ..RecordCounts::default()
+            };
+            let mut result = MoveResult { records: vec![counts], ..MoveResult::default() };
+            result.compare_counts("todos", expected);
+            assert_eq!((result.refused_count, result.remarks.len()), (failures, remarks));
+        };
+        check(Some(10), 10, 0, 0);
+        check(None, 12, 0, 0);
+        check(Some(11), 10, 1, 0);
+        check(Some(10), 9, 0, 1);
+    }
 
     #[test]
     fn result_says_what_did_not_come_and_why() {

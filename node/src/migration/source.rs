@@ -29,6 +29,14 @@ pub(super) enum ProjectSource {
     MongoDump(PathBuf),
 }
 
+/// The options that affect how a source is read.
+pub(super) struct SourceOptions {
+    /// `--expose-schema`.
+    pub(super) exposed_schemas: Vec<String>,
+    /// `--confirm-emails`.
+    pub(super) confirms_emails: bool,
+}
+
 impl ProjectSource {
     /// Finds out what the arguments name.
     pub(super) fn find(sources: &[String]) -> Result<Self, UserError> {
@@ -65,8 +73,9 @@ impl ProjectSource {
     /// Opens it. May take a while, and blocks.
     pub(super) fn open(
         &self,
-        exposed_schemas: Vec<String>,
+        options: SourceOptions,
     ) -> Result<Box<dyn SourceProject>, SourceError> {
+        let SourceOptions { exposed_schemas, confirms_emails } = options;
         Ok(match self {
             Self::PostgresDump(files) => {
                 Box::new(postgres::open_dump(files)?.with_exposed_schemas(exposed_schemas))
@@ -74,7 +83,9 @@ impl ProjectSource {
             Self::PostgresDatabase(address) => {
                 Box::new(postgres::open_database(address)?.with_exposed_schemas(exposed_schemas))
             }
-            Self::PocketBase(folder) => Box::new(pocketbase::open(folder)?),
+            Self::PocketBase(folder) => {
+                Box::new(pocketbase::open(folder)?.with_confirmed_emails(confirms_emails))
+            }
             Self::MongoDump(folder) => Box::new(mongodb::open(folder)?),
         })
     }

@@ -18,7 +18,7 @@ use super::documents::{
 use super::ledger::{EarlierMoves, MoveLedger, SettledParts};
 use super::new_numbers;
 use super::reader::{ProjectReader, unreadable};
-use super::result::{MoveResult, RecordCounts, RefusedRecord};
+use super::result::{MoveResult, RecordCounts, RefusedRecord, USER_COUNTS};
 use super::taken_ids::{SourceReference, TakenIds};
 use super::users::{read_users, send_users};
 use crate::client::ClusterClient;
@@ -294,7 +294,7 @@ impl ProjectTransfer {
         };
         bar.finish_and_clear();
         let saved = ledger.save(&self.clients[0]).await;
-        totals.counts.name = "(users)".to_owned();
+        totals.counts.name = USER_COUNTS.to_owned();
         self.result.remark_kept(&totals.counts, &totals.kept);
         self.result.records.push(totals.counts);
         moved?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_raft::ReadConsistency;
 use axum::extract::{Path, Request, State};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
@@ -17,16 +17,19 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 use uuid::Uuid;
 
+use super::delivery::{self, DeliveryFailure};
 use super::evaluate;
-use super::message::{ALERT, AlertEvent, AlertMessage};
+use super::message::{AlertEvent, AlertMessage};
 use super::records::{
     self, AlertReceiver, AlertRecord, AlertSilence, DOCUMENTS_MAX, RECEIVERS, RULES, SILENCES,
+    WebhookFormat,
 };
 use super::rule::AlertRule;
+use super::warnings::{AlertWarnings, add_warnings, describe_unknown_receivers};
 use crate::routes::dashboard::saved_queries::write;
 use aerodb_api_core::audit::{redact_url, with_audit_entry};
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::outbox::{JobOutcome, enqueue};
+use aerodb_api_core::outbox::JobOutcome;
 use aerodb_api_core::request::body;
 use aerodb_api_core::request::params::QueryParams;
 use aerodb_api_core::state::ApiState;
@@ -65,6 +68,9 @@ pub(crate) struct AlertOverview {
     receivers: Vec<ShownReceiver>,
     /// The end of each rule's silence, in milliseconds since the epoch.
     silences: BTreeMap<String, u64>,
+    /// One warning for each rule that names receivers that do not exist.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 /// A receiver of alert notifications.
@@ -78,6 +84,12 @@ pub(crate) struct ShownReceiver {
     /// The webhook signing secret. It is returned only once, when it is generated.
     #[serde(skip_serializing_if = "Option::is_none")]
     secret: Option<String>,
+    /// The webhook's payload format, if it is not the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    format: Option<WebhookFormat>,
+    /// Present in `GET /admin/alerts` while the receiver has undelivered notifications.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<DeliveryFailure>,
 }
 
 /// A new receiver: an email address or a signed webhook.
@@ -89,6 +101,9 @@ pub(crate) struct NewReceiver {
     /// A public HTTP or HTTPS URL.
     #[serde(default)]
     url: Option<String>,
+    /// `slack` sends only the fields of a Slack incoming webhook.
+    #[serde(default)]
+    format: Option<WebhookFormat>,
 }
 
 /// A new silence.
@@ -113,7 +128,16 @@ async fn list(
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let now_ms = state.now_ms();
     let may_change = caller.who(&view)?.is_developer();
+    let failed = delivery::list_failed(&view)?;
+    let rules = records::rules(&view)?;
+    let receivers: Vec<AlertReceiver> = records::all(&view, &RECEIVERS)?;
+    let warnings = rules
+        .iter()
+        .filter_map(|(name, rule)| describe_unknown_receivers(name, rule, &receivers))
+        .collect();
     let shown = |receiver: AlertReceiver| ShownReceiver {
+        failure: delivery::summarize_failures(&failed, &receiver.name),
+        format: receiver.format,
         name: receiver.name,
         email: receiver.email,
         url: receiver.url.map(|url| if may_change { url } else { redact_url(&url) }),
@@ -123,8 +147,9 @@ async fn list(
     let overview = AlertOverview {
         active: records::alerts(&view, true)?,
         ended: records::alerts(&view, false)?,
-        rules: records::rules(&view)?,
-        receivers: records::all(&view, &RECEIVERS)?.into_iter().map(shown).collect(),
+        rules,
+        receivers: receivers.into_iter().map(shown).collect(),
+        warnings,
         silences: silences
             .into_iter()
             .filter(|silence| silence.until_ms > now_ms)
@@ -160,8 +185,7 @@ async fn check_reachable(state: &ApiState, receiver: &AlertReceiver) -> Result<(
             Problem::parameter("/url", format!("the webhook is unreachable: {error}"))
         });
     }
-    let message = trial(state, &receiver.name)?;
-    match message.send_to(state, receiver, &Uuid::now_v7().to_string()).await {
+    match send_test(state, receiver).await? {
         JobOutcome::Done => Ok(()),
         JobOutcome::Failed(error) | JobOutcome::Hopeless(error) => {
             Err(Problem::parameter("/email", format!("failed to send a test email: {error}")))
@@ -169,15 +193,16 @@ async fn check_reachable(state: &ApiState, receiver: &AlertReceiver) -> Result<(
     }
 }
 
-/// A message that says that messages arrive.
-fn trial(state: &ApiState, receiver: &str) -> Result<AlertMessage, Problem> {
+/// Sends a test notification and waits for the result.
+async fn send_test(state: &ApiState, receiver: &AlertReceiver) -> Result<JobOutcome, Problem> {
     let rule: AlertRule = serde_json::from_value(json!({
         "summary": "This is a test notification.", "advice": "No action is required.",
         "severity": "warning", "conditions": [],
     }))
     .map_err(Problem::internal)?;
     let alert = AlertRecord::begin("trial", &rule, &BTreeMap::new(), 0.0, state.now_ms());
-    Ok(AlertMessage { receiver: receiver.to_owned(), event: AlertEvent::Trial, alert })
+    let message = AlertMessage { receiver: receiver.name.clone(), event: AlertEvent::Trial, alert };
+    Ok(message.send_to(state, receiver, &Uuid::now_v7().to_string()).await)
 }
 
 /// Refuses one document more than there may be.
@@ -217,7 +242,11 @@ async fn check_metrics(state: &ApiState, rule: &AlertRule) -> Result<(), Problem
 #[utoipa::path(
     put, path = "/admin/alerts/rules/{name}", tag = "operations", operation_id = "putAlertRule",
     request_body = AlertRule, params(("name" = String, Path, description = "The rule's name")),
-    responses((status = 204, description = "The rule was saved"), ProblemResponses)
+    responses(
+        (status = 204, description = "The rule was saved"),
+        (status = 200, description = "The rule was saved, but names unknown receivers", body = AlertWarnings),
+        ProblemResponses
+    )
 )]
 async fn put_rule(
     State(state): State<ApiState>,
@@ -230,14 +259,12 @@ async fn put_rule(
     rule.check()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     check_room(&records::all::<Value>(&view, &RULES)?)?;
+    let receivers: Vec<AlertReceiver> = records::all(&view, &RECEIVERS)?;
+    let warning = describe_unknown_receivers(&name, &rule, &receivers);
     check_metrics(&state, &rule).await?;
     let stored = SystemWrite::new().put(&RULES, &name, &json!({ "rule": rule }))?;
-    write(
-        &state,
-        &caller,
-        with_audit_entry(stored, &caller, "alert_rule_changed", &name, json!(rule))?,
-    )
-    .await
+    let stored = with_audit_entry(stored, &caller, "alert_rule_changed", &name, json!(rule))?;
+    add_warnings(write(&state, &caller, stored).await?, warning.into_iter().collect())
 }
 
 /// Deletes a custom rule, and restores the built-in rule that it overrode.
@@ -273,16 +300,20 @@ async fn put_receiver(
     request: Request,
 ) -> Result<Response, Problem> {
     check_name(&name)?;
-    let NewReceiver { email, url } = parsed(&state, request).await?;
+    let NewReceiver { email, url, format } = parsed(&state, request).await?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let known: Vec<AlertReceiver> = records::all(&view, &RECEIVERS)?;
     check_room(&known)?;
     let known = known.into_iter().find(|known| known.name == name);
     let mut is_new = false;
     let receiver = match (email, url) {
-        (Some(email), None) => {
-            AlertReceiver { name: name.clone(), email: Some(email), url: None, secret: None }
-        }
+        (Some(email), None) => AlertReceiver {
+            name: name.clone(),
+            email: Some(email),
+            url: None,
+            secret: None,
+            format,
+        },
         (None, Some(url)) => {
             let random: [u8; SECRET_BYTES] = rand::random();
             // Another server gets another secret: the former one still knows its own.
@@ -290,20 +321,29 @@ async fn put_receiver(
             let secret = known.and_then(|known| known.secret);
             is_new = secret.is_none();
             let secret = secret.unwrap_or_else(|| format!("whsec_{}", STANDARD.encode(random)));
-            AlertReceiver { name: name.clone(), email: None, url: Some(url), secret: Some(secret) }
+            AlertReceiver {
+                name: name.clone(),
+                email: None,
+                url: Some(url),
+                secret: Some(secret),
+                format,
+            }
         }
         _ => {
             let what = "expected exactly one of `email` and `url`";
             return Err(Problem::parameter("/email", what));
         }
     };
+    receiver.check_format(&view)?;
     check_reachable(&state, &receiver).await?;
     let stored = SystemWrite::new().put(&RECEIVERS, &name, &receiver)?;
     let stored = with_audit_entry(stored, &caller, "alert_receiver_changed", &name, Value::Null)?;
     let written = write(&state, &caller, stored).await?;
-    let AlertReceiver { name, email, url, secret } = receiver;
+    delivery::retry_failed(&state, &name).await;
+    let AlertReceiver { name, email, url, secret, format } = receiver;
     let secret = secret.filter(|_| is_new);
-    let mut answer = serialized(StatusCode::OK, &ShownReceiver { name, email, url, secret })?;
+    let shown = ShownReceiver { name, email, url, secret, format, failure: None };
+    let mut answer = serialized(StatusCode::OK, &shown)?;
     answer.headers_mut().extend(written.headers().clone());
     Ok(answer)
 }
@@ -324,11 +364,12 @@ async fn delete_receiver(
     write(&state, &caller, gone).await
 }
 
-/// Sends a test notification. The result is logged; for email it also appears in `/admin/mails`.
+/// Sends a test notification, and fails with `delivery_failed` unless the receiver accepts it. After
+/// a successful test, the receiver's undelivered notifications are retried.
 #[utoipa::path(
     post, path = "/admin/alerts/receivers/{name}/test", tag = "operations", operation_id = "testAlertReceiver",
     params(("name" = String, Path, description = "The receiver's name")),
-    responses((status = 204, description = "The notification is queued"), ProblemResponses)
+    responses((status = 204, description = "The receiver accepted the notification"), ProblemResponses)
 )]
 async fn test_receiver(
     State(state): State<ApiState>,
@@ -337,18 +378,26 @@ async fn test_receiver(
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let receivers: Vec<AlertReceiver> = records::all(&view, &RECEIVERS)?;
-    if !receivers.iter().any(|receiver| receiver.name == name) {
+    drop(view);
+    let Some(receiver) = receivers.iter().find(|receiver| receiver.name == name) else {
         return Err(Problem::new(Code::NotFound, format!("receiver {name:?} not found")));
+    };
+    if let JobOutcome::Failed(error) | JobOutcome::Hopeless(error) =
+        send_test(&state, receiver).await?
+    {
+        let error = delivery::strip_response_body(&error);
+        let detail = format!("failed to send a test notification to {name:?}: {error}");
+        return Err(Problem::new(Code::DeliveryFailed, detail));
     }
-    let (message, now_ms) = (trial(&state, &name)?, state.now_ms());
-    write(&state, &caller, enqueue(SystemWrite::new(), ALERT, json!(message), now_ms)?).await
+    delivery::retry_failed(&state, &name).await;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// An alias of `POST /admin/alerts/receivers/{name}/test`, kept for existing clients.
 #[utoipa::path(
     post, path = "/admin/alerts/receivers/{name}/trial", tag = "operations", operation_id = "tryAlertReceiver",
     params(("name" = String, Path, description = "The receiver's name")),
-    responses((status = 204, description = "The notification is queued"), ProblemResponses)
+    responses((status = 204, description = "The receiver accepted the notification"), ProblemResponses)
 )]
 async fn test_receiver_alias(
     State(state): State<ApiState>,
@@ -358,7 +407,7 @@ async fn test_receiver_alias(
     test_receiver(State(state), caller, Path(name)).await
 }
 
-/// Suppresses a rule's notifications for a period of time.
+/// Silences a rule for a period of time. Alerts that are still firing afterwards are sent then.
 #[utoipa::path(
     put, path = "/admin/alerts/silences/{name}", tag = "operations", operation_id = "putAlertSilence",
     request_body = NewSilence, params(("name" = String, Path, description = "The rule's name")),

@@ -1,12 +1,11 @@
-//! Messages: mails, and webhooks signed as Standard Webhooks define.
+//! Notifications: emails, and webhooks that are signed according to Standard Webhooks.
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::records::{self, AlertReceiver, AlertRecord, RECEIVERS};
-use aerodb_api_core::outbox::{JobOutcome, OutboxJob};
+use super::records::{AlertReceiver, AlertRecord, WebhookFormat};
+use super::slack;
+use aerodb_api_core::outbox::JobOutcome;
 use aerodb_api_core::state::ApiState;
 
 /// The kind of job.
@@ -48,12 +47,21 @@ impl AlertMessage {
         format!("{summary}\n\n{advice}\n\nStarted: {began_at}{ended}\nRule: {rule}\n")
     }
 
-    fn body(&self) -> Value {
-        let kind = format!("alert.{}", format!("{:?}", self.event).to_lowercase());
-        json!({ "type": kind, "timestamp": self.alert.began_at, "data": self.alert })
+    fn body(&self, format: Option<WebhookFormat>) -> Value {
+        // The subject already contains the summary, which is the first paragraph of the email.
+        let text = self.text();
+        let details = text.strip_prefix(self.alert.summary.as_str()).unwrap_or(&text);
+        let mut body = slack::build_payload(&format!("{}{details}", self.subject()));
+        if format.is_none() {
+            let kind = format!("alert.{}", format!("{:?}", self.event).to_lowercase());
+            body["type"] = json!(kind);
+            body["timestamp"] = json!(self.alert.ended_at.as_ref().unwrap_or(&self.alert.began_at));
+            body["data"] = json!(self.alert);
+        }
+        body
     }
 
-    /// Sends the message to `receiver` under `id`, by which a repetition is known.
+    /// Sends the message to `receiver` under `id`, which lets it detect duplicates.
     pub(super) async fn send_to(
         &self,
         state: &ApiState,
@@ -66,34 +74,12 @@ impl AlertMessage {
         }
         match (&receiver.url, &receiver.secret) {
             (Some(url), Some(secret)) => {
-                aerodb_api_functions::send_webhook(state, url, secret, id, &self.body()).await
+                let body = self.body(receiver.format);
+                aerodb_api_functions::send_webhook(state, url, secret, id, &body).await
             }
             _ => JobOutcome::Hopeless(
                 "cannot send the alert because the receiver has no email address or URL".to_owned(),
             ),
         }
     }
-}
-
-/// Sends the message of a job.
-pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOutcome> {
-    async move {
-        let Ok(message) = serde_json::from_value::<AlertMessage>(job.data) else {
-            return JobOutcome::Hopeless(
-                "cannot send the alert because its queued job cannot be decoded".to_owned(),
-            );
-        };
-        let receivers = state.local().and_then(|view| records::all(&view, &RECEIVERS));
-        let receivers: Vec<AlertReceiver> = match receivers {
-            Ok(receivers) => receivers,
-            Err(problem) => return JobOutcome::Failed(problem.detail().to_owned()),
-        };
-        match receivers.iter().find(|receiver| receiver.name == message.receiver) {
-            Some(receiver) => message.send_to(&state, receiver, &job.id).await,
-            None => JobOutcome::Hopeless(
-                "cannot send the alert because the receiver was deleted".to_owned(),
-            ),
-        }
-    }
-    .boxed()
 }

@@ -1,15 +1,18 @@
-//! Alerts: rules over metrics, and messages when one holds.
+//! Alerts: rules over metrics, and notifications when an alert fires or resolves.
 //!
-//! - [`rule`]: what a rule is, and the ones that are there from the start
-//! - [`evaluate`]: whether it holds, by the past metrics of all nodes. So a new leader comes to the
-//!   same answer as the one before, and nothing pending is lost with it.
-//! - [`watch`]: the leader begins and ends alerts. A message is enqueued in the write that begins
-//!   an alert, and therefore sent once.
-//! - [`without_leader`]: a node that knows no leader tells that by itself
-//! - [`message`]: mails and signed webhooks
-//! - [`manage`]: the routes; [`project`]: rules and receivers as files
+//! - [`rule`]: the definition of a rule
+//! - [`evaluate`]: evaluates a rule against the metric history of all nodes, so that a new leader
+//!   reaches the same result and no pending alert is lost
+//! - [`watch`]: the leader fires and resolves alerts. Notifications are enqueued in the write that
+//!   changes the alert, so each is delivered at least once, always with the same ID.
+//! - [`without_leader`]: a node without a leader sends an alert on its own
+//! - [`message`]: emails and signed webhooks; [`slack`]: the payload for chat services
+//! - [`delivery`]: sends queued notifications and reports failures
+//! - [`warnings`]: rules that name receivers that do not exist
+//! - [`manage`]: the routes; [`project`]: rules and receivers as project files
 
 mod defaults;
+mod delivery;
 mod evaluate;
 pub(crate) mod manage;
 mod message;
@@ -17,7 +20,9 @@ mod project;
 mod records;
 mod recovering_peers;
 mod rule;
+mod slack;
 mod unreachable_peers;
+mod warnings;
 mod watch;
 mod without_leader;
 
@@ -31,7 +36,7 @@ pub(crate) fn start(state: &ApiState) {
     tokio::spawn(without_leader::run(state.clone()));
 }
 
-/// What has to be sent.
+/// The outbox jobs that send notifications.
 pub(crate) fn outbox_jobs() -> [(&'static str, JobHandler); 1] {
-    [(message::ALERT, message::send)]
+    [(message::ALERT, delivery::send_queued)]
 }

@@ -1,13 +1,15 @@
 //! What is stored of alerts: rules of operators, receivers, silences, and the alerts themselves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::StateView;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json;
+use aerodb_engine::levels;
 use aerodb_engine::order::SortOrder;
 use aerodb_engine::prepare::SystemCollection;
 use aerodb_engine::view::ListQuery;
+use aerodb_proto::FEATURE_LEVEL_8;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -16,7 +18,7 @@ use utoipa::ToSchema;
 use super::defaults;
 use super::evaluate::AlertLabels;
 use super::rule::{AlertRule, AlertSeverity};
-use aerodb_api_http::error::Problem;
+use aerodb_api_http::error::{Code, Problem};
 
 /// Rules of operators, by name. One that is there from the start is replaced by its name.
 pub(super) const RULES: SystemCollection =
@@ -55,6 +57,32 @@ pub(super) struct AlertReceiver {
     /// With it the receiver checks the webhook's signature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) secret: Option<String>,
+    /// The webhook's payload format, if it is not the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) format: Option<WebhookFormat>,
+}
+
+/// An alternative payload format for a webhook.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = AlertWebhookFormat)]
+pub(crate) enum WebhookFormat {
+    /// Only the fields of a Slack incoming webhook.
+    Slack,
+}
+
+impl AlertReceiver {
+    /// Rejects a `format` without a URL, or one that some node would ignore.
+    pub(super) fn check_format(&self, view: &StateView) -> Result<(), Problem> {
+        if self.format.is_none() {
+            return Ok(());
+        }
+        if self.url.is_none() {
+            return Err(Problem::parameter("/format", "applies only to a receiver with a `url`"));
+        }
+        levels::check(view.feature_level(), FEATURE_LEVEL_8, "A webhook format")
+            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
+    }
 }
 
 /// Until when nobody is told of a rule.
@@ -85,6 +113,19 @@ pub(crate) struct AlertRecord {
     pub(super) ended_at: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
+}
+
+/// The document of an alert that is firing.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct FiringAlert {
+    #[serde(rename = "_revision", default, skip_serializing)]
+    pub(super) revision: u64,
+    /// The receivers for which a notification has been enqueued. Absent below feature level 8,
+    /// where the rule's receivers are assumed to have been notified.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) notified: Option<BTreeSet<String>>,
+    #[serde(flatten)]
+    pub(super) alert: AlertRecord,
 }
 
 impl AlertRecord {
@@ -161,8 +202,11 @@ pub(super) fn rules(view: &StateView) -> Result<BTreeMap<String, AlertRule>, Pro
     Ok(rules)
 }
 
-/// The alerts that are active, or have ended, the newest first.
-pub(super) fn alerts(view: &StateView, is_active: bool) -> Result<Vec<AlertRecord>, Problem> {
+/// The firing or the resolved alerts, newest first.
+pub(super) fn alerts<T: DeserializeOwned>(
+    view: &StateView,
+    is_active: bool,
+) -> Result<Vec<T>, Problem> {
     let Some(collection) = view.system_collection(ALERTS.name) else { return Ok(Vec::new()) };
     let there = json::Value::Object(vec![("$exists".to_owned(), (!is_active).into())]);
     let filter = json::Value::Object(vec![("ended_at".to_owned(), there)]);

@@ -1,18 +1,23 @@
-//! The leader looks at all rules again and again. Alerts are documents, so that a new leader goes
-//! on where the one before was.
+//! The leader evaluates all rules periodically. Each alert is a document that records who has been
+//! notified, so a new leader continues where the previous one stopped.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_proto::FEATURE_LEVEL_8;
+use aerodb_proto::precondition::Kind as Condition;
 use serde_json::json;
 use tokio::time::{MissedTickBehavior, interval};
 use uuid::Uuid;
 
 use super::evaluate::{self, AlertLabels};
 use super::message::{ALERT, AlertEvent, AlertMessage};
-use super::records::{self, ALERTS, AlertReceiver, AlertRecord, AlertSilence, RECEIVERS, SILENCES};
+use super::records::{
+    self, ALERTS, AlertReceiver, AlertRecord, AlertSilence, FiringAlert, RECEIVERS, SILENCES,
+};
 use super::rule::AlertRule;
+use super::warnings::describe_unknown_receivers;
 use aerodb_api_core::outbox::enqueue;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -29,7 +34,7 @@ pub(super) async fn run(state: ApiState) {
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let stopped = state.shutdown().clone();
     while stopped.run_until_cancelled(looks.tick()).await.is_some() {
-        // A copy of another cluster must not tell of that one's troubles.
+        // A copy of another cluster must not send that cluster's alerts.
         if !state.handle().is_leader() || state.handle().holds_outside_effects() {
             continue;
         }
@@ -43,10 +48,11 @@ pub(super) async fn run(state: ApiState) {
 async fn look(state: &ApiState) -> Result<(), Problem> {
     let view = state.local()?;
     let rules = records::rules(&view)?;
-    let mut known: BTreeMap<String, AlertRecord> = records::alerts(&view, true)?
+    let mut known: BTreeMap<String, FiringAlert> = records::alerts::<FiringAlert>(&view, true)?
         .into_iter()
-        .map(|alert| (AlertRecord::id(&alert.rule, &alert.labels), alert))
+        .map(|firing| (AlertRecord::id(&firing.alert.rule, &firing.alert.labels), firing))
         .collect();
+    let records_receivers = view.feature_level() >= FEATURE_LEVEL_8;
     let receivers: Vec<AlertReceiver> = records::all(&view, &RECEIVERS)?;
     let now_ms = state.now_ms();
     let silenced: HashSet<String> = records::all::<AlertSilence>(&view, &SILENCES)?
@@ -55,6 +61,14 @@ async fn look(state: &ApiState) -> Result<(), Problem> {
         .map(|silence| silence.rule)
         .collect();
     drop(view);
+    // A silence postpones the notification that an alert fired, for as long as the alert is firing.
+    for (id, firing) in &mut known {
+        let name = &firing.alert.rule;
+        if let Some(rule) = rules.get(name).filter(|rule| rule.enabled && !silenced.contains(name))
+        {
+            notify_remaining(state, id, firing, select_receivers(rule, &receivers)).await?;
+        }
+    }
     let topology = of_cluster(state.handle().topology()).await;
     let leader = state.node_id().to_string();
     let members: HashSet<String> = topology.nodes.iter().map(|node| node.id.to_string()).collect();
@@ -63,13 +77,12 @@ async fn look(state: &ApiState) -> Result<(), Problem> {
             Ok(found) => found,
             Err(error) => {
                 tracing::warn!(rule = name, %error, "failed to evaluate an alert rule");
-                known.retain(|_, alert| alert.rule != *name);
+                known.retain(|_, firing| firing.alert.rule != *name);
                 continue;
             }
         };
-        let told = if silenced.contains(name) { Vec::new() } else { told(rule, &receivers) };
-        // Without samples an alert stays, but for a node that has left the cluster.
-        known.retain(|_, alert| {
+        // An alert without samples keeps firing, unless its node has left the cluster.
+        known.retain(|_, FiringAlert { alert, .. }| {
             alert.rule != *name
                 || found.holding.contains_key(&alert.labels)
                 || found.refuted.contains(&alert.labels)
@@ -81,18 +94,40 @@ async fn look(state: &ApiState) -> Result<(), Problem> {
             .holding
             .into_iter()
             .partition(|(labels, _)| known.remove(&AlertRecord::id(name, labels)).is_some());
+        let is_silenced = silenced.contains(name);
+        if is_silenced && !records_receivers {
+            // The alert could not record that nobody was notified, so it fires after the silence.
+            continue;
+        }
         for (labels, value) in
             new.into_iter().take(ALERTS_PER_RULE_MAX.saturating_sub(former.len()))
         {
-            begin(state, (name, rule), (&labels, value), &told, now_ms).await?;
+            if let Some(warning) = describe_unknown_receivers(name, rule, &receivers) {
+                tracing::warn!(warning, "an alert cannot reach all of its receivers");
+            }
+            let alert = AlertRecord::begin(name, rule, &labels, value, now_ms);
+            let names =
+                if is_silenced { BTreeSet::new() } else { select_receivers(rule, &receivers) };
+            let write =
+                enqueue_messages(SystemWrite::new(), &names, AlertEvent::Began, &alert, now_ms)?;
+            let firing =
+                FiringAlert { revision: 0, notified: records_receivers.then_some(names), alert };
+            commit_change(state, write.insert(&ALERTS, &AlertRecord::id(name, &labels), &firing)?)
+                .await?;
         }
     }
-    // The rest holds no more, or its rule is gone.
-    for (id, alert) in known {
-        let rule = rules.get(&alert.rule);
-        let told = rule.filter(|_| !silenced.contains(&alert.rule));
-        let told = told.map(|rule| self::told(rule, &receivers)).unwrap_or_default();
-        end(state, &id, alert, &told, now_ms).await?;
+    // The remaining alerts have resolved, or their rule was disabled or deleted. Every receiver that
+    // was notified learns of that, even during a silence.
+    for (id, FiringAlert { revision, notified, alert }) in known {
+        let names = notified.unwrap_or_else(|| {
+            let rule = rules.get(&alert.rule);
+            rule.map(|rule| select_receivers(rule, &receivers)).unwrap_or_default()
+        });
+        let alert = alert.end(now_ms);
+        let write = SystemWrite::new().delete(&ALERTS, &id)?.when(Condition::IfRevision(revision));
+        let write = write.insert(&ALERTS, &Uuid::now_v7().to_string(), &alert)?;
+        commit_change(state, enqueue_messages(write, &names, AlertEvent::Ended, &alert, now_ms)?)
+            .await?;
     }
     Ok(())
 }
@@ -102,55 +137,59 @@ fn is_about_former_member(labels: &AlertLabels, members: &HashSet<String>) -> bo
     ["node", "peer"].iter().filter_map(|name| labels.get(*name)).any(|id| !members.contains(id))
 }
 
-/// The names of those who are told of a rule's alerts.
-fn told(rule: &AlertRule, receivers: &[AlertReceiver]) -> Vec<String> {
-    let is_told = |name: &String| rule.receivers.is_empty() || rule.receivers.contains(name);
-    receivers.iter().map(|receiver| receiver.name.clone()).filter(is_told).collect()
+/// The names of the existing receivers of a rule.
+fn select_receivers(rule: &AlertRule, receivers: &[AlertReceiver]) -> BTreeSet<String> {
+    let is_selected = |name: &String| rule.receivers.is_empty() || rule.receivers.contains(name);
+    receivers.iter().map(|receiver| receiver.name.clone()).filter(is_selected).collect()
 }
 
-async fn begin(
-    state: &ApiState,
-    (name, rule): (&str, &AlertRule),
-    (labels, value): (&AlertLabels, f64),
-    told: &[String],
-    now_ms: u64,
-) -> Result<(), Problem> {
-    let alert = AlertRecord::begin(name, rule, labels, value, now_ms);
-    let write = SystemWrite::new().insert(&ALERTS, &AlertRecord::id(name, labels), &alert)?;
-    let write = with_messages(write, told, AlertEvent::Began, &alert, now_ms)?;
-    match state.write_as_service(write, None).await {
-        // The leader before has begun it, and this node had not applied that.
-        Err(problem) if problem.code() == Code::AlreadyExists => Ok(()),
-        written => written.map(drop),
-    }
-}
-
-async fn end(
+/// Notifies those of `names` that do not know of the alert yet, because it fired during a silence or
+/// before they were added. Updates `firing` to the stored document.
+async fn notify_remaining(
     state: &ApiState,
     id: &str,
-    alert: AlertRecord,
-    told: &[String],
-    now_ms: u64,
+    firing: &mut FiringAlert,
+    names: BTreeSet<String>,
 ) -> Result<(), Problem> {
-    let alert = alert.end(now_ms);
-    let write = SystemWrite::new().delete(&ALERTS, id)?;
-    let write = write.insert(&ALERTS, &Uuid::now_v7().to_string(), &alert)?;
-    let write = with_messages(write, told, AlertEvent::Ended, &alert, now_ms)?;
+    let Some(notified) = &firing.notified else { return Ok(()) };
+    let remaining = &names - notified;
+    if remaining.is_empty() {
+        return Ok(());
+    }
+    let updated = FiringAlert { notified: Some(&names | notified), ..firing.clone() };
+    let unchanged = Condition::IfRevision(firing.revision);
+    let write = SystemWrite::new().put(&ALERTS, id, &updated)?.when(unchanged);
+    let write =
+        enqueue_messages(write, &remaining, AlertEvent::Began, &updated.alert, state.now_ms())?;
+    if let Some(revision) = commit_change(state, write).await? {
+        *firing = FiringAlert { revision, ..updated };
+    }
+    Ok(())
+}
+
+/// Commits a change to an alert and returns its revision. Returns `None` if the previous leader
+/// changed the alert first; the next evaluation sees that change.
+async fn commit_change(state: &ApiState, write: SystemWrite) -> Result<Option<u64>, Problem> {
     match state.write_as_service(write, None).await {
-        Err(problem) if problem.code() == Code::NotFound => Ok(()),
-        written => written.map(drop),
+        Ok(outcome) => Ok(Some(outcome.revision)),
+        Err(problem)
+            if matches!(problem.code(), Code::AlreadyExists | Code::Conflict | Code::NotFound) =>
+        {
+            Ok(None)
+        }
+        Err(problem) => Err(problem),
     }
 }
 
-/// `write`, which also has each of `told` be told.
-fn with_messages(
+/// Adds a notification for each receiver in `names` to `write`.
+fn enqueue_messages(
     write: SystemWrite,
-    told: &[String],
+    names: &BTreeSet<String>,
     event: AlertEvent,
     alert: &AlertRecord,
     now_ms: u64,
 ) -> Result<SystemWrite, Problem> {
-    told.iter().try_fold(write, |write, receiver| {
+    names.iter().try_fold(write, |write, receiver| {
         let message = AlertMessage { receiver: receiver.clone(), event, alert: alert.clone() };
         enqueue(write, ALERT, json!(message), now_ms)
     })

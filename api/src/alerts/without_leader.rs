@@ -1,20 +1,24 @@
-//! A node that knows no leader tells that by itself: nothing can be written, and so no rule and no
-//! outbox work. Every such node sends the same message under the same id, by which receivers know
-//! repetitions.
+//! The `no_leader` alert. Without a leader nothing can be written, so rules and the outbox do not
+//! work, and each node notifies the receivers directly. Whatever is undelivered when a leader
+//! returns goes through the outbox. All nodes use the same message IDs.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aerodb_engine::prepare::SystemWrite;
+use serde_json::json;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
+use super::delivery::strip_response_body;
 use super::evaluate::AlertLabels;
-use super::message::{AlertEvent, AlertMessage};
+use super::message::{ALERT, AlertEvent, AlertMessage};
 use super::records::{self, AlertReceiver, AlertRecord, RECEIVERS};
 use super::recovering_peers::RecoveringPeers;
 use super::rule::{AlertRule, AlertSeverity};
 use super::unreachable_peers::UnreachablePeers;
-use aerodb_api_core::outbox::JobOutcome;
+use aerodb_api_core::outbox::{JobOutcome, enqueue_with_id};
 use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics::of_cluster;
 
 /// How often the cluster is looked at.
@@ -26,8 +30,10 @@ const PATIENCE: Duration = Duration::from_secs(30);
 struct LeaderOutage {
     since: Instant,
     alert: AlertRecord,
-    /// The names of those who were told of it.
-    told: BTreeSet<String>,
+    /// Whether the outage has lasted long enough for the alert to fire.
+    has_fired: bool,
+    /// The receivers that accepted the notification, or rejected it permanently.
+    notified: BTreeSet<String>,
 }
 
 /// Looks at the cluster until the node stops.
@@ -48,10 +54,14 @@ pub(super) async fn run(state: ApiState) {
         }
         // The topology names a leader only while it has a quorum.
         if topology.leader.is_some() {
-            if let Some(LeaderOutage { alert, told, .. }) = outage.take() {
-                let ended = alert.end(state.now_ms());
-                tell(&state, AlertEvent::Ended, &ended, led_in, |name| told.contains(name)).await;
+            if let Some(ended) = outage.as_ref().filter(|outage| outage.has_fired)
+                && let Err(problem) = enqueue_resolution(&state, ended, led_in).await
+            {
+                let code = problem.code().name();
+                tracing::warn!(code, "failed to enqueue no_leader notifications; retrying");
+                continue;
             }
+            outage = None;
             led_in = topology.term;
             continue;
         }
@@ -59,16 +69,14 @@ pub(super) async fn run(state: ApiState) {
         let outage = outage.get_or_insert_with(|| LeaderOutage {
             since: Instant::now(),
             alert: alert(&state, (up, all)),
-            told: BTreeSet::new(),
+            has_fired: false,
+            notified: BTreeSet::new(),
         });
         if outage.since.elapsed() < PATIENCE || state.handle().holds_outside_effects() {
             continue;
         }
-        let told = &outage.told;
-        let new =
-            tell(&state, AlertEvent::Began, &outage.alert, led_in, |name| !told.contains(name));
-        let new = new.await;
-        outage.told.extend(new);
+        outage.has_fired = true;
+        notify_directly(&state, outage, led_in).await;
     }
 }
 
@@ -89,28 +97,59 @@ fn alert(state: &ApiState, (up, all): (usize, usize)) -> AlertRecord {
     AlertRecord::begin("no_leader", &rule, &AlertLabels::new(), 0.0, state.now_ms())
 }
 
-/// Tells the receivers that are `wanted`; the names of those who need not be told again.
-async fn tell(
-    state: &ApiState,
-    event: AlertEvent,
-    alert: &AlertRecord,
-    led_in: u64,
-    wanted: impl Fn(&str) -> bool,
-) -> Vec<String> {
+/// The ID of a message about the outage that followed the term `led_in`.
+fn derive_message_id(state: &ApiState, message: &AlertMessage, led_in: u64) -> String {
+    let kind = if message.event == AlertEvent::Ended { "leader-again" } else { "no-leader" };
+    let key = format!("{}-{led_in}-{}", state.handle().cluster_id(), message.receiver);
+    format!("{kind}-{}", AlertRecord::id(&key, &AlertLabels::new()))
+}
+
+/// Sends the alert to the receivers that have not been notified yet.
+async fn notify_directly(state: &ApiState, outage: &mut LeaderOutage, led_in: u64) {
     let receivers = state.local().and_then(|view| records::all(&view, &RECEIVERS));
-    let receivers: Vec<AlertReceiver> = receivers.unwrap_or_default();
-    let kind = if event == AlertEvent::Ended { "leader-again" } else { "no-leader" };
-    let id = format!("{kind}-{}-{led_in}", state.handle().cluster_id());
-    let mut told = Vec::new();
-    for receiver in receivers.into_iter().filter(|receiver| wanted(&receiver.name)) {
-        let name = receiver.name.clone();
-        let message = AlertMessage { receiver: name.clone(), event, alert: alert.clone() };
-        match message.send_to(state, &receiver, &id).await {
-            JobOutcome::Failed(error) => {
-                tracing::warn!(receiver = name, error, "failed to send a no_leader notification");
-            }
-            JobOutcome::Done | JobOutcome::Hopeless(_) => told.push(name),
+    let mut receivers: Vec<AlertReceiver> = receivers.unwrap_or_default();
+    receivers.retain(|receiver| !outage.notified.contains(&receiver.name));
+    for receiver in receivers {
+        let (name, alert) = (receiver.name.clone(), outage.alert.clone());
+        let message = AlertMessage { receiver: name.clone(), event: AlertEvent::Began, alert };
+        let id = derive_message_id(state, &message, led_in);
+        let outcome = message.send_to(state, &receiver, &id).await;
+        if let JobOutcome::Failed(error) | JobOutcome::Hopeless(error) = &outcome {
+            let error = strip_response_body(error);
+            tracing::warn!(receiver = name, error, "failed to send a no_leader notification");
+        }
+        if !matches!(outcome, JobOutcome::Failed(_)) {
+            outage.notified.insert(name);
         }
     }
-    told
+}
+
+/// Enqueues the resolution for all receivers, after the alert itself for those that missed it.
+async fn enqueue_resolution(
+    state: &ApiState,
+    outage: &LeaderOutage,
+    led_in: u64,
+) -> Result<(), Problem> {
+    let receivers: Vec<AlertReceiver> = records::all(&*state.local()?, &RECEIVERS)?;
+    let now_ms = state.now_ms();
+    let mut messages = Vec::new();
+    for AlertReceiver { name, .. } in receivers {
+        if !outage.notified.contains(&name) {
+            let alert = outage.alert.clone();
+            messages.push(AlertMessage { receiver: name.clone(), event: AlertEvent::Began, alert });
+        }
+        let alert = outage.alert.clone().end(now_ms);
+        messages.push(AlertMessage { receiver: name, event: AlertEvent::Ended, alert });
+    }
+    for message in messages {
+        let id = derive_message_id(state, &message, led_in);
+        let write = enqueue_with_id(SystemWrite::new(), &id, ALERT, json!(message), now_ms)?;
+        // Another node may have enqueued the same message.
+        if let Err(problem) = state.write_as_service(write, None).await
+            && problem.code() != Code::AlreadyExists
+        {
+            return Err(problem);
+        }
+    }
+    Ok(())
 }

@@ -1,5 +1,6 @@
-//! Alerts arrive once, whoever leads, and also when nobody does.
+//! Alerts reach their receivers across leader changes, silences and delivery failures.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -18,18 +19,20 @@ type ReceivedAlerts = Arc<Mutex<Vec<(String, Value)>>>;
 struct AlertWebhook {
     url: String,
     alerts: ReceivedAlerts,
+    /// Whether it rejects messages with an error page that repeats the secret in its URL.
+    is_refusing: Arc<AtomicBool>,
 }
 
 impl AlertWebhook {
     async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/alerts", listener.local_addr().unwrap());
-        let receiver = Self { url, alerts: ReceivedAlerts::default() };
-        let alerts = receiver.alerts.clone();
+        let url = format!("http://{}/alerts/sesame", listener.local_addr().unwrap());
+        let receiver = Self { url, alerts: ReceivedAlerts::default(), is_refusing: Arc::default() };
+        let (alerts, is_refusing) = (receiver.alerts.clone(), receiver.is_refusing.clone());
         tokio::spawn(async move {
             while let Ok((connection, _)) = listener.accept().await {
-                let alerts = alerts.clone();
-                tokio::spawn(async move { answer(connection, &alerts).await });
+                let (alerts, is_refusing) = (alerts.clone(), is_refusing.load(Ordering::SeqCst));
+                tokio::spawn(async move { answer(connection, &alerts, is_refusing).await });
             }
         });
         receiver
@@ -49,7 +52,11 @@ impl AlertWebhook {
     }
 }
 
-async fn answer(connection: TcpStream, alerts: &Mutex<Vec<(String, Value)>>) -> Result<()> {
+async fn answer(
+    connection: TcpStream,
+    alerts: &Mutex<Vec<(String, Value)>>,
+    is_refusing: bool,
+) -> Result<()> {
     let mut connection = BufReader::new(connection);
     let (mut line, mut length, mut id) = (String::new(), 0, String::new());
     while line != "\r\n" {
@@ -65,6 +72,11 @@ async fn answer(connection: TcpStream, alerts: &Mutex<Vec<(String, Value)>>) -> 
     }
     let mut body = vec![0; length];
     connection.read_exact(&mut body).await?;
+    if is_refusing {
+        let refusal =
+            "HTTP/1.1 400 Bad Request\r\ncontent-length: 9\r\nconnection: close\r\n\r\n%2Fsesame";
+        return Ok(connection.write_all(refusal.as_bytes()).await?);
+    }
     // The node asks first whether there is a server.
     if !body.is_empty() {
         alerts.lock().unwrap().push((id, serde_json::from_slice(&body)?));
@@ -153,11 +165,107 @@ async fn last_node_tells_that_nobody_leads() {
         Ok(())
     };
     cluster.wait_until(SOON, "the message of the last node", is_told).await.unwrap();
+    receiver.is_refusing.store(true, Ordering::SeqCst);
     cluster.node(2).start().unwrap();
+    let client = cluster.client(1);
+    let has_failed = || async {
+        let alerts = client.get("/admin/alerts").await?.ok()?.body;
+        ensure!(alerts["receivers"][0]["failure"].is_object(), "{alerts}");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "the refused resolution", has_failed).await.unwrap();
+    receiver.is_refusing.store(false, Ordering::SeqCst);
     let is_over = || async {
         ensure!(receiver.of("alert.ended", "no_leader").len() == 1);
         Ok(())
     };
     cluster.wait_until(SOON, "the message that a node leads again", is_over).await.unwrap();
     assert_eq!(receiver.of("alert.began", "no_leader").len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn alert_survives_a_silence_a_leader_change_and_a_refusal() {
+    let receiver = AlertWebhook::start().await;
+    let cluster = cluster(&receiver).await;
+    let leader = cluster.wait_leader(SOON).await.unwrap().id;
+    let client = cluster.client(leader % 3 + 1);
+    let (rule_path, silence_path) = ("/admin/alerts/rules/orders", "/admin/alerts/silences/orders");
+    let silence = json!({"minutes": 60});
+    client.put(silence_path, &silence).await.unwrap().ok().unwrap();
+    let rule = json!({
+        "summary": "Orders are waiting.", "severity": "critical",
+        "conditions": [{"metric": "app_orders", "above": 10}],
+    });
+    client.put(rule_path, &rule).await.unwrap().ok().unwrap();
+    let waiting = json!({"name": "app_orders", "kind": "gauge", "value": 17});
+    client.post("/admin/metrics", &waiting).await.unwrap().ok().unwrap();
+    let is_firing = || async {
+        let alerts = client.get("/admin/alerts").await?.ok()?.body;
+        let active = alerts["active"].as_array();
+        ensure!(
+            active.is_some_and(|all| all.iter().any(|one| one["rule"] == "orders")),
+            "{alerts}"
+        );
+        Ok(())
+    };
+    cluster.wait_until(SOON, "the silenced alert", is_firing).await.unwrap();
+    cluster.node(leader).kill().unwrap();
+    assert!(receiver.of("alert.began", "orders").is_empty());
+
+    receiver.is_refusing.store(true, Ordering::SeqCst);
+    let ends_silence = || async {
+        let status = client.delete(silence_path).await?.status;
+        // An attempt whose outcome was unknown may have deleted it.
+        ensure!(status == 204 || status == 404, "{status}");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "the end of the silence", ends_silence).await.unwrap();
+    let has_failed = || async {
+        let alerts = client.get("/admin/alerts").await?.ok()?.body;
+        let error = &alerts["receivers"][0]["failure"]["error"];
+        ensure!(error == "the receiver returned 400 Bad Request", "{alerts}");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "the delivery failure", has_failed).await.unwrap();
+
+    // Neither a new silence nor deleting the rule loses the resolution.
+    client.put(silence_path, &silence).await.unwrap().ok().unwrap();
+    client.delete(rule_path).await.unwrap().ok().unwrap();
+    receiver.is_refusing.store(false, Ordering::SeqCst);
+    let is_resolved = || async {
+        ensure!(receiver.of("alert.ended", "orders").len() == 1);
+        Ok(())
+    };
+    cluster.wait_until(2 * SOON, "the resolution", is_resolved).await.unwrap();
+    assert_eq!(receiver.of("alert.began", "orders").len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refused_tests_and_unknown_receivers_are_reported() {
+    let receiver = AlertWebhook::start().await;
+    let cluster = cluster(&receiver).await;
+    let client = cluster.client(1);
+    receiver.is_refusing.store(true, Ordering::SeqCst);
+    let refused = client.post("/admin/alerts/receivers/ops/test", &json!({})).await.unwrap().body;
+    assert_eq!(refused["code"], "delivery_failed", "{refused}");
+    assert!(refused["detail"].as_str().unwrap().ends_with("400 Bad Request"), "{refused}");
+
+    let rule = json!({
+        "summary": "Orders are waiting.", "severity": "critical", "receivers": ["chat"],
+        "conditions": [{"metric": "app_orders", "above": 10}],
+    });
+    let saved = client.put("/admin/alerts/rules/orders", &rule).await.unwrap().ok().unwrap().body;
+    assert!(saved["warnings"][0].as_str().unwrap().contains("notifies nobody"), "{saved}");
+    let alerts = client.get("/admin/alerts").await.unwrap().ok().unwrap().body;
+    assert_eq!(alerts["warnings"], saved["warnings"]);
+
+    receiver.is_refusing.store(false, Ordering::SeqCst);
+    let chat = json!({"url": receiver.url, "format": "slack"});
+    client.put("/admin/alerts/receivers/chat", &chat).await.unwrap().ok().unwrap();
+    client.post("/admin/alerts/receivers/chat/test", &json!({})).await.unwrap().ok().unwrap();
+    let alerts = client.get("/admin/alerts").await.unwrap().ok().unwrap().body;
+    assert!(alerts["warnings"].is_null(), "{alerts}");
+    let received = receiver.alerts.lock().unwrap().clone();
+    let (_, message) = received.iter().find(|(_, body)| body["type"].is_null()).unwrap();
+    assert!(message["text"].as_str().unwrap().contains("This is a test notification."));
 }

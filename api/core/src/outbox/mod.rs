@@ -51,8 +51,8 @@ const RETRY_MS_MAX: u64 = 3_600_000;
 const GIVEN_UP_AFTER_MS: u64 = 2 * 86_400_000;
 /// How long a permanently failed job is retained.
 const KEPT_MS: u64 = 7 * 86_400_000;
-/// Maximum failed jobs in one listing.
-const FAILED_MAX: usize = 1_000;
+/// Maximum failed or pending jobs in one listing.
+const LISTED_MAX: usize = 1_000;
 /// The polling interval when nothing is due. A write to the outbox wakes the worker earlier.
 const IDLE: Duration = Duration::from_secs(30);
 /// How long to wait for further writes after a wakeup.
@@ -106,6 +106,18 @@ pub fn enqueue(
     data: Value,
     now_ms: u64,
 ) -> Result<SystemWrite, Problem> {
+    enqueue_with_id(write, &Uuid::now_v7().to_string(), kind, data, now_ms)
+}
+
+/// Adds a job with a given ID to `write`, which fails with `already_exists` while that job is
+/// stored.
+pub fn enqueue_with_id(
+    write: SystemWrite,
+    id: &str,
+    kind: &str,
+    data: Value,
+    now_ms: u64,
+) -> Result<SystemWrite, Problem> {
     let job = OutboxJob {
         id: String::new(),
         revision: 0,
@@ -117,20 +129,33 @@ pub fn enqueue(
         error: None,
         expires_at: None,
     };
-    Ok(write.insert(&OUTBOX, &Uuid::now_v7().to_string(), &job)?)
+    Ok(write.insert(&OUTBOX, id, &job)?)
 }
 
 /// Lists the jobs of this kind that have failed at least once, oldest first.
 pub fn failed(view: &StateView, kind: &str) -> Result<Vec<OutboxJob>, Problem> {
+    list_jobs_with_field(view, kind, "error")
+}
+
+/// Lists the jobs of this kind that are running or will be attempted again.
+pub fn list_pending(view: &StateView, kind: &str) -> Result<Vec<OutboxJob>, Problem> {
+    list_jobs_with_field(view, kind, "due_ms")
+}
+
+fn list_jobs_with_field(
+    view: &StateView,
+    kind: &str,
+    field: &str,
+) -> Result<Vec<OutboxJob>, Problem> {
     let Some(collection) = view.system_collection(OUTBOX.name) else { return Ok(Vec::new()) };
     let text = |text: &str| json::Value::from(text);
-    let error = json::Value::Object(vec![("$exists".to_owned(), true.into())]);
+    let exists = json::Value::Object(vec![("$exists".to_owned(), true.into())]);
     let filter =
-        json::Value::Object(vec![("kind".to_owned(), text(kind)), ("error".to_owned(), error)]);
+        json::Value::Object(vec![("kind".to_owned(), text(kind)), (field.to_owned(), exists)]);
     let filter = Filter::parse(&filter).map_err(Problem::internal)?;
     let page = view.list(
         &collection,
-        &ListQuery { filter: Some(filter), ..ListQuery::of(FAILED_MAX) },
+        &ListQuery { filter: Some(filter), ..ListQuery::of(LISTED_MAX) },
         &|| false,
     )?;
     page.items
@@ -141,15 +166,24 @@ pub fn failed(view: &StateView, kind: &str) -> Result<Vec<OutboxJob>, Problem> {
 
 /// Makes a failed job due now and resets its retry period.
 pub fn retry_job(job: OutboxJob, now_ms: u64) -> Result<SystemWrite, Problem> {
-    let (id, unchanged) = (job.id.clone(), Condition::IfRevision(job.revision));
-    let job = OutboxJob {
-        created_ms: now_ms,
-        due_ms: Some(now_ms),
-        attempts: 0,
-        expires_at: None,
-        ..job
-    };
-    Ok(SystemWrite::new().put(&OUTBOX, &id, &job)?.when(unchanged))
+    retry_jobs(vec![job], now_ms)
+}
+
+/// Like [`retry_job`], for several jobs. The write fails if any of them has changed.
+pub fn retry_jobs(jobs: Vec<OutboxJob>, now_ms: u64) -> Result<SystemWrite, Problem> {
+    let mut write = SystemWrite::new();
+    for job in jobs {
+        let unchanged = Condition::IfRevision(job.revision);
+        let job = OutboxJob {
+            created_ms: now_ms,
+            due_ms: Some(now_ms),
+            attempts: 0,
+            expires_at: None,
+            ..job
+        };
+        write = write.put(&OUTBOX, &job.id, &job)?.when(unchanged);
+    }
+    Ok(write)
 }
 
 /// Starts this node's outbox worker, which runs until shutdown.

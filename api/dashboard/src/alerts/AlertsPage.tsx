@@ -10,7 +10,7 @@ import { Rules } from './Rules';
 
 const ENDED_SHOWN = 20;
 
-/** What is wrong now, who is told, and when. */
+/** Firing and resolved alerts, their receivers and their rules. */
 export function AlertsPage() {
   const { data, error } = useQuery(alerts);
   const editable = useEditable('collections');
@@ -27,6 +27,11 @@ export function AlertsPage() {
             <List title="Active" items={data.active} />
           )}
           <Receivers items={data.receivers} editable={editable} />
+          {data.warnings?.map((warning) => (
+            <Text key={warning} size="sm" role="status">
+              <span className="warning">Warning:</span> {warning}
+            </Text>
+          ))}
           <Rules overview={data} editable={editable} />
           {data.ended.length > 0 && (
             <List title="Resolved" items={data.ended.slice(0, ENDED_SHOWN)} />

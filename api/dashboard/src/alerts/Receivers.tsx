@@ -1,18 +1,39 @@
-import { Button, Group, Stack, Table, Text, TextInput, Title } from '@mantine/core';
+import { Button, Checkbox, Group, Stack, Table, Text, TextInput, Title } from '@mantine/core';
 import { useQueryClient } from '@tanstack/react-query';
 import { useState } from 'react';
 import { Code } from '../ui/Code';
 import { attempt, confirm } from '../ui/confirm';
 import { FormModal } from '../ui/FormModal';
-import { type AlertOverview, alerts, deleteReceiver, putReceiver, tryReceiver } from './alerts';
+import { time } from '../ui/format';
+import {
+  type AlertOverview,
+  alerts,
+  deleteReceiver,
+  isWebhook,
+  putReceiver,
+  tryReceiver,
+} from './alerts';
 
-/** Who is told, by mail or by webhook. */
+/** Why a receiver has undelivered notifications, and what happens next. */
+function DeliveryFailure({ receiver }: { receiver: AlertOverview['receivers'][number] }) {
+  if (!receiver.failure) return null;
+  const { error, undelivered, retry_at } = receiver.failure;
+  return (
+    <Text size="xs">
+      <span className="failure">{undelivered} undelivered:</span> {error}.{' '}
+      {retry_at ? `Next attempt: ${time(retry_at)}.` : 'Send a test to retry.'}
+    </Text>
+  );
+}
+
+/** The email and webhook receivers of notifications. */
 export function Receivers(props: { items: AlertOverview['receivers']; editable: boolean }) {
   const { items, editable } = props;
   const client = useQueryClient();
   const [opened, setOpened] = useState(false);
   const [name, setName] = useState('');
   const [address, setAddress] = useState('');
+  const [isSlack, setIsSlack] = useState(false);
   const [secret, setSecret] = useState('');
   const reload = () => client.invalidateQueries({ queryKey: alerts.queryKey });
   return (
@@ -35,7 +56,10 @@ export function Receivers(props: { items: AlertOverview['receivers']; editable: 
               {items.map((receiver) => (
                 <Table.Tr key={receiver.name}>
                   <Table.Td>{receiver.name}</Table.Td>
-                  <Table.Td>{receiver.email ?? receiver.url}</Table.Td>
+                  <Table.Td>
+                    {receiver.email ?? receiver.url}
+                    <DeliveryFailure receiver={receiver} />
+                  </Table.Td>
                   <Table.Td className="number">
                     {editable && (
                       <Group gap="xs" justify="flex-end">
@@ -45,7 +69,7 @@ export function Receivers(props: { items: AlertOverview['receivers']; editable: 
                           onClick={() =>
                             attempt(
                               () => tryReceiver(receiver.name),
-                              'Test notification queued',
+                              'Test notification delivered',
                               'Failed to send the test notification',
                             )
                           }
@@ -95,9 +119,10 @@ export function Receivers(props: { items: AlertOverview['receivers']; editable: 
         submit="Add"
         failed="Failed to add the receiver"
         onSubmit={async () => {
-          setSecret((await putReceiver(name.trim(), address.trim())) ?? '');
+          setSecret((await putReceiver(name.trim(), address.trim(), isSlack)) ?? '');
           setName('');
           setAddress('');
+          setIsSlack(false);
           await reload();
         }}
       >
@@ -117,6 +142,14 @@ export function Receivers(props: { items: AlertOverview['receivers']; editable: 
           onChange={(event) => setAddress(event.currentTarget.value)}
           required
         />
+        {isWebhook(address.trim()) && (
+          <Checkbox
+            label="Slack format"
+            description="For Slack and compatible chat services"
+            checked={isSlack}
+            onChange={(event) => setIsSlack(event.currentTarget.checked)}
+          />
+        )}
       </FormModal>
     </Stack>
   );

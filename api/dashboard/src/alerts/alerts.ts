@@ -23,9 +23,16 @@ export const silence = (name: string, minutes: number) =>
   write('PUT', path('silences', name), { minutes });
 export const endSilence = (name: string) => write('DELETE', path('silences', name));
 
-/** Adds somebody who is told; the answer has the secret of a webhook. */
-export async function putReceiver(name: string, address: string): Promise<string | undefined> {
-  const body: Json = /^https?:/.test(address) ? { url: address } : { email: address };
+export const isWebhook = (address: string) => /^https?:/.test(address);
+
+/** Adds a receiver, and returns the signing secret of a webhook. */
+export async function putReceiver(
+  name: string,
+  address: string,
+  isSlack: boolean,
+): Promise<string | undefined> {
+  const webhook: Json = isSlack ? { url: address, format: 'slack' } : { url: address };
+  const body: Json = isWebhook(address) ? webhook : { email: address };
   const { value } = await write<Schemas['ShownReceiver']>('PUT', path('receivers', name), body);
   return value.secret ?? undefined;
 }

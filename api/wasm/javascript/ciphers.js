@@ -28,6 +28,22 @@ function gcm(secret, nonce, additional = new Uint8Array()) {
   };
 }
 
+/** The tag lengths that NIST SP 800-38D allows, in bytes. */
+const GCM_TAG_BYTES = [4, 8, 12, 13, 14, 15, 16];
+
+/** AES-GCM with a tag of `tagBytes`, which is a prefix of the full tag. */
+function gcmWithTag(secret, nonce, additional, tagBytes) {
+  if (tagBytes === TAG_BYTES) return gcm(secret, nonce, additional);
+  const encrypt = (data) => gcm(secret, nonce, additional).encrypt(data).slice(0, data.length + tagBytes);
+  const decrypt = (data) => {
+    // Counter mode is its own inverse, and encrypting the plaintext again yields the expected tag.
+    const plain = encrypt(data.slice(0, -tagBytes)).slice(0, -tagBytes);
+    if (data.length >= tagBytes && timingSafeEqual(encrypt(plain), data)) return plain;
+    throw new DOMException("the data does not fit the key", "OperationError");
+  };
+  return { encrypt, decrypt };
+}
+
 /** A key made of another by HKDF (RFC 5869). */
 function hkdf(algorithm, secret, salt, info, length) {
   const mac = (key, ...parts) => digest(algorithm, key, concatBytes(parts));

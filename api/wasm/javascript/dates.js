@@ -6,6 +6,30 @@ const DATE_FIELDS = ["weekday", "year", "month", "day"];
 const TIME_FIELDS = ["dayPeriod", "hour", "minute", "second", "fractionalSecondDigits"];
 const STYLES = ["dateStyle", "timeStyle"];
 
+const NUMERIC_WIDTHS = ["numeric", "2-digit"];
+/** The supported values of options. */
+const DATE_CHOICES = {
+  weekday: TEXT_STYLES, era: TEXT_STYLES, year: NUMERIC_WIDTHS, month: [...NUMERIC_WIDTHS, ...TEXT_STYLES], day: NUMERIC_WIDTHS,
+  dayPeriod: [], hour: NUMERIC_WIDTHS, minute: NUMERIC_WIDTHS, second: NUMERIC_WIDTHS,
+  timeZoneName: ["short", "long", "shortOffset", "longOffset"],
+  dateStyle: ["full", "long", "medium", "short"], timeStyle: ["full", "long", "medium", "short"],
+};
+/** The English names of the eras before and from year 1. */
+const ERA_NAMES = { long: ["Before Christ", "Anno Domini"], short: ["BC", "AD"], narrow: ["B", "A"] };
+/** The years by which the Buddhist calendar is ahead of the Gregorian. */
+const BUDDHIST_YEARS = 543;
+
+function checkDateOptions(options, locale) {
+  for (const [name, supported] of Object.entries(DATE_CHOICES)) checkOption(name, options[name], supported);
+  readInteger(options, "fractionalSecondDigits", 1, 3);
+  const isGiven = (name) => options[name] !== undefined;
+  const [style, field] = [STYLES, [...DATE_FIELDS, ...TIME_FIELDS, "era", "timeZoneName"]].map((names) => names.find(isGiven));
+  if (style && field) throw new TypeError(`${field} cannot be combined with ${style}`);
+  if (options.era && !(options.year && /^en(-|$)/.test(locale))) {
+    throw new RangeError("the era option is supported only in English and together with year");
+  }
+}
+
 /** Options with the fields that are shown without any: by `toLocaleString` (`all`), by its siblings
  * for dates and times, and by a formatter, which shows the date. */
 function withFields(options, defaults) {
@@ -56,7 +80,7 @@ const padded = (number, length = 2) => String(number).padStart(length, "0");
 
 /** The types of parts, by the letters of patterns. */
 const PART_TYPES = {
-  E: "weekday", H: "hour", L: "month", M: "month", S: "fractionalSecond", a: "dayPeriod", d: "day", h: "hour", m: "minute",
+  E: "weekday", G: "era", H: "hour", L: "month", M: "month", S: "fractionalSecond", a: "dayPeriod", d: "day", h: "hour", m: "minute",
   s: "second", y: "year", z: "timeZoneName",
 };
 
@@ -65,6 +89,7 @@ const FIELD_TEXTS = {
   E: ({ date, names }) => names.w.s[date.getUTCDay()],
   EEEE: ({ date, names }) => names.w.l[date.getUTCDay()],
   EEEEE: ({ date, names }) => names.w.n[date.getUTCDay()],
+  G: ({ date, era }) => ERA_NAMES[era][date.getUTCFullYear() > 0 ? 1 : 0],
   H: ({ hour }) => hour,
   HH: ({ hour }) => padded(hour),
   h: ({ hour }) => hour,
@@ -84,9 +109,8 @@ const FIELD_TEXTS = {
   mm: ({ date }) => padded(date.getUTCMinutes()),
   s: ({ date }) => date.getUTCSeconds(),
   ss: ({ date }) => padded(date.getUTCSeconds()),
-  // The year before 1 is 1 BC.
-  y: ({ date }) => (date.getUTCFullYear() > 0 ? date.getUTCFullYear() : 1 - date.getUTCFullYear()),
-  yy: ({ date }) => padded(Math.abs(date.getUTCFullYear()) % 100),
+  y: ({ year }) => year,
+  yy: ({ year }) => padded(year % 100),
   z: ({ zone }) => zone(),
 };
 
@@ -95,21 +119,30 @@ class DateTimeFormat {
   #zone;
   #options;
   #cycle;
+  #calendar;
   #pattern;
 
   constructor(locales, options) {
-    const { locale, table, cycle } = resolvedLocale(locales);
+    const { locale, table, hourCycle, numberingSystem, calendar = table.c } = resolvedLocale(locales, options);
     const asked = withFields(options);
-    this.#table = table.t;
+    checkDateOptions(asked, locale);
+    checkOption("hourCycle", hourCycle, ["h11", "h12", "h23", "h24"]);
+    checkOption("numberingSystem", numberingSystem, ["latn"]);
+    // The time and the weekday are the same in every calendar.
+    if (asked.year ?? asked.month ?? asked.day ?? asked.dateStyle) {
+      checkOption("calendar", calendar, ["gregory", "iso8601", ...(table.b ? ["buddhist"] : [])]);
+    }
+    this.#calendar = calendar;
+    this.#table = (calendar === "buddhist" && table.b) || table.t;
     this.#zone = zoneOf(asked.timeZone);
     this.#options = asked;
-    this.#cycle = this.#hourCycle(asked, cycle);
+    this.#cycle = this.#hourCycle(asked.hour12, hourCycle);
     this.#pattern = this.#patternOf(asked, table.n.d);
     this.locale = locale;
   }
 
-  #hourCycle({ hour12, hourCycle }, ofLocale) {
-    if (hour12 === undefined) return hourCycle ?? ofLocale ?? this.#table.c;
+  #hourCycle(hour12, hourCycle) {
+    if (hour12 === undefined) return hourCycle ?? this.#table.c;
     return hour12 ? "h12" : "h23";
   }
 
@@ -124,10 +157,11 @@ class DateTimeFormat {
     return whole + (time ? " {z}" : ", {z}");
   }
 
-  #datePattern({ weekday, year, month, day }) {
+  #datePattern({ weekday, era, year, month, day }) {
     const width = (value) => (value === undefined ? "-" : { long: "l", narrow: "s", short: "s" }[value] ?? "n");
     const key = [weekday, year, month, day].map(width).join("");
     let pattern = this.#table.F[key] ?? "";
+    if (era) pattern = pattern.replace("{y}", "{y} {G}");
     if (year === "2-digit") pattern = pattern.replace("{y}", "{yy}");
     if (month === "2-digit") pattern = pattern.replace("{M}", "{MM}");
     if (month === "narrow") pattern = pattern.replace(/\{(MMM|LLL)\}/, "{MMMMM}");
@@ -184,7 +218,10 @@ class DateTimeFormat {
     if (!Number.isFinite(time)) throw new RangeError("Invalid time value");
     const zone = offsetOf(this.#zone, time);
     const there = new Date(time + zone[0] * 1000);
+    const year = there.getUTCFullYear();
     const shown = {
+      // The year before 1 is 1 BC.
+      year: this.#calendar === "buddhist" ? year + BUDDHIST_YEARS : year > 0 ? year : 1 - year, era: this.#options.era,
       date: there, names: this.#table, hour: this.#hour(there.getUTCHours()),
       digits: this.#options.fractionalSecondDigits, zone: () => this.#zoneText(...zone),
     };
@@ -207,7 +244,7 @@ class DateTimeFormat {
   resolvedOptions() {
     const { timeZone: _, hour12: __, ...fields } = this.#options;
     const hours = fields.hour || fields.timeStyle ? { hourCycle: this.#cycle, hour12: this.#isOfHalfDays() } : {};
-    return { locale: this.locale, calendar: "gregory", numberingSystem: "latn", timeZone: this.#zone, ...fields, ...hours };
+    return { locale: this.locale, timeZone: this.#zone, ...fields, calendar: this.#calendar, numberingSystem: "latn", ...hours };
   }
 
   static supportedLocalesOf = supportedLocalesOf;

@@ -48,11 +48,14 @@ function denoNamespace(variables, serve) {
     writeSync: (bytes) => process[print].write(new TextDecoder().decode(bytes)) && bytes.length,
   });
   const asked = { query: async (about) => permission(about), querySync: permission };
+  const revokeSync = () => {
+    throw new denoErrors.NotSupported("Deno.permissions.revoke: restrict the function with allowed_hosts instead");
+  };
   return {
     ...refusedCalls,
     env, serve, args: [], errors: denoErrors, mainModule: "file:///function.js", noColor: true, pid: 1, ppid: 0,
     build: { arch: "wasm32", env: "", os: "linux", standalone: false, target: "wasm32-wasip2", vendor: "unknown" },
-    permissions: { ...asked, request: asked.query, requestSync: permission, revoke: asked.query, revokeSync: permission },
+    permissions: { ...asked, request: asked.query, requestSync: permission, revoke: async () => revokeSync(), revokeSync },
     stderr: stream("stderr"), stdout: stream("stdout"),
     version: { deno: "2.0.0", typescript: "5.6.2", v8: "" },
     addSignalListener() {}, removeSignalListener() {}, refTimer() {}, unrefTimer() {},

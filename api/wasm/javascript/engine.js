@@ -31,9 +31,22 @@ function setHandler(found) {
 
 function install(variables) {
   const serve = (...given) => {
-    // Options may come first; only the handler counts here.
     const last = given.findLast((one) => typeof one === "function") ?? given[0];
     setHandler(last);
+    // Options for the listening socket do not apply, because the node passes in the request. An
+    // object with `fetch` is an app, whose `onError` method has another meaning.
+    const { onError, onListen } = given.find((one) => typeof one === "object" && !one?.fetch) ?? {};
+    if (onError) {
+      const unguarded = handler;
+      handler = async (request, info) => {
+        try {
+          return await unguarded(request, info);
+        } catch (error) {
+          return onError(error);
+        }
+      };
+    }
+    onListen?.(ADDRESS);
     return { addr: ADDRESS, finished: Promise.resolve(), shutdown: async () => {}, ref() {}, unref() {} };
   };
   globalThis.Deno = denoNamespace(variables, serve);

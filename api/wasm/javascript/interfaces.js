@@ -139,7 +139,8 @@ const timing = {
       if (!found) throw new DOMException(`the mark ${mark} is not there`, "SyntaxError");
       return found.startTime;
     };
-    const start = timeOf(options.start, 0);
+    const isFromEnd = options.start === undefined && options.end !== undefined && options.duration !== undefined;
+    const start = isFromEnd ? timeOf(options.end) - options.duration : timeOf(options.start, 0);
     const end = options.duration === undefined ? timeOf(options.end, performance.now()) : start + options.duration;
     return note(new PerformanceEntry("measure", String(name), start, end - start, options.detail));
   },

@@ -1,6 +1,6 @@
 // `Intl`, which the engine lacks: locales and their tables (`locales.js`, made by `locales.mjs`),
 // and the parts for lists, plurals and time that has passed. `dates.js`, `numbers.js` and
-// `sorting.js` have the others. Dates are Gregorian, digits are Latin.
+// `sorting.js` have the others. Digits are Latin. An unsupported option throws a `RangeError`.
 
 import { normalize, zones } from "aerodb:functions/system";
 
@@ -10,6 +10,41 @@ const SAME_LOCALE = {
   "zh-Hant": "zh-TW", "zh-Hant-HK": "zh-HK", "zh-Hant-TW": "zh-TW", "zh-MO": "zh-HK",
 };
 const DEFAULT_LOCALE = "en-US";
+
+/** Throws unless an option is absent or has one of the supported values. */
+function checkOption(name, value, supported) {
+  if (value === undefined || supported.includes(value)) return;
+  const advice = supported.length > 0 ? `expected ${supported.join(", ")}` : "omit the option";
+  throw new RangeError(`unsupported ${name} "${value}": ${advice}`);
+}
+
+/** Reads an option that is one of some strings. The first is the default. */
+function readChoice(options, name, supported) {
+  const value = options?.[name] === undefined ? supported[0] : String(options[name]);
+  checkOption(name, value, supported);
+  return value;
+}
+
+function readInteger(options, name, least, most) {
+  if (options?.[name] === undefined) return undefined;
+  const value = Number(options[name]);
+  if (!(value >= least && value <= most)) throw new RangeError(`invalid ${name} "${options[name]}": expected ${least} to ${most}`);
+  return Math.floor(value);
+}
+
+/** The keys of options in the Unicode extension of a tag, as in `de-u-hc-h12`. */
+const EXTENSION_KEYS = { calendar: "ca", collation: "co", hourCycle: "hc", caseFirst: "kf", numeric: "kn", numberingSystem: "nu" };
+
+/** The options that a canonical tag sets, overridden by those that `options` defines. */
+function mergeTagOptions(tag, options) {
+  const extension = /-u((?:-[a-z\d]{2,8})+)/.exec(tag.replace(/-x-.*$/, ""))?.[1] ?? "";
+  const merged = {};
+  for (const [name, key] of Object.entries(EXTENSION_KEYS)) {
+    const value = new RegExp(`-${key}((?:-[a-z\\d]{3,8})*)(?:-|$)`).exec(extension)?.[1].slice(1);
+    merged[name] = options?.[name] ?? (name === "numeric" && value !== undefined ? value !== "false" : value);
+  }
+  return merged;
+}
 
 /** A tag as it is written, such as `zh-Hant-TW`. */
 function canonicalTag(tag) {
@@ -46,14 +81,13 @@ function tableName(tag) {
 
 const tables = new Map();
 
-/** The first of some locales that there is a table for, and the table. */
-function resolvedLocale(locales) {
+/** The first supported locale, its table, and the options that a tag can also set. */
+function resolvedLocale(locales, options) {
   const asked = canonicalTags(locales);
   const tag = asked.find((one) => tableName(one)) ?? DEFAULT_LOCALE;
   const name = tableName(tag);
   if (!tables.has(name)) tables.set(name, JSON.parse(LOCALES[name]));
-  const cycle = /-u-(?:.*-)?hc-(h\d\d)/.exec(tag)?.[1];
-  return { locale: tag.replace(/-[a-z\d]-.*$/, ""), table: tables.get(name), cycle };
+  return { locale: tag.replace(/-[a-z\d]-.*$/, ""), table: tables.get(name), ...mergeTagOptions(tag, options) };
 }
 
 const supportedLocalesOf = (locales) => canonicalTags(locales).filter((tag) => tableName(tag));
@@ -70,9 +104,7 @@ class Locale {
     this.script = options.script ?? rest.find((part) => part.length === 4);
     this.region = options.region ?? rest.find((part) => /^([A-Z]{2}|\d{3})$/.test(part));
     this.baseName = [this.language, this.script, this.region].filter(Boolean).join("-");
-    this.calendar = options.calendar;
-    this.hourCycle = options.hourCycle;
-    this.numberingSystem = options.numberingSystem;
+    Object.assign(this, mergeTagOptions(canonicalTag(tag), options));
   }
   maximize() {
     return this;
@@ -81,7 +113,9 @@ class Locale {
     return this;
   }
   toString() {
-    return this.baseName;
+    const keywords = Object.entries(EXTENSION_KEYS).filter(([name]) => this[name] !== undefined)
+      .map(([name, key]) => (this[name] === true ? key : `${key}-${this[name]}`));
+    return keywords.length > 0 ? `${this.baseName}-u-${keywords.join("-")}` : this.baseName;
   }
 }
 
@@ -97,27 +131,45 @@ function pluralLetter(letters, number) {
 
 class PluralRules {
   #letters;
-  constructor(locales, { type = "cardinal" } = {}) {
+  #tenths;
+  #digits;
+  constructor(locales, options) {
     const { locale, table } = resolvedLocale(locales);
+    const type = readChoice(options, "type", ["cardinal", "ordinal"]);
+    readChoice(options, "notation", ["standard"]);
     this.#letters = type === "ordinal" ? table.o : table.p;
-    const pluralCategories = [...new Set(this.#letters)].map((letter) => CATEGORIES[letter]);
-    this.resolvedOptions = () => ({ locale, type, pluralCategories });
+    this.#tenths = type === "ordinal" ? "" : table.f;
+    this.#digits = readDigitOptions(options, [0, 3], false);
+    const pluralCategories = [...new Set(this.#letters + this.#tenths)].map((letter) => CATEGORIES[letter]);
+    this.resolvedOptions = () => ({ locale, type, ...this.#digits, pluralCategories });
   }
-  select(number) {
-    return CATEGORIES[pluralLetter(this.#letters, number)];
+  select(value) {
+    const number = Number(value);
+    if (!Number.isFinite(number)) return "other";
+    // The category depends on the digits that are shown: "1 star", but "1.0 stars".
+    const { whole, fraction } = roundDecimal(decimalOf(number), number < 0, this.#digits);
+    if (!fraction || !this.#tenths) return CATEGORIES[pluralLetter(this.#letters, whole)];
+    // Larger numbers behave like the teen or the twenty with the same last digit.
+    const size = Number(whole);
+    const row = size < 30 ? size : (whole.at(-2) === "1" ? 10 : 20) + Number(whole.at(-1));
+    return CATEGORIES[this.#tenths[row * 10 + Number(fraction.replace(/0+$/, "").at(-1) ?? 0)]];
   }
   static supportedLocalesOf = supportedLocalesOf;
 }
+
+const TEXT_STYLES = ["long", "short", "narrow"];
 
 class RelativeTimeFormat {
   #table;
   #numbers;
   #hasWords;
-  constructor(locales, { numeric = "always", style = "long" } = {}) {
-    const { locale, table } = resolvedLocale(locales);
-    this.#table = table;
+  constructor(locales, options) {
+    const { locale, table, numberingSystem } = resolvedLocale(locales, options);
+    const numeric = readChoice(options, "numeric", ["always", "auto"]);
+    const style = readChoice(options, "style", TEXT_STYLES);
+    this.#table = { p: table.p, r: table.r[style] };
     this.#hasWords = numeric === "auto";
-    this.#numbers = new NumberFormat(locales);
+    this.#numbers = new NumberFormat(locales, { numberingSystem });
     this.resolvedOptions = () => ({ locale, style, numeric, numberingSystem: "latn" });
   }
   format(value, unit) {
@@ -140,9 +192,11 @@ class RelativeTimeFormat {
 
 class ListFormat {
   #between;
-  constructor(locales, { type = "conjunction", style = "long" } = {}) {
+  constructor(locales, options) {
     const { locale, table } = resolvedLocale(locales);
-    this.#between = table.l[type];
+    const type = readChoice(options, "type", ["conjunction", "disjunction", "unit"]);
+    const style = readChoice(options, "style", TEXT_STYLES);
+    this.#between = table.l[style][type];
     this.resolvedOptions = () => ({ locale, type, style });
   }
   formatToParts(list) {

@@ -1,7 +1,7 @@
 // Formats of keys for `crypto.subtle` and `node:crypto`. Each is read into a JSON Web Key and
 // written from one: PKCS #8 and SPKI are ASN.1 in DER, of which keys take a few types only.
 
-const [INTEGER, BIT_STRING, OCTET_STRING, NULL, OBJECT_ID, SEQUENCE, PUBLIC_PART] = [2, 3, 4, 5, 6, 0x30, 0xa1];
+const [INTEGER, BIT_STRING, OCTET_STRING, NULL, OBJECT_ID, SEQUENCE, CURVE_PART, PUBLIC_PART] = [2, 3, 4, 5, 6, 0x30, 0xa0, 0xa1];
 
 /** The ids of algorithms and curves, as DER has them. */
 const OBJECT_IDS = {
@@ -126,6 +126,7 @@ function secretKey(crv, secret) {
 function readKey(format, data, crv) {
   if (format === "jwk") return { ...data };
   if (format === "raw") return crv ? pointKey(crv, data) : { kty: "oct", k: toText(data) };
+  if (format !== "spki" && format !== "pkcs8") throw new TypeError(`unknown key format: ${format}`);
   const [[, whole] = []] = elements(data);
   const parts = elements(whole ?? new Uint8Array());
   const [[, algorithm], [, content]] = format === "spki" ? parts : parts.slice(1);

@@ -135,7 +135,7 @@ const OF_NUMBER = ["integer", "group", "decimal", "fraction"];
 function affixes(parts) {
   let found = "";
   for (const { type, value } of parts) {
-    if (!OF_NUMBER.includes(type)) found += { minusSign: "-", currency: "¤" }[type] ?? value;
+    if (!OF_NUMBER.includes(type)) found += { minusSign: "-", plusSign: "+", currency: "¤" }[type] ?? value;
     else if (!found.includes("{0}")) found += "{0}";
   }
   return found;
@@ -158,30 +158,37 @@ function numbers(locale) {
       return `${valueOf(found, "integer").length} ${affixes(found)}`;
     });
   const [plain, code] = [{}, { currencyDisplay: "code" }];
+  const accounting = (display) => [[5, "auto"], [-5, "auto"], [5, "always"]]
+    .map(([value, signDisplay]) => money(value, { ...display, signDisplay, currencySign: "accounting" }));
   return {
     d: valueOf(parts(1.5), "decimal"), g: valueOf(parts(123456), "group"), "-": valueOf(parts(-1), "minusSign"),
     s: [groups.at(-1), groups.at(-2)], q: valueOf(parts(1234), "group") ? 1 : 2,
     "%": affixes(parts(0.05, { style: "percent" })),
     "¤": [money(5, plain), money(-5, plain)], C: [money(5, code), money(-5, code)],
+    A: { "¤": accounting(plain), C: accounting(code) },
+    E: valueOf(parts(1, { notation: "scientific" }), "exponentSeparator"),
     $: symbols("symbol"), N: symbols("narrowSymbol"), k: { short: compact("short"), long: compact("long") },
   };
 }
 
 const LETTERS = { zero: "z", one: "o", two: "t", few: "f", many: "m", other: "x" };
 
-/** The category of each number below 200, of a fraction, and of a million. */
+/** The category of each number below 200, of a fraction, and of a million; `f` has those of 0.0 to
+ * 29.9. */
 function plurals(locale) {
   const categories = (type) => {
     const rules = new Intl.PluralRules(locale, { type });
     return [...Array(200).keys(), 1.5, 1e6].map((number) => LETTERS[rules.select(number)]).join("");
   };
-  return { p: categories("cardinal"), o: categories("ordinal") };
+  const ofTenths = new Intl.PluralRules(locale, { minimumFractionDigits: 1 });
+  const tenths = Array.from({ length: 300 }, (_, at) => LETTERS[ofTenths.select(at / 10)]).join("");
+  return { p: categories("cardinal"), o: categories("ordinal"), f: tenths };
 }
 
 const UNITS = ["year", "quarter", "month", "week", "day", "hour", "minute", "second"];
 
-function relativeTimes(locale, cardinal) {
-  const [always, auto] = ["always", "auto"].map((numeric) => new Intl.RelativeTimeFormat(locale, { numeric }));
+function relativeTimes(locale, cardinal, style) {
+  const [always, auto] = ["always", "auto"].map((numeric) => new Intl.RelativeTimeFormat(locale, { numeric, style }));
   const samples = [...Array(200).keys(), 1.5, 1e6];
   const firsts = [...new Set(cardinal)].map((letter) => {
     // Zero is the last choice: some languages have a word for it.
@@ -196,24 +203,31 @@ function relativeTimes(locale, cardinal) {
     const own = named.map(([number, parts]) => [number, text(parts)]);
     return [unit, { w: Object.fromEntries(own), "+": all(1), "-": all(-1) }];
   };
-  return { r: Object.fromEntries(UNITS.map(ofUnit)) };
+  return Object.fromEntries(UNITS.map(ofUnit));
 }
 
 /** What stands between two entries, between the first of many, and before the last. */
-function lists(locale) {
+function lists(locale, style) {
   const of = (type) => {
-    const list = new Intl.ListFormat(locale, { type });
+    const list = new Intl.ListFormat(locale, { type, style });
     const [, two = ", "] = /^A(.*)B$/.exec(list.format(["A", "B"])) ?? [];
     const [, first = ", ", last = ", "] = /^A(.*)B.*C(.*)D$/.exec(list.format(["A", "B", "C", "D"])) ?? [];
     return [type, [two, first, last]];
   };
-  return { l: Object.fromEntries(["conjunction", "disjunction", "unit"].map(of)) };
+  return Object.fromEntries(["conjunction", "disjunction", "unit"].map(of));
 }
 
 function table(tag) {
   const locale = new Intl.Locale(tag, { calendar: "gregory", numberingSystem: "latn" });
   const plural = plurals(locale);
-  return { t: dates(locale), n: numbers(locale), ...plural, ...relativeTimes(locale, plural.p), ...lists(locale) };
+  const byStyle = (build) => Object.fromEntries(["long", "short", "narrow"].map((style) => [style, build(style)]));
+  // `c` is the locale's default calendar, and `b` has its Buddhist patterns if that is the default.
+  const { calendar } = new Intl.DateTimeFormat(tag).resolvedOptions();
+  return {
+    t: dates(locale), c: calendar, b: calendar === "buddhist" ? dates(new Intl.Locale(locale, { calendar })) : undefined,
+    n: numbers(locale), ...plural,
+    r: byStyle((style) => relativeTimes(locale, plural.p, style)), l: byStyle((style) => lists(locale, style)),
+  };
 }
 
 if (Intl.NumberFormat.supportedLocalesOf(WANTED).length < WANTED.length / 2) {

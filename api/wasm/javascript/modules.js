@@ -3,48 +3,6 @@
 // built; functions have no sockets, files and processes, and such modules say so when they are
 // used.
 
-/** The store of the one request of an instance: `run` keeps it until its promise is done. */
-class AsyncLocalStorage {
-  #store;
-  run(store, call, ...given) {
-    const before = this.#store;
-    const back = () => void (this.#store = before);
-    this.#store = store;
-    let result;
-    try {
-      result = call(...given);
-    } finally {
-      if (typeof result?.then !== "function") back();
-    }
-    if (typeof result?.then === "function") result.then(back, back);
-    return result;
-  }
-  exit(call, ...given) {
-    return this.run(undefined, call, ...given);
-  }
-  enterWith(store) {
-    this.#store = store;
-  }
-  getStore() {
-    return this.#store;
-  }
-  disable() {
-    this.#store = undefined;
-  }
-  static bind = (call) => call;
-  static snapshot = () => (call, ...given) => call(...given);
-}
-
-class AsyncResource {
-  runInAsyncScope(call, self, ...given) {
-    return call.apply(self, given);
-  }
-  emitDestroy() {
-    return this;
-  }
-  static bind = (call) => call;
-}
-
 /** What packages make as soon as they are loaded, such as `new http.Agent()`. */
 class Unused {}
 
@@ -69,7 +27,7 @@ function missing(name, advice, real = {}) {
 function joinStreams(stream) {
   const { Readable } = stream;
   Readable.fromWeb = (source, options) => Readable.from(source.values(), { objectMode: false, ...options });
-  Readable.toWeb = (source) => {
+  Readable.toWeb = (source, { strategy = { highWaterMark: 0 } } = {}) => {
     const parts = source[Symbol.asyncIterator]();
     return new ReadableStream({
       async pull(controller) {
@@ -78,7 +36,7 @@ function joinStreams(stream) {
         else controller.enqueue(ArrayBuffer.isView(value) ? new Uint8Array(value) : value);
       },
       cancel: (reason) => void source.destroy(reason),
-    }, { highWaterMark: 0 });
+    }, strategy);
   };
   return stream;
 }
@@ -106,7 +64,84 @@ class PerformanceObserver {
   disconnect() {}
 }
 
-const later = (ms, value) => new Promise((done) => void setTimeout(done, ms, value));
+/** Waits for a promise as Node.js does with a `signal` option. `start` begins the operation, and
+ * returns a function that cancels it. */
+const waitUnlessAborted = (signal, start) => new Promise((resolve, reject) => {
+  const fail = () => {
+    const error = new Error("The operation was aborted", { cause: signal.reason });
+    reject(Object.assign(error, { name: "AbortError", code: "ABORT_ERR" }));
+  };
+  if (signal?.aborted) return fail();
+  const abort = () => {
+    cancel();
+    fail();
+  };
+  const settleWith = (settle) => (value) => {
+    signal?.removeEventListener("abort", abort);
+    cancel();
+    settle(value);
+  };
+  const cancel = start(settleWith(resolve), settleWith(reject));
+  signal?.addEventListener("abort", abort, { once: true });
+});
+
+const later = (ms, value, { signal } = {}) => waitUnlessAborted(signal, (resolve) => {
+  const timer = setTimeout(resolve, ms, value);
+  return () => clearTimeout(timer);
+});
+
+/** `events.once` with the `signal` option, which the package lacks. */
+const waitForEvent = (emitter, name, { signal } = {}) => waitUnlessAborted(signal, (resolve, reject) => {
+  const listener = (...given) => resolve(given);
+  if (typeof emitter.on !== "function") {
+    emitter.addEventListener(name, listener);
+    return () => emitter.removeEventListener(name, listener);
+  }
+  emitter.on(name, listener);
+  if (name !== "error") emitter.on("error", reject);
+  return () => {
+    emitter.removeListener(name, listener);
+    emitter.removeListener("error", reject);
+  };
+});
+
+/** Makes the functions of a package throw for options that they would ignore. */
+function rejectOptions(module, functions, position, options) {
+  const guard = (name) => (...given) => {
+    const option = options.find((one) => given[position]?.[one]);
+    if (option) throw new TypeError(`the ${option} option of ${name} is not supported`);
+    return module[name](...given);
+  };
+  return { ...module, ...Object.fromEntries(functions.map((name) => [name, guard(name)])) };
+}
+
+const ZLIB_FUNCTIONS = ["deflate", "deflateRaw", "gunzip", "gzip", "inflate", "inflateRaw", "unzip"];
+
+/** Adds `maxOutputLength`. It is checked afterwards; the function's memory limit bounds the work. */
+function limitZlibOutput(zlib) {
+  const checkLength = (output, options) => {
+    if (!(output.length > options?.maxOutputLength)) return null;
+    const error = new RangeError(`Cannot create a Buffer larger than ${options.maxOutputLength} bytes`);
+    return Object.assign(error, { code: "ERR_BUFFER_TOO_LARGE" });
+  };
+  const limited = { ...zlib };
+  for (const name of ZLIB_FUNCTIONS) {
+    limited[`${name}Sync`] = (data, options) => {
+      const output = zlib[`${name}Sync`](data, options);
+      const error = checkLength(output, options);
+      if (error) throw error;
+      return output;
+    };
+    limited[name] = (data, options, callback) => {
+      if (typeof options === "function") return zlib[name](data, options);
+      return zlib[name](data, options, (failure, output) => {
+        const error = failure ?? checkLength(output, options);
+        return error ? callback(error) : callback(null, output);
+      });
+    };
+  }
+  return rejectOptions(limited, ZLIB_FUNCTIONS.flatMap((name) => [name, `${name}Sync`]), 1, ["info"]);
+}
 
 const NO_SOCKETS = "use fetch";
 const NO_FILES = "keep files in storage, and put what the function needs into its source";
@@ -132,7 +167,7 @@ const MODULES = {
     });
     return { channel, hasSubscribers: () => false, subscribe() {}, tracingChannel, unsubscribe() {} };
   },
-  events: () => Object.assign(require("events"), newerEvents),
+  events: () => Object.assign(require("events"), newerEvents, { once: waitForEvent }),
   fs: () => {
     const promises = missing("fs/promises", NO_FILES);
     return missing("fs", NO_FILES, { constants: {}, existsSync: () => false, promises });
@@ -155,7 +190,8 @@ const MODULES = {
   perf_hooks: () => ({ PerformanceObserver, performance }),
   process: () => process,
   punycode: () => require("punycode"),
-  querystring: () => require("querystring-es3"),
+  querystring: () =>
+    rejectOptions(require("querystring-es3"), ["decode", "encode", "parse", "stringify"], 3, ["decodeURIComponent", "encodeURIComponent"]),
   stream: () => joinStreams(require("readable-stream").Stream),
   string_decoder: () => require("string_decoder"),
   timers: () => ({ clearImmediate, clearInterval, clearTimeout, setImmediate, setInterval, setTimeout }),
@@ -184,13 +220,13 @@ const MODULES = {
       styleText: (_, text) => text, toUSVString: (text) => String(text).toWellFormed(),
     };
   },
-  zlib: () => require("browserify-zlib"),
+  zlib: () => limitZlibOutput(require("browserify-zlib")),
   "assert/strict": () => builtin("assert").strict,
   "fs/promises": () => builtin("fs").promises,
   "path/posix": () => builtin("path"),
   "stream/promises": () => builtin("stream").promises,
   "stream/web": () => ({ ReadableStream, TransformStream, WritableStream, TextDecoderStream, TextEncoderStream }),
-  "timers/promises": () => ({ setImmediate: (value) => later(0, value), setTimeout: later }),
+  "timers/promises": () => ({ setImmediate: (value, options) => later(0, value, options), setTimeout: later }),
   "util/types": () => builtin("util").types,
 };
 

@@ -54,12 +54,16 @@ class DataParts {
 class Digest extends DataParts {
   #algorithm;
   #key;
-  constructor(algorithm, key) {
+  constructor(algorithm, key, options) {
     super();
     [this.#algorithm, this.#key] = [digestOf(algorithm), key];
+    const length = options?.outputLength;
+    if (length !== undefined && length !== digest(this.#algorithm, undefined, new Uint8Array()).length) {
+      throw new Error(`${algorithm} does not support an outputLength of ${length}`);
+    }
   }
-  copy() {
-    return this.copyTo(new Digest(this.#algorithm, this.#key));
+  copy(options) {
+    return this.copyTo(new Digest(this.#algorithm, this.#key, options));
   }
   digest(encoding) {
     const found = digest(this.#algorithm, this.#key, this.all());
@@ -71,9 +75,37 @@ class Digest extends DataParts {
 const KEY_KINDS = { EC: "ec", RSA: "rsa" };
 const CURVES_OF_NODE = { "P-256": "prime256v1", "P-384": "secp384r1", "P-521": "secp521r1" };
 
+const bigIntOf = (bytes) => bytes.reduce((number, byte) => number * 256n + BigInt(byte), 0n);
+
+/** The PEM label and the DER of a key in one of the encodings of Node.js. */
+function encodeKey(type, { type: visibility, material }) {
+  const isPublic = visibility === "public";
+  const label = `${visibility.toUpperCase()} KEY`;
+  const outer = isPublic ? "spki" : "pkcs8";
+  const der = writeKey(outer, material);
+  if (type === undefined || type === outer) return [label, der];
+  // The older encodings are the last element of the newer ones.
+  const [, inner] = elements(elements(der)[0][1]).at(-1);
+  if (type === "pkcs1" && material.kty === "RSA") return [`RSA ${label}`, isPublic ? inner.subarray(1) : inner];
+  if (type === "sec1" && material.kty === "EC" && !isPublic) {
+    const [version, secret, point] = elements(elements(inner)[0][1]).map(([tag, content]) => element(tag, content));
+    const curve = element(CURVE_PART, element(OBJECT_ID, OBJECT_IDS[material.crv]));
+    return [`EC ${label}`, element(SEQUENCE, version, secret, curve, point)];
+  }
+  throw new TypeError(`a ${visibility} ${material.kty} key cannot be exported as ${type}`);
+}
+
+/** Reads DER in one of the encodings of Node.js. */
+function decodeKey(type, der) {
+  if (type === "sec1") return PEM["EC PRIVATE KEY"](der);
+  if (type !== "pkcs1") return readKey(type, der);
+  const isPublic = elements(elements(der)[0][1]).length === 2;
+  return PEM[isPublic ? "RSA PUBLIC KEY" : "RSA PRIVATE KEY"](der);
+}
+
 class KeyObject {
   constructor(type, material) {
-    const { kty, crv, n } = material;
+    const { kty, crv, n, e } = material;
     Object.defineProperty(this, "material", { value: material });
     this.type = type;
     if (type === "secret") {
@@ -81,14 +113,19 @@ class KeyObject {
       return;
     }
     this.asymmetricKeyType = KEY_KINDS[kty] ?? crv.toLowerCase();
-    this.asymmetricKeyDetails = kty === "RSA" ? { modulusLength: toBytes(n).length * 8, publicExponent: 65537n }
+    this.asymmetricKeyDetails = kty === "RSA" ? { modulusLength: toBytes(n).length * 8, publicExponent: bigIntOf(toBytes(e)) }
       : kty === "EC" ? { namedCurve: CURVES_OF_NODE[crv] } : {};
   }
-  export({ format, type } = {}) {
+  export({ format, type, cipher, passphrase } = {}) {
+    if (this.type === "private" && (cipher ?? passphrase) !== undefined) {
+      throw new Error("encrypted private keys are not supported: omit cipher and passphrase");
+    }
+    const formats = this.type === "secret" ? ["buffer", "jwk"] : ["pem", "der", "jwk"];
+    checkOption("format", format, formats);
     if (format === "jwk") return { ...this.material };
     if (this.type === "secret") return encoded(toBytes(this.material.k));
-    const der = writeKey(type === "spki" || this.type === "public" ? "spki" : "pkcs8", this.material);
-    return format === "der" ? encoded(der) : writePem(this.type === "public" ? "PUBLIC KEY" : "PRIVATE KEY", der);
+    const [label, der] = encodeKey(type, this);
+    return format === "der" ? encoded(der) : writePem(label, der);
   }
   equals(other) {
     return JSON.stringify(this.material) === JSON.stringify(other.material);
@@ -98,11 +135,11 @@ class KeyObject {
 /** A key of a text, of bytes, or of `{ key, format, type }`. */
 function asymmetricKey(given) {
   if (given instanceof KeyObject) return given;
-  const { key, format, type } = typeof given === "object" && "key" in given ? given : { key: given };
+  const { key, format, type, encoding } = typeof given === "object" && "key" in given ? given : { key: given };
   if (key instanceof KeyObject) return key;
-  const bytes = typeof key === "string" ? undefined : format === "jwk" ? undefined : bytesOf(key);
-  const material = format === "jwk" ? { ...key } : format === "der" ? readKey(type, bytes)
-    : readPem(typeof key === "string" ? key : new TextDecoder().decode(bytes));
+  checkOption("format", format, ["pem", "der", "jwk"]);
+  const material = format === "jwk" ? { ...key } : format === "der" ? decodeKey(type, bytesOf(key, encoding))
+    : readPem(new TextDecoder().decode(bytesOf(key, encoding)));
   return new KeyObject(material.d ? "private" : "public", material);
 }
 
@@ -111,14 +148,16 @@ function publicKey(given) {
   return new KeyObject("public", material);
 }
 
-const PSS_PADDING = 6;
-const SALT_AS_DIGEST = -1;
+const [PKCS1_PADDING, PSS_PADDING] = [1, 6];
+const [SALT_AS_DIGEST, SALT_LONGEST] = [-1, -2];
 
 /** The algorithm of a signature, as JSON Web Algorithms name it. */
 function signatureOf(algorithm, key, given) {
   const { kty, crv } = key.material;
   if (kty === "OKP") return "EdDSA";
   const hash = digestOf(algorithm ?? "sha256");
+  checkOption("dsaEncoding", given?.dsaEncoding, ["der", "ieee-p1363"]);
+  if (kty === "RSA") checkOption("padding", given?.padding, [PKCS1_PADDING, PSS_PADDING]);
   if (kty === "RSA" && given?.padding === PSS_PADDING) {
     return pssName(hash, given.saltLength === SALT_AS_DIGEST ? undefined : given.saltLength);
   }
@@ -173,14 +212,19 @@ class Signature extends DataParts {
 class Cipher extends DataParts {
   #additional = new Uint8Array();
   #tag;
+  #tagBytes;
   #isPadded = true;
   #given = 0;
   #decoder;
-  constructor(algorithm, key, iv, isSealing) {
+  constructor(algorithm, key, iv, options, isSealing) {
     super();
     const [, bits, mode] = /^aes-?(128|192|256)-(gcm|cbc|ctr)$/i.exec(algorithm) ?? [];
     if (!mode) throw new Error(`Unknown cipher: ${algorithm}; there are aes-128, -192 and -256 with -gcm, -cbc and -ctr`);
-    const secret = bytesOf(key);
+    const secret = bytesOf(key, options?.encoding);
+    this.#tagBytes = options?.authTagLength ?? TAG_BYTES;
+    if (/gcm/i.test(mode) && !GCM_TAG_BYTES.includes(this.#tagBytes)) {
+      throw new TypeError(`Invalid authentication tag length: ${this.#tagBytes}`);
+    }
     if (secret.length * 8 !== Number(bits)) throw new RangeError("Invalid key length");
     Object.assign(this, { mode: mode.toLowerCase(), secret, iv: bytesOf(iv), isSealing });
   }
@@ -205,12 +249,14 @@ class Cipher extends DataParts {
     // CBC gives all of it at the end. With the others, code may leave out what `final` returns.
     return this.#shown(this.mode === "cbc" ? new Uint8Array() : this.#next(), outputEncoding);
   }
-  setAAD(data) {
-    this.#additional = bytesOf(data);
+  setAAD(data, options) {
+    if (this.mode !== "gcm") throw new Error(`setAAD requires GCM, because ${this.mode} does not authenticate data`);
+    this.#additional = concatBytes([this.#additional, bytesOf(data, options?.encoding)]);
     return this;
   }
-  setAuthTag(tag) {
-    this.#tag = bytesOf(tag);
+  setAuthTag(tag, encoding) {
+    if (this.mode !== "gcm") throw new Error(`setAuthTag requires GCM, because ${this.mode} does not authenticate data`);
+    this.#tag = bytesOf(tag, encoding);
     return this;
   }
   setAutoPadding(isPadded = true) {
@@ -227,10 +273,12 @@ class Cipher extends DataParts {
       const cipher = ciphers.cbc(secret, iv, { disablePadding: !this.#isPadded });
       rest = isSealing ? cipher.encrypt(this.all()) : cipher.decrypt(this.all());
     } else if (mode === "gcm" && isSealing) {
-      this.#tag = gcm(secret, iv, this.#additional).encrypt(this.all()).slice(-TAG_BYTES);
+      this.#tag = gcmWithTag(secret, iv, this.#additional, this.#tagBytes).encrypt(this.all()).slice(-this.#tagBytes);
     } else if (mode === "gcm") {
-      if (this.#tag?.length !== TAG_BYTES) throw new Error(`call setAuthTag with the ${TAG_BYTES} bytes of getAuthTag first`);
-      gcm(secret, iv, this.#additional).decrypt(concatBytes([this.all(), this.#tag]));
+      if (this.#tag?.length !== this.#tagBytes) {
+        throw new Error(`call setAuthTag with a tag of ${this.#tagBytes} bytes first, or set authTagLength`);
+      }
+      gcmWithTag(secret, iv, this.#additional, this.#tagBytes).decrypt(concatBytes([this.all(), this.#tag]));
     }
     return this.#shown(rest, encoding, true);
   }
@@ -242,6 +290,35 @@ function randomBytes(size, callback) {
   for (let at = 0; at < size; at += 65_536) crypto.getRandomValues(bytes.subarray(at, at + 65_536));
   if (!callback) return encoded(bytes);
   queueMicrotask(() => callback(null, encoded(bytes)));
+}
+
+/** Fills a range of a buffer or view. As in Node.js, `offset` and `size` count elements. */
+function randomFillSync(into, offset = 0, size = undefined) {
+  if (!ArrayBuffer.isView(into) && !(into instanceof ArrayBuffer)) throw new TypeError("randomFill takes an ArrayBuffer or a view");
+  if (typeof offset !== "number" || typeof (size ?? 0) !== "number") throw new TypeError("offset and size must be numbers");
+  const elementBytes = into.BYTES_PER_ELEMENT ?? 1;
+  const start = offset * elementBytes;
+  const length = size === undefined ? into.byteLength - start : size * elementBytes;
+  if (!(start >= 0 && length >= 0 && start + length <= into.byteLength)) {
+    throw new RangeError(`offset and size exceed the buffer of ${into.byteLength} bytes`);
+  }
+  viewOf(into).set(randomBytes(Math.floor(length)), start);
+  return into;
+}
+
+const RANDOM_INT_BYTES = 6;
+const RANDOM_INT_VALUES = 256 ** RANDOM_INT_BYTES;
+
+function randomInt(from, to) {
+  const [least, end] = to === undefined ? [0, from] : [from, to];
+  if (!Number.isSafeInteger(least) || !Number.isSafeInteger(end)) throw new TypeError("min and max must be safe integers");
+  const range = end - least;
+  if (range <= 0 || range >= RANDOM_INT_VALUES) throw new RangeError("max - min must be at least 1 and less than 2^48");
+  // Rejection sampling avoids modulo bias.
+  for (;;) {
+    const random = randomBytes(RANDOM_INT_BYTES).reduce((number, byte) => number * 256 + byte, 0);
+    if (random < RANDOM_INT_VALUES - (RANDOM_INT_VALUES % range)) return least + (random % range);
+  }
 }
 
 function timingSafeEqual(one, other) {
@@ -264,6 +341,10 @@ const byCallback = (call) => (...given) => {
   });
 };
 
+/** A function that returns its result, unless its last argument is a callback. */
+const withOptionalCallback = (call) => (...given) =>
+  (typeof given.at(-1) === "function" ? byCallback(call) : call)(...given);
+
 const pbkdf2Sync = (secret, salt, iterations, length, algorithm) =>
   encoded(pbkdf(digestOf(algorithm), bytesOf(secret), bytesOf(salt), iterations, length));
 const hkdfSync = (algorithm, secret, salt, info, length) =>
@@ -271,11 +352,15 @@ const hkdfSync = (algorithm, secret, salt, info, length) =>
 
 const ofCrypto = () => ({
   KeyObject,
-  constants: { RSA_PKCS1_PADDING: 1, RSA_PKCS1_PSS_PADDING: PSS_PADDING, RSA_PSS_SALTLEN_DIGEST: SALT_AS_DIGEST },
-  createCipheriv: (algorithm, key, iv) => new Cipher(algorithm, key, iv, true),
-  createDecipheriv: (algorithm, key, iv) => new Cipher(algorithm, key, iv, false),
-  createHash: (algorithm) => new Digest(algorithm),
-  createHmac: (algorithm, key) => new Digest(algorithm, bytesOf(key)),
+  constants: {
+    RSA_PKCS1_PADDING: PKCS1_PADDING, RSA_NO_PADDING: 3, RSA_PKCS1_OAEP_PADDING: 4, RSA_X931_PADDING: 5,
+    RSA_PKCS1_PSS_PADDING: PSS_PADDING, RSA_PSS_SALTLEN_DIGEST: SALT_AS_DIGEST, RSA_PSS_SALTLEN_AUTO: SALT_LONGEST,
+    RSA_PSS_SALTLEN_MAX_SIGN: SALT_LONGEST,
+  },
+  createCipheriv: (algorithm, key, iv, options) => new Cipher(algorithm, key, iv, options, true),
+  createDecipheriv: (algorithm, key, iv, options) => new Cipher(algorithm, key, iv, options, false),
+  createHash: (algorithm, options) => new Digest(algorithm, undefined, options),
+  createHmac: (algorithm, key, options) => new Digest(algorithm, bytesOf(key, options?.encoding)),
   createPrivateKey: asymmetricKey,
   createPublicKey: publicKey,
   createSecretKey: (key, encoding) => new KeyObject("secret", { kty: "oct", k: toText(bytesOf(key, encoding)) }),
@@ -290,19 +375,13 @@ const ofCrypto = () => ({
   pbkdf2: byCallback(pbkdf2Sync),
   pbkdf2Sync,
   randomBytes,
-  randomFillSync: (into) => {
-    into.set(randomBytes(into.length));
-    return into;
-  },
-  randomInt: (from, to) => {
-    const [least, end] = to === undefined ? [0, from] : [from, to];
-    const random = randomBytes(6).reduce((number, byte) => number * 256 + byte, 0);
-    return least + Math.floor((random / 2 ** 48) * (end - least));
-  },
+  randomFill: byCallback(randomFillSync),
+  randomFillSync,
+  randomInt: withOptionalCallback(randomInt),
   randomUUID: () => crypto.randomUUID(),
-  sign: signNow,
+  sign: withOptionalCallback(signNow),
   subtle: crypto.subtle,
   timingSafeEqual,
-  verify: verifyNow,
+  verify: withOptionalCallback(verifyNow),
   webcrypto: crypto,
 });

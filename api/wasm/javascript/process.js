@@ -3,8 +3,12 @@
 /** A stream of a process: lines of text to print. */
 const printing = (print) => ({
   isTTY: false,
-  write: (text) => {
-    print(String(text).replace(/\n$/, ""));
+  write: (data, ...rest) => {
+    const encoding = rest.find((one) => typeof one === "string");
+    const bytes = encoding && typeof data === "string" ? Buffer.from(data, encoding) : data;
+    print((ArrayBuffer.isView(bytes) ? new TextDecoder().decode(bytes) : String(bytes)).replace(/\n$/, ""));
+    const callback = rest.find((one) => typeof one === "function");
+    if (callback) queueMicrotask(() => callback());
     return true;
   },
 });
@@ -18,7 +22,7 @@ Object.assign(globalThis.process, {
   versions: {},
   stdout: printing((line) => console.log(line)), stderr: printing((line) => console.error(line)),
   stdin: { isTTY: false },
-  cpuUsage: () => ({ user: Math.round(performance.now() * 1000), system: 0 }),
+  cpuUsage: (since) => ({ user: Math.round(performance.now() * 1000) - (since?.user ?? 0), system: 0 }),
   cwd: () => "/",
   emitWarning: (warning) => console.warn(String(warning)),
   exit: (code = 0) => {

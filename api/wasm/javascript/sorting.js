@@ -14,6 +14,8 @@ const BEHIND_OWN = {
 
 /** Marks that are combined with letters. */
 const MARKS = /[\u0300-\u036f]/g;
+/** White space and punctuation of the Latin-1, General Punctuation and CJK blocks; not symbols. */
+const PUNCTUATION = /[\s!-#%-*,-/:;?@[-\]_{}¡§«¶·»¿\u2010-\u2027\u2030-\u2043\u3001-\u3003\u3008-\u3011]/g;
 const TEXTS_MAX = 10_000;
 
 const ordered = (one, other) => (one < other ? -1 : one > other ? 1 : 0);
@@ -24,10 +26,16 @@ class Collator {
   #keys = new Map();
 
   constructor(locales, options = {}) {
-    const { locale } = resolvedLocale(locales);
+    const { locale, collation, caseFirst, numeric } = resolvedLocale(locales, options);
+    checkOption("collation", collation, ["default"]);
     const [tag] = locale.split("-");
     const language = SAME_LOCALE[tag] ?? tag;
-    this.#options = { usage: "sort", sensitivity: "variant", numeric: false, caseFirst: "false", ...options, locale };
+    this.#options = {
+      locale, usage: readChoice(options, "usage", ["sort", "search"]),
+      sensitivity: readChoice(options, "sensitivity", ["variant", "base", "accent", "case"]),
+      ignorePunctuation: Boolean(options?.ignorePunctuation), numeric: Boolean(numeric),
+      caseFirst: readChoice({ caseFirst }, "caseFirst", ["false", "upper", "lower"]),
+    };
     const add = (letter, key) => this.#own.set(letter, key);
     // `{` is the character behind `z`, and the last of ASCII is behind all letters.
     [...(BEHIND_Z[language] ?? "")].forEach((letter, at) => add(letter, `{${at}`));
@@ -47,7 +55,7 @@ class Collator {
   #key(text) {
     let key = this.#keys.get(text);
     if (key === undefined) {
-      const composed = text.normalize("NFC");
+      const composed = (this.#options.ignorePunctuation ? text.replace(PUNCTUATION, "") : text).normalize("NFC");
       const small = composed.toLowerCase();
       const base = [...small].map((letter) => this.#base(letter)).join("");
       key = { base, small, composed };
@@ -62,7 +70,9 @@ class Collator {
     const [parts, others] = [one, other].map((text) => text.split(/(\d+)/));
     for (let at = 0; at < Math.min(parts.length, others.length); at += 1) {
       const isNumber = at % 2 === 1;
-      const found = isNumber ? Number(parts[at]) - Number(others[at]) : ordered(parts[at], others[at]);
+      // A digit stands in for the number that follows, so that "a-b" sorts before "a2".
+      const textOf = (all) => (at + 1 < all.length ? `${all[at]}0` : all[at]);
+      const found = isNumber ? Number(parts[at]) - Number(others[at]) : ordered(textOf(parts), textOf(others));
       if (found) return Math.sign(found);
     }
     return Math.sign(parts.length - others.length);
@@ -76,8 +86,9 @@ class Collator {
     if (found || sensitivity === "base") return found;
     const marks = sensitivity === "case" ? 0 : ordered(a.small.normalize("NFD"), b.small.normalize("NFD"));
     if (marks || sensitivity === "accent") return marks;
-    // Small letters come first.
-    return caseFirst === "upper" ? ordered(a.composed, b.composed) : ordered(b.composed, a.composed);
+    const [x, y] = [a, b].map(({ composed }) => (sensitivity === "case" ? composed.normalize("NFD").replace(MARKS, "") : composed));
+    // Lowercase comes first by default.
+    return caseFirst === "upper" ? ordered(x, y) : ordered(y, x);
   };
 
   resolvedOptions() {

@@ -47,15 +47,37 @@ function describeAlgorithm({ name, hash, namedCurve }, { kty, k, n, e }) {
 /** `kty` of the keys of an algorithm; those of all others are secrets. */
 const KEY_TYPES = { ECDH: "EC", ECDSA: "EC", Ed25519: "OKP", X25519: "OKP", "RSA-PSS": "RSA", "RSASSA-PKCS1-v1_5": "RSA" };
 
+/** Enforces the restrictions that a JSON Web Key states. */
+function checkJwkRestrictions({ name }, { ext, key_ops: operations, use }, extractable, usages) {
+  if (ext === false && extractable) fail("DataError", "the JWK is not extractable");
+  const forbidden = operations && usages.find((usage) => !operations.includes(usage));
+  if (forbidden) fail("DataError", `key_ops of the JWK does not allow ${forbidden}`);
+  const wanted = /^(AES|ECDH|X25519)/.test(name) ? "enc" : "sig";
+  if (use !== undefined && use !== wanted && usages.length > 0) fail("DataError", `${name} needs a JWK whose use is ${wanted}`);
+}
+
+/** Rejects a key that contradicts the parameters of its algorithm. */
+function checkKeyParameters({ name, length, namedCurve }, { kty, k, crv }) {
+  const curve = kty === "EC" ? namedCurve : name;
+  if ((kty === "EC" || kty === "OKP") && crv !== curve) fail("DataError", `the key is for ${crv}, not ${curve}`);
+  if (kty !== "oct") return;
+  const bits = toBytes(k).length * 8;
+  if (name.startsWith("AES") && ![128, 192, 256].includes(bits)) fail("DataError", `AES keys have 128, 192 or 256 bits, not ${bits}`);
+  if (name === "HMAC" && Number(length ?? bits) !== bits) fail("DataError", `the key has ${bits} bits, not ${length}`);
+}
+
 async function importKey(format, data, given, extractable, usages) {
   const algorithm = algorithmOf(given);
   const { name } = algorithm;
   const crv = { ECDH: algorithm.namedCurve, ECDSA: algorithm.namedCurve, Ed25519: name, X25519: name }[name];
+  if (format === "jwk") checkJwkRestrictions(algorithm, data, extractable, [...usages]);
   const read = () => {
     const material = readKey(format, format === "jwk" ? data : viewOf(data).slice(), crv);
     // A public key must not become the secret of an HMAC.
     const wanted = KEY_TYPES[name] ?? "oct";
-    return material.kty === wanted ? material : fail("DataError", `${name} takes no key of the type ${material.kty}`);
+    if (material.kty !== wanted) fail("DataError", `${name} takes no key of the type ${material.kty}`);
+    checkKeyParameters(algorithm, material);
+    return material;
   };
   if (!ENGINE_ALGORITHMS.includes(name.toUpperCase())) {
     const material = read();
@@ -79,7 +101,8 @@ const JWA = {
 async function exportKey(format, key) {
   const material = keyMaterial.get(key);
   if (!key.extractable || !material) fail("InvalidAccessError", "the key is not extractable");
-  if (format === "raw" && key.type === "private") fail("InvalidAccessError", "private keys have no raw form");
+  const formats = { secret: ["raw", "jwk"], public: ["raw", "spki", "jwk"], private: ["pkcs8", "jwk"] }[key.type];
+  if (!formats.includes(format)) fail("InvalidAccessError", `a ${key.type} key cannot be exported as ${format}`);
   if (format !== "jwk") return bufferOf(writeKey(format, material));
   const { kty, alg, key_ops: _, ext: __, ...rest } = material;
   const { name, hash, length } = key.algorithm;
@@ -98,6 +121,7 @@ async function generateKey(given, extractable, usages) {
   const algorithm = algorithmOf(given);
   const { name, namedCurve } = algorithm;
   if (name.startsWith("AES") || name === "HMAC") {
+    if (secretBits(algorithm) % 8 !== 0) fail("OperationError", "the length of a key must be a multiple of 8");
     const secret = crypto.getRandomValues(new Uint8Array(secretBits(algorithm) / 8));
     return importKey("raw", secret, algorithm, extractable, usages);
   }
@@ -151,13 +175,36 @@ async function verifyData(given, key, signature, data) {
   return verify(signatureName(key.algorithm, algorithm), verifyingKey(material), viewOf(data).slice(), viewOf(signature).slice());
 }
 
+const AES_BLOCK_BYTES = 16;
+
+/** AES-CTR in which only the last `length` bits of the counter block are incremented. */
+function ctrWithLength(secret, counter, length) {
+  const apply = (data) => {
+    const values = 1n << BigInt(length);
+    const first = bigIntOf(counter) % values;
+    const blocks = BigInt(Math.ceil(data.length / AES_BLOCK_BYTES));
+    if (blocks > values) throw new RangeError(`a counter of ${length} bits would repeat`);
+    if (first + blocks <= values) return ciphers.ctr(secret, counter).encrypt(data);
+    // The package would carry into the nonce, so restart it where the counter wraps to zero.
+    const wrapAt = Number(values - first) * AES_BLOCK_BYTES;
+    const nonce = bigIntOf(counter) - first;
+    const wrapped = counter.map((_, at) => Number((nonce >> BigInt(8 * (AES_BLOCK_BYTES - 1 - at))) & 255n));
+    return concatBytes([
+      ciphers.ctr(secret, counter).encrypt(data.slice(0, wrapAt)), ciphers.ctr(secret, wrapped).encrypt(data.slice(wrapAt)),
+    ]);
+  };
+  return { encrypt: apply, decrypt: apply };
+}
+
 /** A cipher of AES with the key and the options of a call. */
 function cipherOf(algorithm, secret) {
   const { name, iv, counter, length = 64, additionalData = [], tagLength = 128 } = algorithm;
-  if (name === "AES-GCM" && tagLength === 8 * TAG_BYTES) return gcm(secret, viewOf(iv).slice(), viewOf(additionalData).slice());
+  if (name === "AES-GCM" && GCM_TAG_BYTES.includes(tagLength / 8)) {
+    return gcmWithTag(secret, viewOf(iv).slice(), viewOf(additionalData).slice(), tagLength / 8);
+  }
   if (name === "AES-CBC") return ciphers.cbc(secret, viewOf(iv).slice());
   if (name === "AES-KW") return ciphers.aeskw(secret);
-  if (name === "AES-CTR" && length >= 32) return ciphers.ctr(secret, viewOf(counter).slice());
+  if (name === "AES-CTR" && length >= 1 && length <= 128) return ctrWithLength(secret, viewOf(counter).slice(), length);
   return fail("NotSupportedError", `${name} is not supported with these options`);
 }
 
@@ -171,10 +218,10 @@ const crypting = (use, call) => async (given, key, data) => {
   }
 };
 
-async function deriveBits(given, key, length) {
+async function deriveSecret(use, given, key, length) {
   const algorithm = algorithmOf(given);
   const { name, hash, salt, info, iterations } = algorithm;
-  const material = keyMaterial.get(key) ?? fail("InvalidAccessError", "the key is not for deriving");
+  const material = materialFor(key, use, name) ?? fail("InvalidAccessError", "the key is not for deriving");
   if (/^(HKDF|PBKDF2)$/.test(name) && (!Number.isInteger(length) || length % 8 !== 0)) {
     fail("OperationError", `${name} needs a length in bits, a multiple of 8`);
   }
@@ -185,13 +232,19 @@ async function deriveBits(given, key, length) {
   const shared = curves[material.crv].getSharedSecret(toBytes(material.d), pointOf(other));
   // Of a point, the first coordinate counts.
   const secret = material.kty === "EC" ? shared.slice(1) : shared;
-  return bufferOf(length ? secret.slice(0, length / 8) : secret);
+  const bits = length ?? secret.length * 8;
+  if (bits > secret.length * 8) fail("OperationError", `${material.crv} yields at most ${secret.length * 8} bits`);
+  const kept = secret.slice(0, Math.ceil(bits / 8));
+  if (bits % 8 !== 0) kept[kept.length - 1] &= 255 << (8 - (bits % 8));
+  return bufferOf(kept);
 }
+
+const deriveBits = (given, key, length) => deriveSecret("deriveBits", given, key, length);
 
 async function deriveKey(given, key, wanted, extractable, usages) {
   const target = algorithmOf(wanted);
   const length = /^(HKDF|PBKDF2)$/.test(target.name) ? null : secretBits(target);
-  return importKey("raw", await deriveBits(given, key, length), target, extractable, usages);
+  return importKey("raw", await deriveSecret("deriveKey", given, key, length), target, extractable, usages);
 }
 
 async function wrapKey(format, key, by, algorithm) {

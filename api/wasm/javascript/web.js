@@ -106,7 +106,7 @@ function guardTimers() {
           console.error("Uncaught", error);
         }
       };
-      return new Timer(set(guarded, ...rest));
+      return new Timer(set(bindContext(guarded), ...rest));
     };
     globalThis[end] = (timer) => clear(timer instanceof Timer ? timer.id : timer);
   }
@@ -184,6 +184,9 @@ function redirected(from, to, { method, body, headers, ...init }, status) {
 function followRedirects(send) {
   return async (input, init) => {
     const asked = input instanceof Request ? input : undefined;
+    if (init?.integrity ?? asked?.integrity) {
+      throw new TypeError("the integrity option of fetch is not supported: compare a digest of the body instead");
+    }
     const mode = init?.redirect ?? asked?.redirect ?? "follow";
     let url = new URL(asked ? asked.url : input);
     let { body } = init ?? {};

@@ -8,6 +8,7 @@ const { mkdtempSync, readFileSync, rmSync, writeFileSync } = require("node:fs")
 const http = require("node:http")
 const { tmpdir } = require("node:os")
 const { join } = require("node:path")
+const options = require("./runtime-options.cjs")
 const source = require("./source.cjs")
 
 async function called(code, variables = {}) {
@@ -188,5 +189,6 @@ exports.check = async () => {
   await refusesSaltsThatItCannotMake()
   await namesPlacesInTheSource()
   await writesAsPeopleDo()
+  await options.check(returned)
   await bundlesModulesOfNode()
 }

@@ -1,13 +1,15 @@
 // Runs a function that is JavaScript source in Node, with the code that surrounds it in a node:
 // what it gets there, without the half a minute that compiling the engine takes.
 const { execFileSync } = require("node:child_process")
-const { constants, createHash, createHmac, createPrivateKey, pbkdf2Sync, sign } = require("node:crypto")
+const {
+  constants, createCipheriv, createDecipheriv, createHash, createHmac, createPrivateKey, pbkdf2Sync, sign,
+} = require("node:crypto")
 const { readFileSync } = require("node:fs")
 const { join } = require("node:path")
 const vm = require("node:vm")
 
 const folder = join(__dirname, "../../../../api/wasm/javascript")
-const LOCALES = ["en", "en-GB", "de", "fr", "nb", "pl", "ja", "hi"]
+const LOCALES = ["en", "en-GB", "de", "fr", "nb", "pl", "ja", "hi", "th", "fa"]
 // As `deploy/functions` puts them together.
 const files = /javascript\/\{(.*)\}\.js/.exec(readFileSync(join(folder, "../../../deploy/functions"), "utf8"))[1].split(",")
 const engine = [
@@ -47,6 +49,19 @@ const system = {
     new Uint8Array((key ? createHmac(algorithm, key) : createHash(algorithm)).update(data).digest()),
   derive: (algorithm, secret, salt, iterations, bytes) =>
     new Uint8Array(pbkdf2Sync(secret, salt, iterations, bytes, algorithm)),
+  seal(key, nonce, additional, data) {
+    const cipher = createCipheriv(`aes-${key.length * 8}-gcm`, key, nonce).setAAD(additional)
+    return new Uint8Array(Buffer.concat([cipher.update(data), cipher.final(), cipher.getAuthTag()]))
+  },
+  open(key, nonce, additional, data) {
+    const cipher = createDecipheriv(`aes-${key.length * 8}-gcm`, key, nonce).setAAD(additional)
+    cipher.setAuthTag(data.subarray(-16))
+    try {
+      return new Uint8Array(Buffer.concat([cipher.update(data.subarray(0, -16)), cipher.final()]))
+    } catch {
+      return undefined
+    }
+  },
   /** By RSA-PSS only. */
   sign(algorithm, secret, data) {
     const key = createPrivateKey({ key: Buffer.from(secret), format: "der", type: "pkcs8" })
@@ -78,7 +93,8 @@ exports.call = async (source, variables, request) => {
     Headers, ReadableStream, ReferenceError, Request, Response, SyntaxError, TextDecoder, TextEncoder, TransformStream,
     TypeError, URL, URLSearchParams, Uint8Array, WritableStream, atob, btoa, clearInterval, clearTimeout, fetch,
     performance, queueMicrotask, setInterval, setTimeout, structuredClone, crypto: cryptoOfEngine(), ...system,
-    require: (name) => require(PACKAGES[name] ?? name),
+    // The engine adds members to `events`, which must not change the module of this process.
+    require: (name) => (name === "events" ? class extends require(name) {} : require(PACKAGES[name] ?? name)),
     console: { debug: print, error: print, info: print, log: print, trace: print, warn: print },
     start() {}, finish: (error) => { report.error = error }, isRead: () => true,
     getEnvironment: () => Object.entries({ ...variables, AERODB_FUNCTION_SOURCE: source }),

@@ -364,8 +364,8 @@ async fn delete_receiver(
     write(&state, &caller, gone).await
 }
 
-/// Sends a test notification, and fails with `delivery_failed` unless the receiver accepts it. After
-/// a successful test, the receiver's undelivered notifications are retried.
+/// Sends a test notification, and fails with `delivery_failed` unless the receiver accepts it.
+/// After a successful test, the receiver's undelivered notifications are retried.
 #[utoipa::path(
     post, path = "/admin/alerts/receivers/{name}/test", tag = "operations", operation_id = "testAlertReceiver",
     params(("name" = String, Path, description = "The receiver's name")),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::manage::check_name;
-use super::records::{self, AlertReceiver, RECEIVERS, RULES};
+use super::records::{self, AlertReceiver, RECEIVERS, RULES, WebhookFormat};
 use super::rule::AlertRule;
 use aerodb_api_core::project::{
     PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of, read_file,
@@ -33,6 +33,8 @@ struct ReceiverFile {
     url: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     secret: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    format: Option<WebhookFormat>,
 }
 
 impl ReceiverFile {
@@ -44,6 +46,7 @@ impl ReceiverFile {
             email: receiver.email.clone(),
             url: named(&receiver.url, "url"),
             secret: named(&receiver.secret, "secret"),
+            format: receiver.format,
         }
     }
 }
@@ -132,7 +135,9 @@ fn plan_receiver(
     if let Some(secret) = secret.as_ref().filter(|secret| !secrets.is_missing(secret)) {
         aerodb_api_functions::check_webhook_secret(secret)?;
     }
-    let receiver = AlertReceiver { name: name.to_owned(), email: wanted.email, url, secret };
+    let (email, format) = (wanted.email, wanted.format);
+    let receiver = AlertReceiver { name: name.to_owned(), email, url, secret, format };
+    receiver.check_format(&context.view)?;
     let has_new_secret =
         known.is_some_and(|known| (&known.url, &known.secret) != (&receiver.url, &receiver.secret));
     Ok(PlannedFile {

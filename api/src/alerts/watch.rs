@@ -116,8 +116,8 @@ async fn look(state: &ApiState) -> Result<(), Problem> {
                 .await?;
         }
     }
-    // The remaining alerts have resolved, or their rule was disabled or deleted. Every receiver that
-    // was notified learns of that, even during a silence.
+    // The remaining alerts have resolved, or their rule was disabled or deleted. Every receiver
+    // that was notified learns of that, even during a silence.
     for (id, FiringAlert { revision, notified, alert }) in known {
         let names = notified.unwrap_or_else(|| {
             let rule = rules.get(&alert.rule);
@@ -143,8 +143,8 @@ fn select_receivers(rule: &AlertRule, receivers: &[AlertReceiver]) -> BTreeSet<S
     receivers.iter().map(|receiver| receiver.name.clone()).filter(is_selected).collect()
 }
 
-/// Notifies those of `names` that do not know of the alert yet, because it fired during a silence or
-/// before they were added. Updates `firing` to the stored document.
+/// Notifies those of `names` that do not know of the alert yet, because it fired during a silence
+/// or before they were added. Updates `firing` to the stored document.
 async fn notify_remaining(
     state: &ApiState,
     id: &str,

@@ -1,11 +1,11 @@
-// `AsyncLocalStorage` and `AsyncResource`. The engine has no promise hooks, so the context is carried
-// in three ways, none of which is active until a function creates an `AsyncLocalStorage`:
+// `AsyncLocalStorage` and `AsyncResource`. The engine has no promise hooks, so the context is
+// carried in three ways, none of which is active until a function creates an `AsyncLocalStorage`:
 //
 // - Callbacks of `then`, timers and `queueMicrotask` are bound to the context that passed them.
-// - `await promise` reads `promise.constructor` just before it subscribes. A getter uses that moment
-//   to put reactions around the continuation that enter and leave the awaiting context.
-// - Other awaits queue their continuation immediately. Microtasks run in order, so each context switch
-//   queues a marker that repeats the switch for the microtasks behind it.
+// - `await promise` reads `promise.constructor` just before it subscribes. A getter uses that
+//   moment to put reactions around the continuation that enter and leave the awaiting context.
+// - Other awaits queue their continuation immediately. Microtasks run in order, so each context
+//   switch queues a marker that repeats the switch for the microtasks behind it.
 
 /** A context maps each storage to its store, and is never modified. */
 const EMPTY_CONTEXT = new Map();
@@ -20,7 +20,8 @@ let currentContext = EMPTY_CONTEXT;
 /** The marker that ran last, and the one that was queued last. */
 let activeMarker = { context: EMPTY_CONTEXT, repeats: 0, hasRun: true };
 let lastMarker = activeMarker;
-/** Promises awaited since the last switch, which still need the reaction that leaves the context. */
+/** Promises awaited since the last switch, which still need the reaction that leaves the
+ * context. */
 let awaitedPromises = [];
 let isSubscribing = false;
 let isTrackingContext = false;

@@ -117,7 +117,8 @@ function rejectOptions(module, functions, position, options) {
 
 const ZLIB_FUNCTIONS = ["deflate", "deflateRaw", "gunzip", "gzip", "inflate", "inflateRaw", "unzip"];
 
-/** Adds `maxOutputLength`. It is checked afterwards; the function's memory limit bounds the work. */
+/** Adds `maxOutputLength`. It is checked afterwards; the function's memory limit bounds the
+ * work. */
 function limitZlibOutput(zlib) {
   const checkLength = (output, options) => {
     if (!(output.length > options?.maxOutputLength)) return null;

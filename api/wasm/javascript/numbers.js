@@ -8,7 +8,8 @@ function decimalOf(value) {
   return { digits: (whole + fraction).slice(zeros), point: whole.length + Number(exponent) - zeros };
 }
 
-/** Whether each rounding mode rounds away from zero. For the `half` modes, this decides only ties. */
+/** Whether each rounding mode rounds away from zero. For the `half` modes, this decides only
+ * ties. */
 const ROUNDS_AWAY = {
   halfExpand: () => true, halfTrunc: () => false, halfCeil: (isNegative) => !isNegative, halfFloor: (isNegative) => isNegative,
   halfEven: (_, isOdd) => isOdd,
@@ -16,7 +17,8 @@ const ROUNDS_AWAY = {
 };
 const ROUNDING_INCREMENTS = [1, 2, 5, 10, 20, 25, 50, 100, 200, 250, 500, 1000, 2000, 2500, 5000];
 
-/** Rounds a decimal to a multiple of `roundingIncrement` in the last of `places` fraction digits. */
+/** Rounds a decimal to a multiple of `roundingIncrement` in the last of `places` fraction
+ * digits. */
 function roundedTo({ digits, point }, places, isNegative, { roundingMode, roundingIncrement }) {
   const dropped = digits.length - point - places;
   if (!digits || (dropped <= 0 && roundingIncrement === 1)) return { digits, point };

@@ -150,6 +150,7 @@ codes! {
     SchemaViolation "schema_violation" 422 "Schema violation": "The document violates the collection's schema, or an indexed field is not a valid geo point or vector. `errors` lists each location with its schema keyword.";
     IndexEntryTooLarge "index_entry_too_large" 422 "Value cannot be indexed": "The value of an indexed field is too large or cannot be compared. See `detail` for the reason.";
     UpdateNotApplicable "update_not_applicable" 422 "Update not applicable": "An update operator cannot be applied to the current value, or a JSON Patch path does not exist. Nothing was written. See `detail` for the reason.";
+    DeliveryFailed "delivery_failed" 422 "Delivery failed": "The alert receiver could not be reached or rejected the test notification. See `detail` for the reason.";
     IdMismatch "id_mismatch" 422 "ID mismatch": "The `id` in the body differs from the ID in the path.";
     IdempotencyKeyReused "idempotency_key_reused" 422 "Idempotency key reused": "The idempotency key was already used with a different request. Use a new key for each request.";
     RateLimited "rate_limited" 429 "Rate limit exceeded": "The request exceeds a rate limit. Retry after `Retry-After` seconds. `rule` identifies the rule, unless the limit is built in.";

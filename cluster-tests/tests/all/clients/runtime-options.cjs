@@ -1,5 +1,5 @@
-// The runtime of functions either follows an option as Node.js does, or throws. The `probe` functions
-// run twice, in the runtime and in Node.js, so they use nothing from this file.
+// The runtime of functions either follows an option as Node.js does, or throws. The `probe`
+// functions run twice, in the runtime and in Node.js, so they use nothing from this file.
 const assert = require("node:assert/strict")
 const { generateKeyPairSync } = require("node:crypto")
 
@@ -99,7 +99,8 @@ async function probeCrypto(load, pems) {
   return found
 }
 
-/** Concurrent and nested runs that wait in a seeded mix of ways. Returns the stores that they read. */
+/** Concurrent and nested runs that wait in a seeded mix of ways. Returns the stores that they
+ * read. */
 async function probeContexts(load) {
   const { AsyncLocalStorage, AsyncResource } = load("node:async_hooks")
   const storage = new AsyncLocalStorage()

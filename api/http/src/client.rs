@@ -18,7 +18,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::response::Response;
-use http::{StatusCode, Version};
+use bytes::{Buf, Bytes};
+use http::{HeaderValue, StatusCode, Version, header};
 use hyper::rt::{Sleep, Timer};
 use parking_lot::Mutex;
 use socket2::SockRef;
@@ -26,6 +27,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::https::ClientStream;
 use crate::idle::IdleTimer;
+use crate::parse_errors::explain_rejection;
 use crate::streams::EndlessResponse;
 use crate::upgrade::ProtocolUpgrade;
 
@@ -52,6 +54,10 @@ struct HttpConnectionState {
     must_stay: AtomicBool,
     /// It speaks HTTP/1.0. Set by the service, read by the socket.
     is_old: AtomicBool,
+    /// hyper is reading a request head. Set by its timer, cleared by the service.
+    expects_head: AtomicBool,
+    /// The next HTTP/1 response is the last one. Set by the connection's task.
+    is_closing: AtomicBool,
     /// How the connection goes on after HTTP. Set by the service, taken by the connection's task.
     switched: Mutex<Option<ProtocolUpgrade>>,
 }
@@ -62,6 +68,17 @@ impl HttpConnection {
         self.0.has_asked.load(Ordering::Relaxed)
     }
 
+    /// Records that hyper has begun to read a request head.
+    pub(crate) fn expect_request_head(&self) {
+        self.0.expects_head.store(true, Ordering::Relaxed);
+    }
+
+    /// Adds `Connection: close` to the next HTTP/1 response, after which hyper closes the
+    /// connection.
+    pub(crate) fn close_after_response(&self) {
+        self.0.is_closing.store(true, Ordering::Relaxed);
+    }
+
     /// `answer` to a request of this client.
     pub(crate) fn watch_response<F>(
         &self,
@@ -70,6 +87,7 @@ impl HttpConnection {
         timer: &IdleTimer,
     ) -> WatchedResponse<F> {
         self.0.has_asked.store(true, Ordering::Relaxed);
+        self.0.expects_head.store(false, Ordering::Relaxed);
         self.must_stay(false);
         if version < Version::HTTP_11 {
             self.0.is_old.store(true, Ordering::Relaxed);
@@ -116,12 +134,14 @@ impl<F: Future<Output = Response> + Unpin> Future for WatchedResponse<F> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Response> {
         let Self { answer, client, timer, patience } = &mut *self;
-        let answered = Pin::new(answer).poll(context);
+        let mut answered = Pin::new(answer).poll(context);
         let Some(client) = client else { return answered };
-        if let Poll::Ready(answer) = &answered {
+        if let Poll::Ready(answer) = &mut answered {
             client.must_stay(answer.extensions().get::<EndlessResponse>().is_some());
             if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
                 *client.0.switched.lock() = answer.extensions().get::<ProtocolUpgrade>().cloned();
+            } else if client.0.is_closing.load(Ordering::Relaxed) {
+                answer.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
             return answered;
         }
@@ -154,12 +174,14 @@ pub struct HttpSocket {
     client: HttpConnection,
     /// It is reset unless it is shut down.
     resets: bool,
+    /// The unsent part of a response that replaces hyper's rejection of a request.
+    explanation: Bytes,
 }
 
 impl HttpSocket {
     /// The connection `io` of this client.
     pub fn new(io: ClientStream, client: HttpConnection) -> Self {
-        Self { io, client, resets: false }
+        Self { io, client, resets: false, explanation: Bytes::new() }
     }
 
     fn inner(self: Pin<&mut Self>) -> Pin<&mut ClientStream> {
@@ -173,6 +195,26 @@ impl HttpSocket {
             // It fails for connections that are closed already.
             let _ = SockRef::from(self.io.tcp()).set_linger(resets.then_some(Duration::ZERO));
         }
+    }
+
+    /// Queues an explanation for the next flush if `bytes` are hyper's rejection of a request.
+    /// Returns the number of bytes that it replaces.
+    fn replace_rejection(&mut self, bytes: &[u8]) -> Option<usize> {
+        if !self.client.0.expects_head.load(Ordering::Relaxed) {
+            return None;
+        }
+        self.explanation = explain_rejection(bytes)?;
+        Some(bytes.len())
+    }
+
+    fn poll_explanation(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.explanation.is_empty() {
+            match ready!(Pin::new(&mut self.io).poll_write(context, &self.explanation))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => self.explanation.advance(written),
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn before_write(&mut self) {
@@ -210,6 +252,9 @@ impl AsyncWrite for HttpSocket {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.before_write();
+        if let Some(replaced) = self.replace_rejection(bytes) {
+            return Poll::Ready(Ok(replaced));
+        }
         self.inner().poll_write(context, bytes)
     }
 
@@ -219,6 +264,11 @@ impl AsyncWrite for HttpSocket {
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.before_write();
+        if let [bytes] = pieces
+            && let Some(replaced) = self.replace_rejection(bytes)
+        {
+            return Poll::Ready(Ok(replaced));
+        }
         self.inner().poll_write_vectored(context, pieces)
     }
 
@@ -233,10 +283,12 @@ impl AsyncWrite for HttpSocket {
         if is(&self.client.0.is_watched) && self.has_left(context) && is(&self.client.0.must_stay) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
+        ready!(self.poll_explanation(context))?;
         self.inner().poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_explanation(context))?;
         self.reset_when_closed(false);
         self.inner().poll_shutdown(context)
     }

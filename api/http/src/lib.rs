@@ -18,6 +18,7 @@ pub mod idle;
 pub mod metrics;
 pub mod outgoing;
 pub mod panics;
+mod parse_errors;
 pub mod path_prefix;
 pub mod request_id;
 pub mod response;

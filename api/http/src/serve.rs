@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::future::poll_fn;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
@@ -32,6 +33,7 @@ use crate::draining_body::with_draining_body;
 use crate::https::{ClientListener, ClientStream};
 use crate::idle::IdleTimer;
 use crate::panics;
+use crate::parse_errors::RequestHeadTimer;
 use crate::small_writes::SmallWrites;
 use crate::upgrade::CloseSignal;
 
@@ -54,6 +56,12 @@ const HTTP2_FIRST: &[u8; 3] = b"PRI";
 const HTTP2_PING: Duration = Duration::from_secs(30);
 /// Pause after an error that does not concern one connection, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// How long an idle connection stays open once it is to be closed. Its client may have sent a
+/// request already, and cannot tell whether a request that meets a closed connection was executed.
+const CLOSE_LINGER: Duration =
+    if cfg!(test) { Duration::from_secs(10) } else { Duration::from_millis(250) };
+/// Connections that are taken from the listen backlog at shutdown.
+const BACKLOG_CONNECTIONS_MAX: usize = 4_096;
 
 /// Service for the requests of all connections. Cheap to clone.
 pub trait ConnectionService: Clone + Send + Sync + 'static {
@@ -82,6 +90,21 @@ pub async fn serve(
     let slots = ConnectionSlots::default();
     let connections = TaskTracker::new();
     let mut cut_off = CancellationToken::new();
+    let spawn = |stream: TcpStream,
+                 slot: ConnectionSlot,
+                 closing: CloseSignal,
+                 cut_off: &CancellationToken| {
+        let (server, door) = (server.clone(), door.clone());
+        // A child token, because it is polled on every event of its connection and has a lock.
+        let (shutdown, cut_off) = (shutdown.clone(), cut_off.child_token());
+        connections.spawn(panics::of_connection(async move {
+            let _slot = slot;
+            tokio::select! {
+                () = connection(&server, stream, door, closing, &shutdown) => {}
+                () = cut_off.cancelled() => {}
+            }
+        }));
+    };
     loop {
         let accepted = tokio::select! {
             biased;
@@ -92,20 +115,15 @@ pub async fn serve(
             }
             accepted = accept(&listener, &slots, unread) => accepted,
         };
-        let Some((stream, slot)) = accepted else { continue };
-        let (server, door, closing) = (server.clone(), door.clone(), open.closing());
-        // A child: it is asked whenever something happens on its connection, and there is one lock
-        // in each token.
-        let (shutdown, cut_off) = (shutdown.clone(), cut_off.child_token());
-        connections.spawn(panics::of_connection(async move {
-            let _slot = slot;
-            tokio::select! {
-                () = connection(&server, stream, door, closing, &shutdown) => {}
-                () = cut_off.cancelled() => {}
-            }
-        }));
+        if let Some((stream, slot)) = accepted {
+            spawn(stream, slot, open.closing(), &cut_off);
+        }
     }
-    drop(listener);
+    for (stream, peer) in close_listener(listener) {
+        if let Some((stream, slot)) = admit_connection(stream, peer, &slots, unread) {
+            spawn(stream, slot, open.closing(), &cut_off);
+        }
+    }
     connections.close();
     close(open, cut_off, drain).await;
     connections.wait().await;
@@ -208,22 +226,45 @@ fn builder() -> auto::Builder<ConnectionExecutor> {
     builder
 }
 
+/// Closes `listener`, and returns the connections in its backlog. Their clients are connected and
+/// may have sent requests, but closing the listener would reset them.
+fn close_listener(listener: TcpListener) -> Vec<(TcpStream, SocketAddr)> {
+    // The runtime may not have noticed the latest connections, so ask the kernel directly.
+    let Ok(listener) = listener.into_std() else { return Vec::new() };
+    let waiting = std::iter::from_fn(|| listener.accept().ok()).take(BACKLOG_CONNECTIONS_MAX);
+    let waiting: Vec<_> = waiting.collect();
+    drop(listener);
+    let registered = waiting.into_iter().filter_map(|(stream, peer)| {
+        stream.set_nonblocking(true).ok()?;
+        Some((TcpStream::from_std(stream).ok()?, peer))
+    });
+    registered.collect()
+}
+
+/// Takes a slot for a new connection and sets its options.
+fn admit_connection(
+    stream: TcpStream,
+    peer: SocketAddr,
+    slots: &ConnectionSlots,
+    unread: Duration,
+) -> Option<(TcpStream, ConnectionSlot)> {
+    // Without a slot it is closed: in the listen queue it would block other clients.
+    let slot = slots.take(peer.ip())?;
+    // Responses are written at once; waiting for more would only add latency.
+    let _ = stream.set_nodelay(true);
+    // Covers both unacknowledged data and a receive window that stays closed.
+    #[cfg(target_os = "linux")]
+    let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(unread));
+    Some((stream, slot))
+}
+
 async fn accept(
     listener: &TcpListener,
     slots: &ConnectionSlots,
     unread: Duration,
 ) -> Option<(TcpStream, ConnectionSlot)> {
     match listener.accept().await {
-        Ok((stream, peer)) => {
-            // Without a slot it is closed: in the listen queue it would block other clients.
-            let slot = slots.take(peer.ip())?;
-            // Answers are written at once; waiting for more would only add latency.
-            let _ = stream.set_nodelay(true);
-            // Counts what was sent and not acknowledged, and a window that stays shut.
-            #[cfg(target_os = "linux")]
-            let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(unread));
-            Some((stream, slot))
-        }
+        Ok((stream, peer)) => admit_connection(stream, peer, slots, unread),
         Err(error) => {
             let ours = !matches!(
                 error.kind(),
@@ -267,8 +308,7 @@ async fn http(
     let opened = tokio::select! {
         biased;
         found = timeout(FIRST_REQUEST_TIME_MAX, server.open(stream)) => found,
-        // Nothing was asked on it yet.
-        () = shutdown.cancelled() => return,
+        () = shutdown.cancelled().then(|()| Box::pin(sleep(CLOSE_LINGER))) => return,
     };
     let Ok(Some((is_http1, stream))) = opened else { return };
     let service = {
@@ -281,21 +321,32 @@ async fn http(
             client.watch_response(version, answer, &timer).map(Ok::<_, Infallible>)
         })
     };
+    let timer = RequestHeadTimer { timer, client: client.clone() };
     let socket = TokioIo::new(HttpSocket::new(stream, client.clone()));
     // Boxed, too: a task that holds it in place has room for it twice.
     let mut serving = match is_http1 {
         true => {
             let connection =
                 server.http1.clone().timer(timer).serve_connection(socket, service).with_upgrades();
-            served(Box::pin(connection), |connection| connection.graceful_shutdown(), closing)
-                .boxed()
+            served(
+                Box::pin(connection),
+                |connection| connection.graceful_shutdown(),
+                client,
+                closing,
+            )
+            .boxed()
         }
         false => {
             let mut builder = server.either.clone();
             builder.http1().timer(timer);
             let connection = builder.serve_connection_with_upgrades(socket, service).into_owned();
-            served(Box::pin(connection), |connection| connection.graceful_shutdown(), closing)
-                .boxed()
+            served(
+                Box::pin(connection),
+                |connection| connection.graceful_shutdown(),
+                client,
+                closing,
+            )
+            .boxed()
         }
     };
     let mut first_request = Box::pin(sleep_until(begun + FIRST_REQUEST_TIME_MAX));
@@ -316,24 +367,145 @@ async fn http(
     }
 }
 
-/// Serves requests until the client leaves, or has the connection end in order with `close` when it
-/// is told to.
+/// Serves requests until the client leaves or `closing` fires. Then the next HTTP/1 response is the
+/// last one. After [`CLOSE_LINGER`], `close` ends the connection as soon as it is idle.
 async fn served<C, E>(
     mut connection: Pin<Box<C>>,
     close: fn(Pin<&mut C>),
+    client: &HttpConnection,
     closing: &mut CloseSignal,
 ) -> Result<(), Box<dyn Error + Send + Sync>>
 where
     C: Future<Output = Result<(), E>>,
     E: Into<Box<dyn Error + Send + Sync>>,
 {
-    let (mut told, mut is_told) = (pin!(closing.wait()), false);
+    let mut lingering = pin!(async {
+        closing.wait().await;
+        client.close_after_response();
+        // Boxed: every open connection would otherwise reserve space for the timer.
+        Box::pin(sleep(CLOSE_LINGER)).await;
+    });
+    let mut is_closed = false;
     let ended = poll_fn(|context| {
-        if !is_told && told.as_mut().poll(context).is_ready() {
-            is_told = true;
+        if !is_closed && lingering.as_mut().poll(context).is_ready() {
+            is_closed = true;
+            // hyper closes an idle connection without reading a request that has just arrived.
+            if let Poll::Ready(ended) = connection.as_mut().poll(context) {
+                return Poll::Ready(ended);
+            }
             close(connection.as_mut());
         }
         connection.as_mut().poll(context)
     });
     ended.await.map_err(Into::into)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::task::JoinHandle;
+
+    use super::*;
+
+    const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: test\r\n\r\n";
+    const DRAIN: Duration = Duration::from_secs(60);
+
+    #[derive(Clone)]
+    struct FixedService;
+
+    impl ConnectionService for FixedService {
+        async fn answer(&self, _: Request<Body>) -> Response {
+            Response::new(Body::from("done"))
+        }
+    }
+
+    async fn listen() -> (TcpListener, SocketAddr) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        (listener, address)
+    }
+
+    fn start(listener: TcpListener, shutdown: &CancellationToken) -> JoinHandle<io::Result<()>> {
+        tokio::spawn(serve(listener.into(), FixedService, shutdown.clone(), DRAIN, UNREAD_TIME_MAX))
+    }
+
+    /// A keep-alive connection that has completed one request.
+    async fn connect_idle(address: SocketAddr) -> TcpStream {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(REQUEST).await.unwrap();
+        let mut response = Vec::new();
+        while !response.ends_with(b"done") {
+            response.push(stream.read_u8().await.unwrap());
+        }
+        stream
+    }
+
+    async fn read_rest(mut stream: TcpStream) -> String {
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        response
+    }
+
+    async fn check_last_response(stream: TcpStream) {
+        let response = read_rest(stream).await;
+        assert!(response.contains("connection: close") && response.ends_with("done"), "{response}");
+    }
+
+    #[tokio::test]
+    async fn shutdown_serves_connections_in_the_backlog() {
+        let ((listener, address), shutdown) = (listen().await, CancellationToken::new());
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(REQUEST).await.unwrap();
+        shutdown.cancel();
+        let serving = start(listener, &shutdown);
+        check_last_response(stream).await;
+        serving.await.unwrap().unwrap();
+    }
+
+    #[tokio::test]
+    async fn shutdown_serves_late_requests_and_then_closes_idle_connections() {
+        let ((listener, address), shutdown) = (listen().await, CancellationToken::new());
+        let serving = start(listener, &shutdown);
+        let mut unused = TcpStream::connect(address).await.unwrap();
+        let (mut used, idle) = (connect_idle(address).await, connect_idle(address).await);
+        shutdown.cancel();
+        // This runtime has one thread, so the server has closed its listener after a few turns.
+        for _ in 0..10 {
+            tokio::task::yield_now().await;
+        }
+        used.write_all(REQUEST).await.unwrap();
+        unused.write_all(REQUEST).await.unwrap();
+        check_last_response(used).await;
+        check_last_response(unused).await;
+        tokio::time::pause();
+        let began = Instant::now();
+        serving.await.unwrap().unwrap();
+        assert!(began.elapsed() < DRAIN / 2);
+        assert_eq!(read_rest(idle).await, "");
+    }
+
+    #[tokio::test]
+    async fn requests_that_the_parser_rejects_get_an_explanation() {
+        let ((listener, address), shutdown) = (listen().await, CancellationToken::new());
+        let serving = start(listener, &shutdown);
+        let many_headers = "a: b\r\n".repeat(101);
+        for (target, headers, status, hint) in [
+            ("/?select=a->>b", "", 400, "%3E"),
+            ("/", "no colon\r\n", 400, "not valid HTTP"),
+            ("/", many_headers.as_str(), 431, "100 header fields"),
+        ] {
+            let fresh = TcpStream::connect(address).await.unwrap();
+            for mut stream in [fresh, connect_idle(address).await] {
+                let request = format!("GET {target} HTTP/1.1\r\n{headers}\r\n");
+                stream.write_all(request.as_bytes()).await.unwrap();
+                let response = read_rest(stream).await;
+                let (head, body) = response.split_once("\r\n\r\n").unwrap();
+                assert!(head.starts_with(&format!("HTTP/1.1 {status} ")), "{response}");
+                assert!(head.contains(&format!("content-length: {}", body.len())), "{response}");
+                assert!(body.contains(hint), "{response}");
+            }
+        }
+        shutdown.cancel();
+        serving.await.unwrap().unwrap();
+    }
 }

@@ -186,6 +186,25 @@ async fn a_rolling_restart_with_new_certificates_fails_no_request() {
     assert!(report.unresolved.is_empty(), "{:?}", report.unresolved);
 }
 
+/// Whenever the node stops, a busy keep-alive connection is told so in a response.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stopping_node_announces_the_end_of_a_busy_connection() {
+    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let client = cluster.client(1);
+    client.get("/health/live").await.unwrap().ok().unwrap();
+    let requests = async {
+        while client.get("/health/live").await?.header("connection") != Some("close") {
+            // The connection is idle most of the time, as in a client's pool.
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        anyhow::Ok(())
+    };
+    let node = cluster.node(1);
+    let (announced, stopped) = tokio::join!(requests, node.terminate(SOON));
+    announced.unwrap();
+    assert!(stopped.unwrap().success());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn https_serves_clients_of_a_node_with_a_certificate() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,9 +1,12 @@
 //! Admission control for large responses that are still being built.
 //!
-//! A response counts against the response budget only once it is complete. Until then it needs
-//! several times its size: the documents, their intermediate forms and the output. A request that
+//! While a response is built, it needs memory for the documents and for the output. A request that
 //! reads more than [`LARGE_RESPONSE_BYTES`] therefore needs one of a few *build slots*, and keeps
 //! it until its response is counted. Smaller requests take no lock and never wait.
+//!
+//! Slots suffice for responses of one page. A handler that collects many pages also reserves their
+//! bytes from the response budget as it goes. This cannot deadlock: a request reserves only after
+//! it has its slot, and the budget always lets the reservation that grew last grow again.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -13,11 +16,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::memory::{BudgetCaller, WAIT_MAX};
-use super::{MemoryBudgets, REQUEST_ACCOUNT, RequestAccount};
+use super::{MemoryBudgets, REQUEST_ACCOUNT, RequestAccount, response_reservation};
 use crate::error::{Code, Problem};
 
 /// Bytes of documents that a request may read without a build slot.
 pub const LARGE_RESPONSE_BYTES: usize = 1 << 20;
+/// The least that the reservation of an unfinished response grows by.
+const RESERVATION_STEP_BYTES: usize = 256 << 10;
 /// Requests of one caller that may wait for a slot. Each holds up to [`LARGE_RESPONSE_BYTES`].
 const WAITING_MAX: usize = 64;
 /// The same for a service key, which often stands for a whole backend.
@@ -114,6 +119,38 @@ impl MemoryBudgets {
         Ok(())
     }
 
+    /// Waits until the current request may hold `bytes` in total for the response that it builds.
+    /// The reservation never shrinks before [`Self::settle_response`].
+    ///
+    /// # Errors
+    /// As [`Self::acquire_build_slot`], and when the wait for memory times out.
+    pub async fn reserve_response(&self, bytes: usize) -> Result<(), Problem> {
+        if bytes <= LARGE_RESPONSE_BYTES {
+            return Ok(());
+        }
+        self.acquire_build_slot().await?;
+        let reservation = response_reservation(&self.responses);
+        let missing = bytes.saturating_sub(reservation.bytes());
+        if missing > 0 {
+            // In steps, so that the ledger is not locked for every row.
+            Box::pin(reservation.grow_in_turn(missing.max(RESERVATION_STEP_BYTES))).await?;
+        }
+        Ok(())
+    }
+
+    /// Sets the current request's reservation to `bytes`, the size of its finished response.
+    ///
+    /// # Errors
+    /// As [`Self::reserve_response`].
+    pub async fn settle_response(&self, bytes: usize) -> Result<(), Problem> {
+        self.reserve_response(bytes).await?;
+        if let Some(reservation) = with_account(|account| account.response.get().cloned()).flatten()
+        {
+            reservation.shrink(|_| bytes);
+        }
+        Ok(())
+    }
+
     async fn wait_for_slot(&self, caller: BudgetCaller) -> Result<BuildSlot, Problem> {
         let share = self.build_slots.find_share(&caller).ok_or_else(|| self.refuse_slot())?;
         let _of_caller = share.acquire_owned().await.map_err(Problem::internal)?;
@@ -176,6 +213,29 @@ mod tests {
         assert!(read(&budgets, user("bob"), &[LARGE]).now_or_never().unwrap().is_ok());
         drop(first);
         assert!(second.await.unwrap().build_slot.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn responses_larger_than_the_budget_are_built_one_after_another() {
+        const MIB: usize = 1 << 20;
+        let budgets = &budgets();
+        let requests = (0..8).map(|number| {
+            let building = async move {
+                for size in 1..=20 {
+                    budgets.reserve_response(size * MIB).await.unwrap();
+                    let reserved = budgets.responses.reserved_bytes();
+                    assert!(size == 1 || (size * MIB..(16 + 20) * MIB).contains(&reserved));
+                    tokio::task::yield_now().await;
+                }
+                budgets.settle_response(100).await.unwrap();
+                assert_eq!(response_reservation(&budgets.responses).bytes(), 100);
+            };
+            let caller = user(&format!("user {number}"));
+            let account = RequestAccount { caller, ..RequestAccount::default() };
+            REQUEST_ACCOUNT.scope(RefCell::new(account), building)
+        });
+        futures::future::join_all(requests).await;
+        assert_eq!(budgets.responses.reserved_bytes(), 0);
     }
 
     #[tokio::test]

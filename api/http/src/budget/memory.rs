@@ -113,7 +113,7 @@ enum Shortage {
 /// What a transfer does when memory is short.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Urgency {
-    /// It is refused.
+    /// It is refused, or waits for other transfers of its caller to finish.
     Refusable,
     /// It waits, and stalled transfers of the same caller are cut off for it.
     Waiting,
@@ -363,10 +363,19 @@ impl Reservation {
 
     /// Reserves `bytes` more, and waits for them if necessary.
     pub async fn grow(&self, bytes: usize) -> Result<(), Problem> {
+        self.wait_to_grow(bytes, Urgency::Waiting).await
+    }
+
+    /// Like [`Self::grow`], but aborts no transfer to free the caller's share.
+    pub(super) async fn grow_in_turn(&self, bytes: usize) -> Result<(), Problem> {
+        self.wait_to_grow(bytes, Urgency::Refusable).await
+    }
+
+    async fn wait_to_grow(&self, bytes: usize, urgency: Urgency) -> Result<(), Problem> {
         let deadline = Instant::now() + WAIT_MAX;
         loop {
             let released = self.budget.released.notified();
-            let Err(shortage) = self.budget.grow(&self.state, bytes, Urgency::Waiting) else {
+            let Err(shortage) = self.budget.grow(&self.state, bytes, urgency) else {
                 return Ok(());
             };
             if shortage == Shortage::Cut || Instant::now() >= deadline {

@@ -2,6 +2,7 @@
 //! already.
 
 pub mod events;
+pub mod parts;
 pub mod preview;
 pub mod shapes;
 

@@ -142,6 +142,11 @@ impl AggregateTally {
         }
     }
 
+    /// The approximate size of the result as JSON.
+    pub(super) fn measure(&self) -> usize {
+        self.extreme.as_ref().map_or(size_of::<f64>(), |value| value.to_bytes().len())
+    }
+
     fn sum(&self) -> f64 {
         self.whole as f64 + self.fraction.unwrap_or(0.0)
     }
@@ -186,6 +191,11 @@ impl RowGroups {
                 }
             }
         }
+    }
+
+    /// The number of groups.
+    pub(super) fn count(&self) -> usize {
+        self.groups.len()
     }
 
     /// The groups as JSON objects.

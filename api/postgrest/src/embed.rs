@@ -1,8 +1,7 @@
 //! Rows of other collections within a row: one lookup for each level, whatever the number of rows.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
-use std::ops::Range;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use aerodb_engine::filter::Filter;
@@ -15,10 +14,12 @@ use super::embedded_lists::{EmbeddedLists, ListForm, add};
 use super::embedding_budget::EmbeddingBudget;
 use super::error::RestFailure;
 use super::grouped_rows::GroupedRows;
+use super::json_text::{JsonText, TextBuilder};
+use super::query_checks::check_filters;
 use super::relations::{CollectionRelation, find_relation};
 use super::request::{RowSelection, UrlQuery};
 use super::row_writer::RowWriter;
-use super::rows::{DocumentRow, NULL_TEXT, check_columns};
+use super::rows::{DocumentRow, NULL_TEXT, check_columns, write_name};
 use aerodb_api_core::access::DocumentReader;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{
@@ -29,9 +30,9 @@ use aerodb_api_http::error::{Code, Problem};
 
 /// Ids of one lookup: as many as a list in a filter takes.
 pub(super) const IDS_MAX: usize = 1_000;
-/// Documents that are read by their ids at once, at most: such a read may run on the request's own
-/// thread.
-pub(super) const FETCHED_MAX: usize = 128;
+/// Documents that are read by ID at once. Such a read may run on the request's own thread, and its
+/// memory is reserved only afterwards.
+pub(super) const FETCHED_MAX: usize = 32;
 /// Documents of a page that an index gives in its own order. Up to about as many the planner takes
 /// such an index without counting its entries.
 const REFERRING_MAX: usize = 500;
@@ -71,6 +72,7 @@ impl<'a> Embedder<'a> {
             let place = below(place, wanted);
             let types = self.types(&target);
             check_columns(&wanted.items, &types)?;
+            self.check_filters(&place, &wanted.items, &types)?;
             if has_aggregates(&wanted.items) {
                 let (collection, items) = (&*target, &wanted.items[..]);
                 let grouped =
@@ -98,6 +100,16 @@ impl<'a> Embedder<'a> {
     /// What is asked of the rows that are embedded at `place`; at none, of the rows themselves.
     pub(super) fn rows_of(&self, place: &str) -> Option<&'a RowSelection> {
         if place.is_empty() { Some(&self.query.rows) } else { self.query.embedded.get(place) }
+    }
+
+    /// Rejects filters at `place` that name computed values.
+    pub(super) fn check_filters(
+        &self,
+        place: &str,
+        items: &[SelectItem],
+        types: &TableSchema,
+    ) -> Result<(), RestFailure> {
+        self.rows_of(place).map_or(Ok(()), |rows| check_filters(rows, items, types))
     }
 
     /// All of an answer shows one revision.
@@ -131,16 +143,24 @@ impl<'a> Embedder<'a> {
                     self.one(rows, &column, &target, wanted, &place).await?
                 }
                 CollectionRelation::Many { column, is_unique } => {
-                    let children =
+                    let EmbeddedRows { rows: children, types } =
                         self.children(&target, &column, keys(rows, "id"), wanted, &place).await?;
                     let form = if is_unique { ListForm::Object } else { form(wanted) };
                     let mut lists = EmbeddedLists::new(rows, self.limits(&place), form);
-                    let writer = RowWriter::new(&wanted.items, &children.types);
-                    for child in &children.rows {
+                    let writer = RowWriter::new(&wanted.items, &types);
+                    for child in children {
                         let list = child.key(&column).and_then(|id| lists.of(&id));
-                        list.map(|list| list.push(|out| writer.write(child, out))).transpose()?;
+                        if let Some(out) = list.and_then(|list| list.begin_row()) {
+                            self.write_row(&writer, &child, out).await?;
+                        }
                     }
-                    lists.add_to(rows, wanted, &children.types)?;
+                    self.reserve_with(lists.scratch_bytes()).await?;
+                    lists.add_to(
+                        rows,
+                        wanted,
+                        &types,
+                        &self.write_missing_row(&target, wanted)?,
+                    )?;
                 }
                 CollectionRelation::Through { junction, near, far } => {
                     // The rows that each row of the target belongs to, once however often they are
@@ -156,23 +176,27 @@ impl<'a> Embedder<'a> {
                     let mut targets: Vec<String> =
                         links.iter().map(|(far, _)| far.clone().into_owned()).collect();
                     targets.dedup();
-                    let children = self.children(&target, "id", targets, wanted, &place).await?;
+                    let EmbeddedRows { rows: children, types } =
+                        self.children(&target, "id", targets, wanted, &place).await?;
                     let limits = self.limits(&place);
                     let mut lists = EmbeddedLists::new(rows, limits, form(wanted));
-                    let (writer, mut text) =
-                        (RowWriter::new(&wanted.items, &children.types), Vec::new());
-                    for child in &children.rows {
+                    let writer = RowWriter::new(&wanted.items, &types);
+                    for child in children {
                         let Some(id) = child.key("id") else { continue };
-                        text.clear();
-                        writer.write(child, &mut text)?;
+                        let mut out = TextBuilder::default();
+                        self.write_row(&writer, &child, &mut out).await?;
+                        let text = out.finish();
                         let first = links.partition_point(|(far, _)| *far < id);
                         let copies = links[first..].partition_point(|(far, _)| *far == id);
-                        self.admit_copies(copies * text.len()).await?;
+                        self.admit_copies(copies.saturating_sub(1) * text.size()).await?;
                         for (_, near) in &links[first..first + copies] {
-                            lists.of(near).into_iter().for_each(|list| list.copy(&text));
+                            if let Some(out) = lists.of(near).and_then(|list| list.begin_row()) {
+                                out.append(&text);
+                            }
                         }
                     }
-                    lists.add_to(rows, wanted, &children.types)?;
+                    self.reserve_with(lists.scratch_bytes()).await?;
+                    lists.add_to(rows, wanted, &types, &JsonText::from_static(NULL_TEXT))?;
                 }
             }
         }
@@ -187,29 +211,133 @@ impl<'a> Embedder<'a> {
         wanted: &EmbeddedResource,
         place: &str,
     ) -> Result<(), RestFailure> {
-        let children = self.children(target, "id", keys(rows, column), wanted, place).await?;
-        let (writer, mut text) = (RowWriter::new(&wanted.items, &children.types), Vec::new());
-        let mut places = HashMap::with_capacity(children.rows.len());
-        for child in &children.rows {
-            let begin = text.len();
-            writer.write(child, &mut text)?;
-            places.extend(child.key("id").map(|id| (id, begin..text.len())));
+        let EmbeddedRows { rows: children, types } =
+            self.children(target, "id", keys(rows, column), wanted, place).await?;
+        let writer = RowWriter::new(&wanted.items, &types);
+        let (mut texts, mut distinct_bytes) = (HashMap::with_capacity(children.len()), 0);
+        for child in children {
+            let mut out = TextBuilder::default();
+            self.write_row(&writer, &child, &mut out).await?;
+            distinct_bytes += out.size();
+            texts.insert(child.id(), out.finish());
         }
-        let (text, mut bytes) = (Bytes::from(text), 0);
+        let (missing, mut bytes) = (self.write_missing_row(target, wanted)?, 0_usize);
         add(rows, wanted, |row| {
-            let place = row.key(column).and_then(|id| places.get(&id));
-            bytes += place.map_or(0, Range::len);
-            place.map_or(Bytes::from_static(NULL_TEXT), |place| text.slice(place.clone()))
+            let text = row.key(column).and_then(|id| texts.get(&*id)).unwrap_or(&missing);
+            bytes += text.size();
+            text.clone()
         });
-        // The answer has a copy for each row that refers to it.
-        self.admit_copies(bytes.saturating_sub(text.len())).await
+        // The response has a copy for each row that refers to it.
+        self.admit_copies(bytes.saturating_sub(distinct_bytes)).await
     }
 
-    /// Counts `bytes` by which repeated rows will enlarge the response.
-    async fn admit_copies(&mut self, bytes: usize) -> Result<(), RestFailure> {
-        self.left.take(0, bytes)?;
-        self.state.front().budgets().admit_read((), bytes).await?;
+    /// What stands for a row of `target` that does not exist: null, or null columns in a spread.
+    fn write_missing_row(
+        &self,
+        target: &str,
+        wanted: &EmbeddedResource,
+    ) -> Result<JsonText, RestFailure> {
+        if !wanted.spread {
+            return Ok(JsonText::from_static(NULL_TEXT));
+        }
+        let mut names: Vec<String> = wanted.column_names().into_iter().map(str::to_owned).collect();
+        self.add_declared_columns(target, &wanted.items, &mut names)?;
+        let mut text = vec![b'{'];
+        let mut written = HashSet::new();
+        for name in names.iter().filter(|name| written.insert(*name)) {
+            if text.len() > 1 {
+                text.push(b',');
+            }
+            write_name(name, &mut text);
+            text.extend_from_slice(NULL_TEXT);
+        }
+        text.push(b'}');
+        Ok(text.into())
+    }
+
+    /// Adds the schema's columns for each `*` in a spread. The ID is left out, because it would
+    /// replace that of the parent row with null.
+    fn add_declared_columns(
+        &self,
+        collection: &str,
+        items: &[SelectItem],
+        names: &mut Vec<String>,
+    ) -> Result<(), RestFailure> {
+        if items.contains(&SelectItem::Everything) {
+            let types = self.types(collection);
+            let is_shown = |name: &&str| *name != types.id_name() && types.check(name).is_ok();
+            names.extend(types.columns().filter(is_shown).map(str::to_owned));
+        }
+        for item in items {
+            if let SelectItem::Embedded(inner) = item
+                && inner.spread
+            {
+                let (target, _) = self.relation(collection, inner)?;
+                self.add_declared_columns(&target, &inner.items, names)?;
+            }
+        }
         Ok(())
+    }
+
+    /// Writes `rows` as a JSON array, and frees each row once it is written.
+    pub(super) async fn write_array(
+        &mut self,
+        rows: Vec<DocumentRow>,
+        items: &[SelectItem],
+        types: &TableSchema,
+    ) -> Result<JsonText, RestFailure> {
+        let writer = RowWriter::new(items, types);
+        let mut out =
+            TextBuilder::with_capacity(rows.iter().map(DocumentRow::bytes).sum::<usize>() + 2);
+        out.push(b'[');
+        for (at, row) in rows.into_iter().enumerate() {
+            if at > 0 {
+                out.push(b',');
+            }
+            self.write_row(&writer, &row, &mut out).await?;
+        }
+        out.push(b']');
+        Ok(out.finish())
+    }
+
+    /// Writes a row whose document is counted already, and counts what aliases, casts and null
+    /// columns add to it.
+    async fn write_row(
+        &mut self,
+        writer: &RowWriter<'_>,
+        row: &DocumentRow,
+        out: &mut TextBuilder,
+    ) -> Result<(), RestFailure> {
+        let expected = out.size() + row.bytes();
+        writer.write(row, out)?;
+        if out.size() > expected {
+            self.admit_copies(out.size() - expected).await?;
+        }
+        Ok(())
+    }
+
+    /// Counts `bytes` by which repeated rows or columns enlarge the response.
+    pub(super) async fn admit_copies(&mut self, bytes: usize) -> Result<(), RestFailure> {
+        self.left.take(0, bytes)?;
+        self.reserve_with(0).await
+    }
+
+    /// Counts documents that were read to be embedded.
+    async fn admit_embedded(&mut self, documents: &[Bytes]) -> Result<(), RestFailure> {
+        self.left.read(documents)?;
+        self.reserve_with(0).await
+    }
+
+    /// Counts `bytes` of the top-level rows, to which the embedding limit does not apply.
+    pub(super) async fn admit_rows(&mut self, bytes: usize) -> Result<(), RestFailure> {
+        self.left.add_other(bytes);
+        self.reserve_with(0).await
+    }
+
+    /// Reserves memory for everything that was counted, and for `scratch_bytes` of temporary data.
+    async fn reserve_with(&self, scratch_bytes: usize) -> Result<(), RestFailure> {
+        let bytes = self.left.used_bytes() + scratch_bytes;
+        Ok(self.state.front().budgets().reserve_response(bytes).await?)
     }
 
     /// The rows of `target` whose `column` holds one of `ids`, in their order, with what they
@@ -222,12 +350,12 @@ impl<'a> Embedder<'a> {
         wanted: &EmbeddedResource,
         place: &str,
     ) -> Result<EmbeddedRows, RestFailure> {
-        let none = RowSelection::default();
+        let (none, types) = (RowSelection::default(), self.types(target));
+        self.check_filters(place, &wanted.items, &types)?;
         let joined = Box::pin(self.inner_join_filters(target, &wanted.items, place)).await?;
         let mut rows =
             self.find(target, column, &ids, self.rows_of(place).unwrap_or(&none), &joined).await?;
         Box::pin(self.embed(target, &mut rows, &wanted.items, place)).await?;
-        let types = self.types(target);
         check_columns(&wanted.items, &types)?;
         Ok(EmbeddedRows { rows, types })
     }
@@ -271,7 +399,7 @@ impl<'a> Embedder<'a> {
         let mut found = Vec::with_capacity(ids.len());
         for ids in ids.chunks(FETCHED_MAX) {
             let some = documents.get_many(ids).await?;
-            self.left.read(&some)?;
+            self.admit_embedded(&some).await?;
             found.extend(some.into_iter().map(DocumentRow::new));
         }
         Ok(found)
@@ -309,7 +437,7 @@ impl<'a> Embedder<'a> {
                 }
                 page => page?,
             };
-            self.left.read(&page.items)?;
+            self.admit_embedded(&page.items).await?;
             found.extend(page.items.into_iter().map(DocumentRow::new));
             match page.next_cursor {
                 Some(cursor) => query.cursor = Some(cursor),
@@ -360,6 +488,7 @@ impl<'a> Embedder<'a> {
     ) -> Result<Value, RestFailure> {
         let (target, relation) = self.relation(collection, wanted)?;
         let place = below(place, wanted);
+        self.check_filters(&place, &wanted.items, &self.types(&target))?;
         let others = Box::pin(self.inner_join_filters(&target, &wanted.items, &place)).await?;
         let conditions = self.rows_of(&place).map(|rows| rows.conditions.clone());
         let rows =

@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use aerodb_engine::json::{self, Value};
-use bytes::Bytes;
-
-use super::rows::{DocumentRow, NULL_TEXT};
+use super::error::{RestError, RestFailure};
+use super::json_text::{JsonText, TextBuilder, split_array, split_object};
+use super::rows::{DocumentRow, NULL_TEXT, write_name};
 use aerodb_api_core::postgrest_query::{EmbeddedResource, SelectItem, TableSchema};
-use aerodb_api_http::error::Problem;
+
+/// Nulls that one spread may insert for rows that lack a column that other rows have.
+const SPREAD_NULLS_MAX: usize = 10_000_000;
 
 /// The embedded rows of each row, as JSON.
 pub(super) struct EmbeddedLists {
@@ -32,7 +33,7 @@ pub(super) enum ListForm {
 /// The embedded rows of one row.
 #[derive(Clone)]
 pub(super) struct EmbeddedList {
-    text: Vec<u8>,
+    text: TextBuilder,
     /// How many there are, with those that are not shown.
     rows: usize,
     /// The first one that is shown, and the first one behind them that is not.
@@ -51,7 +52,7 @@ impl EmbeddedLists {
             places.entry(row.id()).or_insert(place);
         }
         let empty = EmbeddedList {
-            text: Vec::new(),
+            text: TextBuilder::default(),
             rows: 0,
             shown: (offset, offset.saturating_add(limit)),
         };
@@ -63,69 +64,62 @@ impl EmbeddedLists {
         self.places.get(id).and_then(|place| self.lists.get_mut(*place))
     }
 
-    /// Gives each row its list. `types` are those of the embedded collection.
+    /// The memory that [`Self::add_to`] needs besides the lists: a spread is rearranged through
+    /// two copies.
+    pub(super) fn scratch_bytes(&self) -> usize {
+        let sizes = self.lists.iter().map(|list| list.text.size());
+        if self.form == ListForm::Columns { 2 * sizes.max().unwrap_or(0) } else { 0 }
+    }
+
+    /// Gives each row its list. `types` are those of the embedded collection, and `missing` stands
+    /// for a single row that does not exist.
     pub(super) fn add_to(
         self,
         rows: &mut [DocumentRow],
         wanted: &EmbeddedResource,
         types: &TableSchema,
-    ) -> Result<(), Problem> {
+        missing: &JsonText,
+    ) -> Result<(), RestFailure> {
         let Self { lists, form, .. } = self;
         let columns = match form {
             ListForm::Columns => column_names(wanted, types),
             ListForm::List | ListForm::Object => Vec::new(),
         };
-        let shown = lists.into_iter().map(|list| list.end(form, &columns));
-        let mut shown = shown.collect::<Result<Vec<_>, _>>()?.into_iter();
-        add(rows, wanted, |_| shown.next().unwrap_or(Bytes::from_static(NULL_TEXT)));
+        let (mut shown, mut nulls_left) = (Vec::with_capacity(lists.len()), SPREAD_NULLS_MAX);
+        for list in lists {
+            shown.push(match form {
+                ListForm::List => list.finish(),
+                ListForm::Object if list.text.size() == 0 => missing.clone(),
+                ListForm::Object => list.finish().without_brackets(),
+                ListForm::Columns => by_column(list.finish(), &columns, &mut nulls_left)?,
+            });
+        }
+        let mut shown = shown.into_iter();
+        add(rows, wanted, |_| shown.next().unwrap_or_else(|| missing.clone()));
         Ok(())
     }
 }
 
 impl EmbeddedList {
-    /// Adds a row, which `write` writes.
-    pub(super) fn push(
-        &mut self,
-        write: impl FnOnce(&mut Vec<u8>) -> Result<(), Problem>,
-    ) -> Result<(), Problem> {
-        if self.shows_next() { write(&mut self.text) } else { Ok(()) }
-    }
-
-    /// Adds a row that is written already.
-    pub(super) fn copy(&mut self, row: &[u8]) {
-        if self.shows_next() {
-            self.text.extend_from_slice(row);
-        }
-    }
-
-    /// The rows as JSON. `columns` are there in any case where each is an array.
-    fn end(self, form: ListForm, columns: &[&str]) -> Result<Bytes, Problem> {
-        let mut text = self.text;
-        match form {
-            ListForm::List if text.is_empty() => Ok(Bytes::from_static(b"[]")),
-            ListForm::List => {
-                text.push(b']');
-                Ok(text.into())
-            }
-            ListForm::Object if text.is_empty() => Ok(Bytes::from_static(NULL_TEXT)),
-            // Its bracket opens no list.
-            ListForm::Object => Ok(Bytes::from(text).slice(1..)),
-            ListForm::Columns => {
-                text.extend_from_slice(if text.is_empty() { &b"[]"[..] } else { b"]" });
-                by_column(&text, columns)
-            }
-        }
-    }
-
-    /// Counts a row, and makes room for it if it is shown.
-    fn shows_next(&mut self) -> bool {
+    /// Counts a row. Returns where to write it, if it is shown.
+    pub(super) fn begin_row(&mut self) -> Option<&mut TextBuilder> {
         let (place, (first, end)) = (self.rows, self.shown);
         self.rows += 1;
-        let is_shown = (first..end).contains(&place);
-        if is_shown {
-            self.text.push(if place == first { b'[' } else { b',' });
+        if !(first..end).contains(&place) {
+            return None;
         }
-        is_shown
+        self.text.close_if_full();
+        self.text.push(if place == first { b'[' } else { b',' });
+        Some(&mut self.text)
+    }
+
+    /// The rows as a JSON array.
+    fn finish(mut self) -> JsonText {
+        if self.text.size() == 0 {
+            return JsonText::from_static(b"[]");
+        }
+        self.text.push(b']');
+        self.text.finish()
     }
 }
 
@@ -133,7 +127,7 @@ impl EmbeddedList {
 pub(super) fn add(
     rows: &mut [DocumentRow],
     wanted: &EmbeddedResource,
-    mut text: impl FnMut(&DocumentRow) -> Bytes,
+    mut text: impl FnMut(&DocumentRow) -> JsonText,
 ) {
     let name: Arc<str> = wanted.name.as_str().into();
     for row in rows {
@@ -154,32 +148,84 @@ fn column_names<'a>(wanted: &'a EmbeddedResource, types: &'a TableSchema) -> Vec
 
 /// A list of rows as one object that has an array for each column. What a row lacks is null there,
 /// so that the arrays have one length.
-fn by_column(list: &[u8], columns: &[&str]) -> Result<Bytes, Problem> {
-    let rows = match json::parse(list, &json::STORED).map_err(Problem::internal)? {
-        Value::Array(rows) => rows,
-        _ => Vec::new(),
-    };
-    let length = rows.len();
-    let mut arrays: Vec<(String, Vec<Value>)> =
-        columns.iter().map(|name| ((*name).to_owned(), Vec::new())).collect();
-    for (place, row) in rows.into_iter().enumerate() {
-        let Value::Object(members) = row else { continue };
-        for (name, value) in members {
-            let at = arrays.iter().position(|(known, _)| *known == name);
-            let at = at.unwrap_or_else(|| {
-                arrays.push((name, Vec::new()));
-                arrays.len() - 1
-            });
-            let array = &mut arrays[at].1;
-            array.resize(place, Value::Null);
-            array.push(value);
+fn by_column(
+    list: JsonText,
+    columns: &[&str],
+    nulls_left: &mut usize,
+) -> Result<JsonText, RestFailure> {
+    let list = list.into_bytes();
+    let rows = split_array(&list)?;
+    let mut arrays = ColumnArrays::default();
+    for name in columns {
+        arrays.find((*name).to_owned());
+    }
+    for (place, row) in rows.iter().enumerate() {
+        for (name, value) in split_object(row)? {
+            let array = arrays.find(name);
+            array.pad_to(place, nulls_left)?;
+            array.push(value.get().as_bytes());
         }
     }
-    let columns = arrays.into_iter().map(|(name, mut array)| {
-        array.resize(length, Value::Null);
-        (name, Value::Array(array))
-    });
-    Ok(Value::Object(columns.collect()).to_bytes().into())
+    let mut out = Vec::with_capacity(list.len());
+    out.push(b'{');
+    for mut array in arrays.arrays {
+        array.pad_to(rows.len(), nulls_left)?;
+        if out.len() > 1 {
+            out.push(b',');
+        }
+        out.extend_from_slice(&array.text);
+        out.push(b']');
+    }
+    out.push(b'}');
+    Ok(out.into())
+}
+
+/// The columns of a spread, in the order of their first appearance.
+#[derive(Default)]
+struct ColumnArrays {
+    positions: HashMap<String, usize>,
+    arrays: Vec<ColumnArray>,
+}
+
+/// `"name":[` and the values so far.
+struct ColumnArray {
+    text: Vec<u8>,
+    length: usize,
+}
+
+impl ColumnArrays {
+    /// The column called `name`, which is added if it is new.
+    fn find(&mut self, name: String) -> &mut ColumnArray {
+        let arrays = &mut self.arrays;
+        let position = *self.positions.entry(name).or_insert_with_key(|name| {
+            let mut text = Vec::new();
+            write_name(name, &mut text);
+            text.push(b'[');
+            arrays.push(ColumnArray { text, length: 0 });
+            arrays.len() - 1
+        });
+        &mut arrays[position]
+    }
+}
+
+impl ColumnArray {
+    fn push(&mut self, value: &[u8]) {
+        if self.length > 0 {
+            self.text.push(b',');
+        }
+        self.text.extend_from_slice(value);
+        self.length += 1;
+    }
+
+    fn pad_to(&mut self, length: usize, nulls_left: &mut usize) -> Result<(), RestError> {
+        let nulls = length.saturating_sub(self.length);
+        *nulls_left = nulls_left.checked_sub(nulls).ok_or_else(|| {
+            let message = format!("the spread has more than {SPREAD_NULLS_MAX} missing values");
+            RestError::new(400, "54000", message).hint("list the columns to spread")
+        })?;
+        (0..nulls).for_each(|_| self.push(NULL_TEXT));
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -196,7 +242,10 @@ mod tests {
                 r#"{"a":[1,null,null],"b":[null,null,3],"c":[null,[2],null]}"#,
             ),
         ] {
-            assert_eq!(by_column(list.as_bytes(), &["a", "b"]).unwrap(), expected, "{list}");
+            let spread = by_column(JsonText::from_static(list.as_bytes()), &["a", "b"], &mut 6);
+            assert_eq!(spread.unwrap().into_bytes(), expected, "{list}");
         }
+        let sparse = JsonText::from_static(br#"[{"a":1},{"b":1}]"#);
+        assert!(by_column(sparse, &[], &mut 1).is_err());
     }
 }

@@ -35,10 +35,8 @@ pub(super) async fn sorted_by_embedded(
     types: &TableSchema,
 ) -> Result<Vec<DocumentRow>, RestFailure> {
     let selected = embedder.query;
-    let mut documents = Vec::with_capacity(rows.len());
-    for row in &rows {
-        documents.push(row.parsed()?);
-    }
+    // The values of the embedded columns, for each row.
+    let mut added: Vec<Vec<(String, Value)>> = vec![Vec::new(); rows.len()];
     let mut date_times = date_time_fields(embedder.state, collection);
     for column in &order.columns {
         // What another column has read is gone by now, and does not count.
@@ -62,10 +60,10 @@ pub(super) async fn sorted_by_embedded(
         items.push(SelectItem::Column(only));
         let wanted = EmbeddedResource { items, spread: false, ..wanted.clone() };
         embedder.embed(collection, &mut rows, &[SelectItem::Embedded(wanted)], "").await?;
-        for (row, document) in rows.iter_mut().zip(&mut documents) {
-            let found = json::parse(row.embedded_as(&column.resource), &json::STORED);
+        for (row, members) in rows.iter_mut().zip(&mut added) {
+            let found = json::parse(&row.embedded_as(&column.resource).into_bytes(), &json::STORED);
             let found = found.map_err(Problem::internal)?;
-            if let (Value::Object(members), Some(value)) = (document, found.get(&column.name)) {
+            if let Some(value) = found.get(&column.name) {
                 members.push((column.name.clone(), value.clone()));
             }
             // What the answer shows is embedded once the rows are chosen.
@@ -76,8 +74,13 @@ pub(super) async fn sorted_by_embedded(
     let text = postgrest_query::order(&order.text, types).map_err(|error| error.within("order"))?;
     let order = SortOrder::parse(&text).map_err(invalid)?.comparing_date_times(&date_times);
     let mut sorted = Vec::with_capacity(rows.len());
-    for (row, document) in rows.into_iter().zip(&documents) {
-        sorted.push(((order.key(document).map_err(invalid)?, row.id()), row));
+    for (row, added) in rows.into_iter().zip(added) {
+        // One at a time: a parsed document takes up to sixteen times the memory of its text.
+        let mut document = row.parsed()?;
+        if let Value::Object(members) = &mut document {
+            members.extend(added);
+        }
+        sorted.push(((order.key(&document).map_err(invalid)?, row.id()), row));
     }
     sorted.sort_by(|(a, _), (b, _)| order.compare(a, b));
     Ok(sorted.into_iter().map(|(_, row)| row).collect())
@@ -98,7 +101,7 @@ fn conditions_within(items: &[SelectItem]) -> Vec<SelectItem> {
 }
 
 /// The paths of the columns whose texts are compared as moments.
-fn date_time_fields(state: &ApiState, collection: &str) -> Vec<String> {
+pub(super) fn date_time_fields(state: &ApiState, collection: &str) -> Vec<String> {
     let catalog = state.catalog();
     let found = catalog.get(collection);
     found.map(|found| found.date_time_fields().to_vec()).unwrap_or_default()

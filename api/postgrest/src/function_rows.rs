@@ -18,10 +18,12 @@ use serde_json::value::RawValue;
 use super::aggregates::RowGroups;
 use super::embed::query;
 use super::error::{RestError, RestFailure};
-use super::grouped_rows::array;
+use super::grouped_rows::{array, is_row_count};
+use super::query_checks::check_aggregate_filters;
 use super::read::content_range;
-use super::request::{RequestPreferences, RowFormat, UrlQuery};
-use super::rows::{column_of, in_form, stripped};
+use super::request::{RequestPreferences, RowFormat, UrlQuery, check_headers};
+use super::row_formats::convert_rows;
+use super::rows::column_of;
 use super::stored_queries::{self, StoredQuery};
 use aerodb_api_core::postgrest_query::{
     self, RowCondition, SelectItem, TableSchema, has_aggregates,
@@ -42,6 +44,8 @@ const ANSWER_ROWS_MAX: usize = 100_000;
 /// Bytes of an answer from which on its rows are selected in turn with queries: it takes a multiple
 /// of them in memory.
 const LARGE_BYTES_MIN: usize = 1 << 20;
+/// Bytes that the names of selected columns may add to such rows in total.
+const NAME_BYTES_MAX: usize = 64 << 20;
 /// The parameters of `GET` that are no arguments of the function.
 pub(super) const OF_ROWS: [&str; 4] = ["select", "order", "limit", "offset"];
 
@@ -58,8 +62,6 @@ pub(super) struct FunctionRowQuery {
 /// The rows that were asked for, as JSON.
 pub(super) struct SelectedRows {
     pub(super) text: Vec<u8>,
-    /// The function answers with a list, not with one row.
-    is_list: bool,
     pub(super) shown: usize,
     pub(super) matched: usize,
 }
@@ -78,7 +80,14 @@ pub(super) async fn select_rows(
         if let Some(stored) = StoredQuery::find(&state, &name).await.unwrap_or_default() {
             return stored_queries::call(&state, &name, &stored, request).await.map(mark_read_only);
         }
+        // A count needs the function's result, which it would not return to `HEAD`.
+        if request.method() == Method::HEAD
+            && RequestPreferences::of(request.headers()).count != CountMode::None
+        {
+            *request.method_mut() = Method::GET;
+        }
         if ![Method::GET, Method::POST].contains(request.method()) {
+            check_headers(request.headers())?;
             return Ok(next.run(request).await);
         }
         let Some(query) = FunctionRowQuery::take(&mut request)? else {
@@ -91,10 +100,21 @@ pub(super) async fn select_rows(
 
 impl FunctionRowQuery {
     /// Takes from a request what concerns the rows. `None` if the answer stays as it is.
-    fn take(request: &mut Request) -> Result<Option<Self>, RestFailure> {
+    pub(super) fn take(request: &mut Request) -> Result<Option<Self>, RestFailure> {
+        let preferences = RequestPreferences::of(request.headers());
+        if preferences.affected_max.is_some() {
+            return Err(RestError::new(
+                400,
+                "PGRST128",
+                "max-affected is not supported for this call",
+            )
+            .details("Nothing was executed")
+            .hint("set the limit on the individual updates and deletes inside the function")
+            .into());
+        }
         let is_get = request.method() == Method::GET;
         // What cannot be read is for the function.
-        let Ok(mut pairs) = params::pairs(request.uri().query()) else { return Ok(None) };
+        let mut pairs = params::pairs(request.uri().query()).unwrap_or_default();
         pairs.retain(|(name, value)| match name.as_str() {
             name if OF_ROWS.contains(&name) => true,
             _ if is_get => false,
@@ -105,8 +125,7 @@ impl FunctionRowQuery {
         if is_get && !pairs.is_empty() {
             *request.uri_mut() = without_row_parameters(request.uri())?;
         }
-        let preferences = RequestPreferences::of(request.headers());
-        let query = Self::of(UrlQuery::of_pairs(pairs)?, preferences)?;
+        let query = Self::of(UrlQuery::of_request(pairs, request.headers())?, preferences)?;
         Ok(Some(query).filter(|query| !query.is_everything()))
     }
 
@@ -126,6 +145,7 @@ impl FunctionRowQuery {
             .into());
         }
         let types = TableSchema::untyped();
+        check_aggregate_filters(&rows, &items, &types)?;
         let order = rows.order.as_deref().map(|order| postgrest_query::order(order, &types));
         let order = order.transpose().map_err(|error| error.within("order"))?.unwrap_or_default();
         let invalid = |error: aerodb_engine::order::Error| {
@@ -151,7 +171,11 @@ impl FunctionRowQuery {
     }
 
     /// `answer` with the rows that were asked for. One that has none stays as it is.
-    async fn answer(self, state: &ApiState, answer: Response) -> Result<Response, RestFailure> {
+    pub(super) async fn answer(
+        self,
+        state: &ApiState,
+        answer: Response,
+    ) -> Result<Response, RestFailure> {
         if answer.status() != StatusCode::OK || !may_have_rows(answer.headers()) {
             return Ok(answer);
         }
@@ -178,16 +202,14 @@ impl FunctionRowQuery {
         let (form, count, offset) = (self.preferences.form, self.preferences.count, self.offset);
         let (_turn, text) = (turn(state, body.bytes.len()).await?, body.bytes.clone());
         let Some(rows) = state.fetching(move || Ok(self.select(&text))).await?? else {
+            if count != CountMode::None {
+                // A single value is one row.
+                head.headers.insert(header::CONTENT_RANGE, content_range(0, 1, Some(1)));
+            }
             return Ok(Response::from_parts(head, body.bytes.into()));
         };
-        let shaped = match form {
-            RowFormat::Array { without_nulls: true } if !rows.is_list => {
-                let row = json::parse(&rows.text, &json::STORED).map_err(Problem::internal)?;
-                response::json(head.status, stripped(row).to_bytes())
-            }
-            RowFormat::Array { .. } if !rows.is_list => response::json(head.status, rows.text),
-            form => in_form(head.status, rows.text, form)?,
-        };
+        let (content_type, text) = convert_rows(rows.text.into(), rows.shown, form)?;
+        let shaped = response::typed(head.status, content_type, text.into_bytes());
         let counted = (count != CountMode::None).then_some(rows.matched as u64);
         let (shape, body) = shaped.into_parts();
         head.headers.remove(header::CONTENT_LENGTH);
@@ -236,7 +258,12 @@ impl FunctionRowQuery {
             matched.push(((key, ""), row));
         }
         matched.sort_by(|(a, _), (b, _)| self.order.compare(a, b));
-        if has_aggregates(&self.items) {
+        let is_grouped = has_aggregates(&self.items);
+        let written = if is_grouped { matched.len() } else { matched.len().min(self.limit) };
+        if written.saturating_mul(measure_names(&self.items)) > NAME_BYTES_MAX {
+            return Err(too_large(&format!("{NAME_BYTES_MAX} bytes of column names")).into());
+        }
+        if is_grouped {
             let rows = matched.iter().map(|(_, row)| parse(row));
             return Ok(Some(self.group(&rows.collect::<Result<Vec<_>, _>>()?)));
         }
@@ -256,7 +283,7 @@ impl FunctionRowQuery {
         if !is_list && matches!(self.preferences.form, RowFormat::Array { .. }) {
             text = if shown == 0 { b"null".to_vec() } else { text[1..text.len() - 1].to_vec() };
         }
-        Ok(Some(SelectedRows { text, is_list, shown, matched: matched.len() }))
+        Ok(Some(SelectedRows { text, shown, matched: matched.len() }))
     }
 
     /// The groups of the rows that match.
@@ -269,14 +296,15 @@ impl FunctionRowQuery {
             item => item,
         });
         let items: Vec<SelectItem> = items.collect();
-        let groups = match has_aggregates(&items) {
-            true => RowGroups::of_rows(rows.iter(), &items).into_rows(),
-            false => rows.iter().map(|row| columns_of(row.clone(), &items).to_bytes()).collect(),
+        let groups: Vec<Vec<u8>> = if has_aggregates(&items) {
+            RowGroups::of_rows(rows.iter(), &items).into_rows()
+        } else {
+            rows.iter().map(|row| columns_of(row.clone(), &items).to_bytes()).collect()
         };
+        let matched = if is_row_count(&items) { rows.len() } else { groups.len() };
         let shown = groups.into_iter().skip(self.offset).take(self.limit);
         let shown: Vec<Vec<u8>> = shown.collect();
-        let (text, matched) = (array(&shown), rows.len());
-        SelectedRows { text, is_list: true, shown: shown.len(), matched }
+        SelectedRows { text: array(&shown), shown: shown.len(), matched }
     }
 }
 
@@ -294,6 +322,16 @@ fn too_large(bound: &str) -> RestError {
     RestError::new(400, "54000", format!("the function's response exceeds {bound}"))
         .details(HAS_RUN)
         .hint("filter the rows inside the function")
+}
+
+/// The bytes that the names in `items` take in each row.
+fn measure_names(items: &[SelectItem]) -> usize {
+    let names = items.iter().filter_map(|item| match item {
+        SelectItem::Column(column) => Some(&column.name),
+        SelectItem::Aggregate(aggregate) => Some(&aggregate.name),
+        SelectItem::Everything | SelectItem::Embedded(_) => None,
+    });
+    names.map(|name| name.len() + r#""":null,"#.len()).sum()
 }
 
 /// The columns of a row that were selected. What is no object has none, and stays as it is.

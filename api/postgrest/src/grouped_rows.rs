@@ -15,6 +15,7 @@ use super::aggregates::{AggregateTally, GroupCell, GroupCells, RowGroups, column
 use super::embed::{Embedder, IDS_MAX, keys, one_of, query, query_time};
 use super::embedded_lists::add;
 use super::error::{RestError, RestFailure};
+use super::json_text::JsonText;
 use super::relations::CollectionRelation;
 use super::request::RowSelection;
 use super::rows::{DocumentRow, NULL_TEXT, as_selected, check_columns};
@@ -66,6 +67,8 @@ enum PlannedMember {
     Column(SelectedColumn),
     /// A figure that the engine has parts of.
     Figure(SelectedAggregate),
+    /// A sum or mean of integer IDs. The engine stores them as strings, so it groups by them.
+    SummedIds(SelectedAggregate),
     /// The embedded row of this name.
     Embedded(String),
     /// The columns of an embedded row. Some are summed up, by their names there.
@@ -87,7 +90,7 @@ impl Embedder<'_> {
         let found = self.groups(&wanted).await?;
         let is_embedded =
             |item: &SelectItem| matches!(item, SelectItem::Embedded(inner) if inner.is_shown());
-        if !items.iter().any(is_embedded) {
+        if !items.iter().any(is_embedded) && !sums_ids(items, &self.types(collection)) {
             let mut groups = RowGroups::default();
             found.into_iter().for_each(|group| groups.add(group.cells));
             let mut rows = groups.into_rows();
@@ -99,8 +102,25 @@ impl Embedder<'_> {
         Ok(groups.into_rows().into_iter().skip(offset).take(limit).collect())
     }
 
+    /// The total for `Content-Range`: the number of groups, or of rows if only they are counted.
+    pub(super) async fn count_total(
+        &mut self,
+        collection: &str,
+        mode: CountMode,
+    ) -> Result<Option<u64>, RestFailure> {
+        let query = self.query;
+        let items = &query.items[..];
+        if is_row_count(items) {
+            return self.count_rows(collection, mode).await;
+        }
+        let wanted = GroupedRows { collection, items, place: "", within: None, page: None };
+        let mut groups = RowGroups::new(items);
+        self.groups(&wanted).await?.into_iter().for_each(|group| groups.add(group.cells));
+        Ok(Some(groups.count() as u64))
+    }
+
     /// How many rows match what was asked for, whatever their groups.
-    pub(super) async fn count_rows(
+    async fn count_rows(
         &mut self,
         collection: &str,
         mode: CountMode,
@@ -151,19 +171,22 @@ impl Embedder<'_> {
         let found = self.groups(&asked).await?;
         let mut groups = vec![RowGroups::new(&wanted.items); rows.len()];
         for FoundGroup { id, cells } in found {
-            for owner in id.and_then(|id| owners.get(&id)).into_iter().flatten() {
+            let Some(owned) = id.and_then(|id| owners.get(&id)) else { continue };
+            self.admit_copies(owned.len().saturating_sub(1) * measure_cells(&cells)).await?;
+            for owner in owned {
                 groups[*owner].add(cells.clone());
             }
         }
         let ((offset, limit), is_to_one) = (self.limits(place), relation.is_to_one());
         let mut shown = groups.into_iter().map(|groups| {
             let mut rows = groups.into_rows().into_iter().skip(offset).take(limit);
-            match is_to_one {
-                true => rows.next().map_or(Bytes::from_static(NULL_TEXT), Bytes::from),
-                false => array(&rows.collect::<Vec<_>>()).into(),
+            if is_to_one {
+                rows.next().map_or_else(|| JsonText::from_static(NULL_TEXT), JsonText::from)
+            } else {
+                JsonText::from(array(&rows.collect::<Vec<_>>()))
             }
         });
-        add(rows, wanted, |_| shown.next().unwrap_or(Bytes::from_static(NULL_TEXT)));
+        add(rows, wanted, |_| shown.next().unwrap_or_else(|| JsonText::from_static(NULL_TEXT)));
         Ok(())
     }
 
@@ -172,6 +195,7 @@ impl Embedder<'_> {
         let GroupedRows { collection, items, place, within, page } = *wanted;
         let types = self.types(collection);
         check_columns(items, &types)?;
+        self.check_filters(place, items, &types)?;
         let plan = self.plan_groups(wanted, &types)?;
         let joined = Box::pin(self.inner_join_filters(collection, items, place)).await?;
         let rows = self.rows_of(place);
@@ -184,7 +208,7 @@ impl Embedder<'_> {
             Some((_, ids)) => ids.chunks(IDS_MAX).map(Some).collect(),
             None => vec![None],
         };
-        let page = page.filter(|_| plan.embedded.is_empty());
+        let page = page.filter(|_| plan.embedded.is_empty() && !sums_ids(items, &types));
         let (mut found, mut apart) = (Vec::<Bytes>::new(), 0);
         for ids in lists {
             let own = within.zip(ids).map(|((column, _), ids)| one_of(column, ids));
@@ -208,17 +232,24 @@ impl Embedder<'_> {
             if page.is_none() && groups.next_cursor.is_some() {
                 return Err(too_many_groups());
             }
+            self.admit_rows(groups.items.iter().map(Bytes::len).sum()).await?;
             found.extend(groups.items);
         }
         // One group for each id costs no more than the rows that have these ids.
         self.left.take(if within.is_some() { found.len().saturating_sub(apart) } else { 0 }, 0)?;
         let mut rows: Vec<DocumentRow> = found.into_iter().map(DocumentRow::new).collect();
         Box::pin(self.embed(collection, &mut rows, &plan.embedded, place)).await?;
-        let group = |row: &DocumentRow| {
+        let mut groups = Vec::with_capacity(rows.len());
+        for row in rows {
             let id = within.and_then(|(column, _)| row.key(column)).map(|id| id.into_owned());
-            Ok::<_, RestFailure>(FoundGroup { id, cells: plan.cells(row, &types)? })
-        };
-        rows.iter().map(group).collect()
+            let cells = plan.cells(&row, &types)?;
+            let bytes = measure_cells(&cells);
+            self.admit_copies(bytes.saturating_sub(row.bytes())).await?;
+            // Groups are copied into a key that merges them, and again into the response.
+            self.admit_rows(2 * bytes).await?;
+            groups.push(FoundGroup { id, cells });
+        }
+        Ok(groups)
     }
 
     /// Refuses a selection whose groups cannot be found.
@@ -247,8 +278,12 @@ impl Embedder<'_> {
                     paths.push(column.path.clone());
                     members.push(PlannedMember::Column(column));
                 }
+                SelectItem::Aggregate(aggregate) if is_sum_of_ids(&aggregate, types) => {
+                    paths.extend(aggregate.path.clone());
+                    members.push(PlannedMember::SummedIds(aggregate));
+                }
                 SelectItem::Aggregate(aggregate) => {
-                    aggregates.extend(parts(&aggregate, members.len(), types)?);
+                    aggregates.extend(parts(&aggregate, members.len())?);
                     members.push(PlannedMember::Figure(aggregate));
                 }
                 SelectItem::Embedded(inner) => {
@@ -402,13 +437,19 @@ impl GroupPlan {
                     }
                     cells.push((aggregate.name.clone(), GroupCell::Figure(tally)));
                 }
+                PlannedMember::SummedIds(aggregate) => {
+                    let path = aggregate.path.as_deref().unwrap_or_default();
+                    let mut tally = AggregateTally::new(aggregate);
+                    tally.add_value(&types.value_to_row(path, value(path)), rows);
+                    cells.push((aggregate.name.clone(), GroupCell::Figure(tally)));
+                }
                 PlannedMember::Embedded(name) => {
-                    let text = Bytes::copy_from_slice(row.embedded_as(name));
+                    let text = row.embedded_as(name).into_bytes();
                     cells.push((name.clone(), GroupCell::Column(text)));
                 }
                 PlannedMember::Spread { wanted, summed_up } => {
-                    let text = row.embedded_as(&wanted.name);
-                    let found = json::parse(text, &json::STORED).map_err(Problem::internal)?;
+                    let text = row.embedded_as(&wanted.name).into_bytes();
+                    let found = json::parse(&text, &json::STORED).map_err(Problem::internal)?;
                     let cell =
                         |name: &str, value: &Value| spread_cell((name, value), summed_up, rows);
                     match found.as_object() {
@@ -445,10 +486,45 @@ fn spread_cell(
 
 /// `rows`, which are JSON, as a JSON array.
 pub(super) fn array(rows: &[Vec<u8>]) -> Vec<u8> {
-    let mut array = vec![b'['];
-    array.extend(rows.join(&b','));
+    let mut array = Vec::with_capacity(rows.iter().map(|row| row.len() + 1).sum::<usize>() + 2);
+    array.push(b'[');
+    for (at, row) in rows.iter().enumerate() {
+        if at > 0 {
+            array.push(b',');
+        }
+        array.extend_from_slice(row);
+    }
     array.push(b']');
     array
+}
+
+/// Whether `items` show nothing but the number of rows. Apps read that number from `Content-Range`:
+/// `select("count", { count: "exact", head: true })`.
+pub(super) fn is_row_count(items: &[SelectItem]) -> bool {
+    items.iter().all(|item| match item {
+        SelectItem::Aggregate(aggregate) => aggregate.path.is_none(),
+        SelectItem::Embedded(inner) => !inner.is_shown(),
+        SelectItem::Everything | SelectItem::Column(_) => false,
+    })
+}
+
+fn is_sum_of_ids(aggregate: &SelectedAggregate, types: &TableSchema) -> bool {
+    matches!(aggregate.function, AggregateFunction::Sum | AggregateFunction::Avg)
+        && aggregate.path.as_ref().is_some_and(|path| types.has_integer_id(types.stored_path(path)))
+}
+
+/// Whether the engine finds several groups for each one in the response, because IDs are summed.
+fn sums_ids(items: &[SelectItem], types: &TableSchema) -> bool {
+    items.iter().any(|item| matches!(item, SelectItem::Aggregate(one) if is_sum_of_ids(one, types)))
+}
+
+/// The approximate size of a group as JSON.
+fn measure_cells(cells: &[(String, GroupCell)]) -> usize {
+    let sizes = cells.iter().map(|(name, cell)| match cell {
+        GroupCell::Column(value) => name.len() + value.len(),
+        GroupCell::Figure(tally) => name.len() + tally.measure(),
+    });
+    sizes.sum()
 }
 
 /// The positions of the rows, by the id that a column holds.
@@ -474,14 +550,10 @@ fn value_name(member: usize) -> String {
 fn parts(
     aggregate: &SelectedAggregate,
     member: usize,
-    types: &TableSchema,
 ) -> Result<Vec<(String, Aggregate)>, RestFailure> {
     // All rows are counted in any case.
     let Some(path) = &aggregate.path else { return Ok(Vec::new()) };
     let is_sum = matches!(aggregate.function, AggregateFunction::Sum | AggregateFunction::Avg);
-    if is_sum && types.has_integer_id(path) {
-        return Err(not_implemented(format!("cannot sum or average the ID column {path}")));
-    }
     let path = parse_path(path)?;
     let value = match aggregate.function {
         AggregateFunction::Count => None,
@@ -544,7 +616,7 @@ fn all_columns(types: &TableSchema) -> Result<Vec<SelectItem>, RestError> {
 
 fn too_many_groups() -> RestFailure {
     RestError::new(400, "54000", format!("the result exceeds {GROUPS_MAX} groups"))
-        .hint("narrow the filter, or group by fewer columns")
+        .hint("narrow the filter, or group by fewer columns; each summed ID counts as a group")
         .into()
 }
 

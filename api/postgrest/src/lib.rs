@@ -15,9 +15,12 @@ mod function_rows;
 #[doc(hidden)]
 pub mod fuzzing;
 mod grouped_rows;
+mod json_text;
+mod query_checks;
 mod read;
 mod relations;
 mod request;
+mod row_formats;
 mod row_keys;
 mod row_writer;
 mod rows;

@@ -10,9 +10,11 @@ use super::embed::{Embedder, query, query_time};
 use super::embedded_order::{SORTED_ROWS_MAX, sorted_by_embedded, too_many_to_sort};
 use super::error::{RestError, RestFailure, format_answer};
 use super::grouped_rows::array;
+use super::json_text::JsonText;
 use super::relations::no_table;
 use super::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery, freshness};
-use super::rows::{DocumentRow, check_columns, in_form, written};
+use super::row_formats::respond_with_rows;
+use super::rows::{DocumentRow, check_columns};
 use super::stored_queries::StoredQuery;
 use aerodb_api_core::access::DocumentReader;
 use aerodb_api_core::caller::{Caller, RouteAccess};
@@ -118,7 +120,7 @@ impl<'a> RowReader<'a> {
         asked: UrlQuery,
     ) -> Result<Response, RestFailure> {
         let limit = asked.rows.limit.unwrap_or(ROWS_MAX).min(ROWS_MAX);
-        self.find(collection, asked, limit).await?.answer(self.preferences.form)
+        self.find(collection, asked, limit).await?.answer(self.state, self.preferences.form).await
     }
 
     /// Finds the rows of `collection` that are asked for, `limit` at most.
@@ -138,6 +140,7 @@ impl<'a> RowReader<'a> {
         let at = ReadRevision { revision, ..documents.at() };
         let offset = asked.rows.offset;
         let mut embedder = Embedder::new(state, caller, revision, &asked);
+        embedder.check_filters("", &asked.items, &types)?;
         if has_aggregates(&asked.items) {
             let groups = embedder.grouped(collection, offset, limit).await?;
             let count = match preferences.count {
@@ -145,10 +148,10 @@ impl<'a> RowReader<'a> {
                 // The same related rows are read again: they count once.
                 mode => {
                     let mut counted = Embedder::new(state, caller, revision, &asked);
-                    counted.count_rows(collection, mode).await?
+                    counted.count_total(collection, mode).await?
                 }
             };
-            let (text, shown) = (array(&groups), groups.len());
+            let (text, shown) = (JsonText::from(array(&groups)), groups.len());
             return Ok(FoundRows { text, shown, offset, count, ends_early: false, at });
         }
         let joined = embedder.inner_join_filters(collection, &asked.items, "").await?;
@@ -173,7 +176,9 @@ impl<'a> RowReader<'a> {
         let ends_early = loop {
             let page = documents.page(&query, query_time(state)).await?;
             count = count.or(page.count);
-            bytes += page.items.iter().map(bytes::Bytes::len).sum::<usize>();
+            let page_bytes = page.items.iter().map(bytes::Bytes::len).sum::<usize>();
+            embedder.admit_rows(page_bytes).await?;
+            bytes += page_bytes;
             rows.extend(page.items.into_iter().map(DocumentRow::new));
             if page.next_cursor.is_none() || rows.len() >= found_max {
                 break false;
@@ -204,8 +209,9 @@ impl<'a> RowReader<'a> {
             return Err(RestError::not_single(rows.len()).into());
         }
         embedder.embed(collection, &mut rows, &asked.items, "").await?;
-        let text = written(&rows, &asked.items, &types)?;
-        Ok(FoundRows { text, shown: rows.len(), offset, count, ends_early, at })
+        let shown = rows.len();
+        let text = embedder.write_array(rows, &asked.items, &types).await?;
+        Ok(FoundRows { text, shown, offset, count, ends_early, at })
     }
 }
 
@@ -235,7 +241,7 @@ pub(super) fn with_table(
 /// Rows of an answer.
 pub(super) struct FoundRows {
     /// The rows as a JSON array.
-    pub(super) text: Vec<u8>,
+    pub(super) text: JsonText,
     /// How many these are.
     pub(super) shown: usize,
     /// How many were passed over.
@@ -248,10 +254,14 @@ pub(super) struct FoundRows {
 }
 
 impl FoundRows {
-    pub(super) fn answer(self, form: RowFormat) -> Result<Response, RestFailure> {
+    pub(super) async fn answer(
+        self,
+        state: &ApiState,
+        form: RowFormat,
+    ) -> Result<Response, RestFailure> {
         let partial = self.count.is_some_and(|count| (self.shown as u64) < count);
         let status = if partial { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
-        let mut response = in_form(status, self.text, form)?;
+        let mut response = respond_with_rows(state, status, (self.text, self.shown), form).await?;
         let range = content_range(self.offset, self.shown, self.count);
         response.headers_mut().insert(header::CONTENT_RANGE, range);
         Ok(self.at.add_to(response))

@@ -7,6 +7,7 @@ use http::request::Parts;
 use http::{HeaderMap, header};
 
 use super::error::{RestError, RestFailure};
+use super::query_checks::check_repeats;
 use aerodb_api_core::postgrest_query::{self, EmbeddedResource, RowCondition, SelectItem};
 use aerodb_api_core::request::params;
 use aerodb_api_core::state::{Freshness, FreshnessMode};
@@ -83,8 +84,7 @@ impl UrlQuery {
         let mut query = Self::of_pairs(pairs)?;
         check_headers(headers)?;
         if let Some((from, to)) = range(headers) {
-            query.rows.offset = from;
-            query.rows.limit = query.rows.limit.or(to.map(|to| (to + 1).saturating_sub(from)));
+            query.rows.restrict_to_range(from, to)?;
         }
         Ok(query)
     }
@@ -116,6 +116,7 @@ impl UrlQuery {
                 }
             }
         }
+        check_repeats(&query.items)?;
         query.is_filtered = !query.rows.conditions.is_empty();
         query.rows.require_embedded(&mut query.items);
         for (place, rows) in &mut query.embedded {
@@ -146,8 +147,8 @@ pub(super) fn not_embedded(place: &str) -> RestError {
     ))
 }
 
-/// Refuses what would otherwise be passed over in silence.
-fn check_headers(headers: &HeaderMap) -> Result<(), RestError> {
+/// Rejects headers that would otherwise be ignored.
+pub(super) fn check_headers(headers: &HeaderMap) -> Result<(), RestError> {
     let text =
         |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let profiles = [text("accept-profile"), text("content-profile")];
@@ -166,16 +167,38 @@ fn check_headers(headers: &HeaderMap) -> Result<(), RestError> {
         )
         .hint("use `POST /api/{collection}/explain` to see a query plan"));
     }
-    if text("prefer").contains("tx=rollback") {
-        return Err(RestError::new(
-            400,
-            "PGRST122",
-            "Invalid preferences given with handling=strict",
-        )
-        .details("Invalid preferences: tx=rollback")
-        .hint("transactions cannot be rolled back on request; nothing was written"));
+    let is_strict = list_preferences(headers).any(|one| one == "handling=strict");
+    // Ignoring these two would write what the client wants to prevent.
+    let is_binding = |one: &str| one.starts_with("tx=rollback") || one.starts_with("max-affected");
+    let invalid: Vec<&str> = list_preferences(headers)
+        .filter(|one| !is_supported(one) && (is_strict || is_binding(one)))
+        .collect();
+    if invalid.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    Err(RestError::new(400, "PGRST122", "Invalid preferences given with handling=strict")
+        .details(format!("Invalid preferences: {}", invalid.join(", ")))
+        .hint("remove or correct these preferences; nothing was written"))
+}
+
+/// The preferences in all `Prefer` headers.
+fn list_preferences(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let lines = headers.get_all("prefer").into_iter().filter_map(|value| value.to_str().ok());
+    lines.flat_map(|line| line.split(',')).map(str::trim).filter(|one| !one.is_empty())
+}
+
+fn is_supported(preference: &str) -> bool {
+    match preference.split_once('=').unwrap_or((preference, "")) {
+        ("count", "exact" | "planned" | "estimated")
+        | ("return", "representation" | "minimal")
+        | ("resolution", "merge-duplicates" | "ignore-duplicates")
+        | ("missing", "default" | "null")
+        | ("handling", "strict" | "lenient")
+        | ("tx", "commit")
+        | ("timezone", "UTC") => true,
+        ("max-affected", rows) => rows.parse::<u64>().is_ok(),
+        _ => false,
+    }
 }
 
 /// Splits `comments.order` into the collection and the parameter. A dot behind an arrow is none.
@@ -209,6 +232,19 @@ impl RowSelection {
                 false => self.conditions.push(condition),
             }
         }
+    }
+
+    /// Intersects `offset` and `limit` with the inclusive range of a `Range` header.
+    fn restrict_to_range(&mut self, from: usize, to: Option<usize>) -> Result<(), RestError> {
+        if to.is_some_and(|to| to < from) {
+            return Err(RestError::new(416, "PGRST103", "Requested range not satisfiable")
+                .details("The Range header ends before it begins."));
+        }
+        let own_end = self.limit.map(|limit| self.offset.saturating_add(limit));
+        let end = own_end.into_iter().chain(to.map(|to| to + 1)).min();
+        self.offset = self.offset.max(from);
+        self.limit = end.map(|end| end.saturating_sub(self.offset));
+        Ok(())
     }
 
     fn take(&mut self, name: &str, value: String) -> Result<(), RestFailure> {
@@ -263,10 +299,7 @@ impl RequestPreferences {
             has_defaults: false,
             affected_max: None,
         };
-        let lines = headers.get_all("prefer").into_iter().filter_map(|value| value.to_str().ok());
-        for (name, value) in
-            lines.flat_map(|line| line.split(',')).filter_map(|one| one.trim().split_once('='))
-        {
+        for (name, value) in list_preferences(headers).filter_map(|one| one.split_once('=')) {
             match (name, value) {
                 ("count", "exact") => preferences.count = CountMode::Exact,
                 ("count", "planned" | "estimated") => preferences.count = CountMode::Estimated,

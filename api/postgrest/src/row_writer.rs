@@ -4,6 +4,7 @@
 
 use aerodb_engine::json::each_member;
 
+use super::json_text::TextBuilder;
 use super::rows::{DocumentRow, NULL_TEXT, write_name};
 use aerodb_api_core::postgrest_query::{SelectItem, TableSchema};
 use aerodb_api_http::error::Problem;
@@ -51,9 +52,10 @@ impl<'a> RowWriter<'a> {
     }
 
     /// Writes a row as an object.
-    pub(super) fn write(&self, row: &DocumentRow, out: &mut Vec<u8>) -> Result<(), Problem> {
-        let begin = out.len();
-        out.reserve(row.bytes());
+    pub(super) fn write(&self, row: &DocumentRow, out: &mut TextBuilder) -> Result<(), Problem> {
+        out.close_if_full();
+        let begin = out.buffer.len();
+        out.buffer.reserve(row.document.len());
         let written = match &self.copied {
             Some(CopiedSelection::All { columns, embedded }) => {
                 self.copy_all(row, columns, embedded, out)
@@ -64,7 +66,7 @@ impl<'a> RowWriter<'a> {
         if written.is_some() {
             return Ok(());
         }
-        out.truncate(begin);
+        out.roll_back(begin);
         row.write(self.items, self.types, out)
     }
 
@@ -74,7 +76,7 @@ impl<'a> RowWriter<'a> {
         row: &DocumentRow,
         columns: &[&str],
         embedded: &[&str],
-        out: &mut Vec<u8>,
+        out: &mut TextBuilder,
     ) -> Option<()> {
         let head = row.head()?;
         out.extend_from_slice(b"{\"id\":");
@@ -88,8 +90,8 @@ impl<'a> RowWriter<'a> {
             out.push(b',');
             if let Some(at) = embedded.iter().position(|name| name.as_bytes() == member.name) {
                 written[at] = true;
-                write_name(embedded[at], out);
-                out.extend_from_slice(row.embedded_as(embedded[at]));
+                write_name(embedded[at], &mut out.buffer);
+                out.append(&row.embedded_as(embedded[at]));
             } else if !self.types.has_integer_ids() {
                 out.extend_from_slice(member.text);
             } else {
@@ -104,15 +106,20 @@ impl<'a> RowWriter<'a> {
         })?;
         for (name, _) in columns.iter().zip(met).filter(|(_, met)| !met) {
             out.push(b',');
-            write_name(name, out);
+            write_name(name, &mut out.buffer);
             let rows = embedded.iter().position(|embedded| embedded == name);
-            rows.into_iter().for_each(|at| written[at] = true);
-            out.extend_from_slice(rows.map_or(NULL_TEXT, |_| row.embedded_as(name)));
+            match rows {
+                Some(at) => {
+                    written[at] = true;
+                    out.append(&row.embedded_as(name));
+                }
+                None => out.extend_from_slice(NULL_TEXT),
+            }
         }
         for (name, _) in embedded.iter().zip(written).filter(|(_, written)| !written) {
             out.push(b',');
-            write_name(name, out);
-            out.extend_from_slice(row.embedded_as(name));
+            write_name(name, &mut out.buffer);
+            out.append(&row.embedded_as(name));
         }
         out.push(b'}');
         Some(())
@@ -123,7 +130,7 @@ impl<'a> RowWriter<'a> {
         &self,
         row: &DocumentRow,
         columns: &[CopiedColumn<'_>],
-        out: &mut Vec<u8>,
+        out: &mut TextBuilder,
     ) -> Option<()> {
         let head = row.head()?;
         let mut values = [NULL_TEXT; COLUMNS_MAX];
@@ -154,9 +161,9 @@ impl<'a> RowWriter<'a> {
         }
         for (at, (column, value)) in columns.iter().zip(values).enumerate() {
             out.push(if at == 0 { b'{' } else { b',' });
-            write_name(column.name, out);
+            write_name(column.name, &mut out.buffer);
             match column.member {
-                None => out.extend_from_slice(row.embedded_as(column.name)),
+                None => out.append(&row.embedded_as(column.name)),
                 Some(_) if !self.types.has_integer_ids() => out.extend_from_slice(value),
                 Some(name) => out.extend_from_slice(&self.types.member_to_row(name, value)),
             }
@@ -266,15 +273,19 @@ mod tests {
                     for item in &items {
                         if let SelectItem::Embedded(wanted) = item {
                             let rows = format!(r#"{{"name":"{}"}}"#, wanted.target);
-                            row.embedded.push((Arc::from(wanted.name.as_str()), rows.into()));
+                            row.embedded
+                                .push((Arc::from(wanted.name.as_str()), rows.into_bytes().into()));
                         }
                     }
                     let (mut expected, mut found, mut quickly) =
-                        (Vec::new(), b"[".to_vec(), Vec::new());
+                        (TextBuilder::default(), TextBuilder::default(), TextBuilder::default());
+                    found.push(b'[');
                     row.write(&items, types, &mut expected).unwrap();
                     writer.write(&row, &mut found).unwrap();
-                    let (expected, found) =
-                        (String::from_utf8(expected).unwrap(), String::from_utf8(found).unwrap());
+                    let (expected, found) = (
+                        String::from_utf8(expected.buffer).unwrap(),
+                        String::from_utf8(found.buffer).unwrap(),
+                    );
                     assert_eq!(
                         found[1..],
                         expected,

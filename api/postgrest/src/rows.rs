@@ -1,7 +1,8 @@
 //! Documents as rows of an answer. Their values are copied as they are stored: a document is parsed
 //! only for a column within another one, or as text.
 //!
-//! [`RowWriter`](super::copy::RowWriter) writes most rows in one pass; this is the way for all.
+//! [`RowWriter`](super::row_writer::RowWriter) writes most rows in one pass. This module handles
+//! every selection.
 
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -9,16 +10,12 @@ use std::sync::Arc;
 
 use aerodb_engine::BodyHeader;
 use aerodb_engine::json::{self, FieldPath, PathMatch, Value};
-use axum::response::Response;
 use bytes::Bytes;
-use http::StatusCode;
 
-use super::error::{RestError, RestFailure};
-use super::request::RowFormat;
-use super::row_writer::RowWriter;
+use super::error::RestFailure;
+use super::json_text::{JsonText, TextBuilder};
 use aerodb_api_core::postgrest_query::{SelectItem, SelectedColumn, TableSchema};
 use aerodb_api_http::error::Problem;
-use aerodb_api_http::response;
 
 /// A document on its way to a row.
 #[derive(Clone)]
@@ -27,14 +24,26 @@ pub(super) struct DocumentRow {
     /// Where the document's id ends, and its head.
     head: Option<(usize, usize)>,
     /// Embedded rows as JSON, by their name in the answer.
-    pub(super) embedded: Vec<(Arc<str>, Bytes)>,
+    pub(super) embedded: Vec<(Arc<str>, JsonText)>,
 }
 
 /// Where the id begins in a document with a head: behind `{"id":`.
 const ID_BEGIN: usize = 6;
 
 /// The columns of a row: their names, and their values as JSON.
-type RowCells<'r> = Vec<(Cow<'r, str>, Cow<'r, [u8]>)>;
+type RowCells<'r> = Vec<(Cow<'r, str>, CellValue<'r>)>;
+
+/// The JSON of a column.
+enum CellValue<'r> {
+    Own(Cow<'r, [u8]>),
+    Embedded(JsonText),
+}
+
+impl<'r> From<Cow<'r, [u8]>> for CellValue<'r> {
+    fn from(text: Cow<'r, [u8]>) -> Self {
+        Self::Own(text)
+    }
+}
 
 /// The media type of one row that is no list.
 pub(super) const OBJECT_TYPE: &str = "application/vnd.pgrst.object+json";
@@ -93,8 +102,9 @@ impl DocumentRow {
     }
 
     /// The embedded rows called `name`, as JSON.
-    pub(super) fn embedded_as(&self, name: &str) -> &[u8] {
-        self.embedded.iter().find(|(known, _)| **known == *name).map_or(NULL_TEXT, |(_, rows)| rows)
+    pub(super) fn embedded_as(&self, name: &str) -> JsonText {
+        let found = self.embedded.iter().find(|(known, _)| **known == *name);
+        found.map_or_else(|| JsonText::from_static(NULL_TEXT), |(_, rows)| rows.clone())
     }
 
     pub(super) fn parsed(&self) -> Result<Value, Problem> {
@@ -103,7 +113,7 @@ impl DocumentRow {
 
     /// Bytes of the row as JSON, about.
     pub(super) fn bytes(&self) -> usize {
-        let embedded = self.embedded.iter().map(|(name, rows)| name.len() + rows.len() + 4);
+        let embedded = self.embedded.iter().map(|(name, rows)| name.len() + rows.size() + 4);
         self.document.len() + embedded.sum::<usize>() + 8
     }
 
@@ -112,7 +122,7 @@ impl DocumentRow {
         &self,
         items: &[SelectItem],
         types: &TableSchema,
-        out: &mut Vec<u8>,
+        out: &mut TextBuilder,
     ) -> Result<(), Problem> {
         let parsed = OnceCell::new();
         let cells = self.cells(items, types, &parsed)?;
@@ -121,8 +131,11 @@ impl DocumentRow {
             if at > 0 {
                 out.push(b',');
             }
-            write_name(name, out);
-            out.extend_from_slice(value);
+            write_name(name, &mut out.buffer);
+            match value {
+                CellValue::Own(text) => out.extend_from_slice(text),
+                CellValue::Embedded(text) => out.append(text),
+            }
         }
         out.push(b'}');
         Ok(())
@@ -165,14 +178,14 @@ impl DocumentRow {
                                     &mut cells,
                                     before,
                                     Cow::Borrowed(name),
-                                    Cow::Owned(value.to_bytes()),
+                                    CellValue::Own(Cow::Owned(value.to_bytes())),
                                 );
                             }
                         }
                     }
                     for name in types.columns().filter(|name| types.check(name).is_ok()) {
                         if !cells.iter().any(|(known, _)| known == name) {
-                            cells.push((Cow::Borrowed(name), NULL));
+                            cells.push((Cow::Borrowed(name), CellValue::Own(NULL)));
                         }
                     }
                 }
@@ -195,14 +208,22 @@ impl DocumentRow {
                     let value = self.embedded_as(&wanted.name);
                     let known = cells.len();
                     if !wanted.spread {
-                        put(&mut cells, known, Cow::Borrowed(&wanted.name), Cow::Borrowed(value));
+                        put(
+                            &mut cells,
+                            known,
+                            Cow::Borrowed(&wanted.name),
+                            CellValue::Embedded(value),
+                        );
                         continue;
                     }
-                    match json::members_as_text(value) {
+                    let value = value.into_bytes();
+                    match json::members_as_text(&value) {
                         Some(columns) => {
                             for (name, text) in columns {
                                 let known = cells.len();
-                                put(&mut cells, known, Cow::Borrowed(name), Cow::Borrowed(text));
+                                let text =
+                                    CellValue::Embedded(JsonText::Whole(value.slice_ref(text)));
+                                put(&mut cells, known, Cow::Owned(name.to_owned()), text);
                             }
                         }
                         // Without a row there are the columns, as null.
@@ -219,7 +240,13 @@ impl DocumentRow {
 }
 
 /// Adds a column, or replaces the one of this name among the first `known`.
-fn put<'r>(cells: &mut RowCells<'r>, known: usize, name: Cow<'r, str>, value: Cow<'r, [u8]>) {
+fn put<'r>(
+    cells: &mut RowCells<'r>,
+    known: usize,
+    name: Cow<'r, str>,
+    value: impl Into<CellValue<'r>>,
+) {
+    let value = value.into();
     match cells[..known].iter_mut().find(|(other, _)| *other == name) {
         Some(cell) => cell.1 = value,
         None => cells.push((name, value)),
@@ -270,103 +297,5 @@ pub(super) fn text(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         other => String::from_utf8(other.to_bytes()).unwrap_or_default(),
-    }
-}
-
-/// `rows` in the form that was asked for.
-pub(super) fn answer(
-    status: StatusCode,
-    rows: &[DocumentRow],
-    items: &[SelectItem],
-    types: &TableSchema,
-    form: RowFormat,
-) -> Result<Response, RestFailure> {
-    in_form(status, written(rows, items, types)?, form)
-}
-
-/// `rows` as a JSON array.
-pub(super) fn written(
-    rows: &[DocumentRow],
-    items: &[SelectItem],
-    types: &TableSchema,
-) -> Result<Vec<u8>, Problem> {
-    let writer = RowWriter::new(items, types);
-    let mut out = Vec::with_capacity(rows.iter().map(DocumentRow::bytes).sum::<usize>() + 2);
-    out.push(b'[');
-    for (at, row) in rows.iter().enumerate() {
-        if at > 0 {
-            out.push(b',');
-        }
-        writer.write(row, &mut out)?;
-    }
-    out.push(b']');
-    Ok(out)
-}
-
-/// `rows`, which are a JSON array, in the form that was asked for.
-pub(super) fn in_form(
-    status: StatusCode,
-    rows: Vec<u8>,
-    form: RowFormat,
-) -> Result<Response, RestFailure> {
-    if form == (RowFormat::Array { without_nulls: false }) {
-        return Ok(response::json(status, rows));
-    }
-    let Value::Array(mut rows) = json::parse(&rows, &json::STORED).map_err(Problem::internal)?
-    else {
-        return Err(Problem::internal("expected a JSON array").into());
-    };
-    if let RowFormat::Array { without_nulls: true } | RowFormat::Object { without_nulls: true } =
-        form
-    {
-        rows = rows.into_iter().map(stripped).collect();
-    }
-    Ok(match form {
-        RowFormat::Array { .. } => response::json(status, Value::Array(rows).to_bytes()),
-        RowFormat::Object { .. } => {
-            let [row] =
-                <[Value; 1]>::try_from(rows).map_err(|rows| RestError::not_single(rows.len()))?;
-            response::typed(status, OBJECT_TYPE, row.to_bytes())
-        }
-        RowFormat::Csv => response::typed(status, "text/csv; charset=utf-8", csv(&rows)),
-    })
-}
-
-/// A value without the members that are null, at any depth. Null stays in arrays: it has a place.
-pub(super) fn stripped(value: Value) -> Value {
-    match value {
-        Value::Object(members) => {
-            let kept = members.into_iter().filter(|(_, value)| *value != Value::Null);
-            Value::Object(kept.map(|(name, value)| (name, stripped(value))).collect())
-        }
-        Value::Array(items) => Value::Array(items.into_iter().map(stripped).collect()),
-        other => other,
-    }
-}
-
-/// A header and a line for each row, as PostgreSQL writes them: null is an empty cell.
-fn csv(rows: &[Value]) -> String {
-    let mut names: Vec<&str> = Vec::new();
-    for (name, _) in rows.iter().filter_map(Value::as_object).flatten() {
-        if !names.contains(&name.as_str()) {
-            names.push(name);
-        }
-    }
-    let line = |cells: Vec<String>| cells.join(",") + "\n";
-    let mut out = line(names.iter().map(|name| cell(name)).collect());
-    for row in rows {
-        let cells = names.iter().map(|name| match row.get(name) {
-            None | Some(Value::Null) => String::new(),
-            Some(value) => cell(&text(value)),
-        });
-        out.push_str(&line(cells.collect()));
-    }
-    out
-}
-
-fn cell(text: &str) -> String {
-    match text.is_empty() || text.contains([',', '"', '\n', '\r']) {
-        true => format!("\"{}\"", text.replace('"', "\"\"")),
-        false => text.to_owned(),
     }
 }

@@ -10,6 +10,8 @@ use proto::operation::Action;
 
 use super::embed::parse_document;
 use super::error::RestFailure;
+use super::function_rows::FunctionRowQuery;
+use super::grouped_rows::array;
 use super::transaction_rows::{types_of_ids, with_stored_ids};
 use super::written_rows::id_and_revision;
 use aerodb_api_core::access::{CallerWriter, DocumentReader, new_id};
@@ -32,8 +34,9 @@ use aerodb_api_http::response::{self, ReadRevision};
 pub(super) async fn call(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    mut request: Request,
 ) -> Result<Response, RestFailure> {
+    let selection = FunctionRowQuery::take(&mut request)?;
     state.acquire_write()?;
     let (parts, body) = request.into_parts();
     let body =
@@ -59,7 +62,7 @@ pub(super) async fn call(
             Some(types) => types.document_to_row(document),
             None => document,
         };
-        results.push(match &operated.document {
+        let result = match &operated.document {
             Some(document) if !is_deleted && !document.body.is_empty() => {
                 to_row(parse_document(&document.body, &state)?)
             }
@@ -71,10 +74,18 @@ pub(super) async fn call(
             }
             // Documents that the caller may write but not read come without content.
             _ => Value::Null,
-        });
+        };
+        results.push(result.to_bytes());
     }
-    let results = Value::Array(results).to_bytes();
-    Ok(ReadRevision::revision(revision).add_to(response::json(StatusCode::OK, results)))
+    let response =
+        ReadRevision::revision(revision).add_to(response::json(StatusCode::OK, array(&results)));
+    drop(results);
+    match selection {
+        Some(selection) => {
+            selection.answer(&state, response).await.map_err(RestFailure::after_write)
+        }
+        None => Ok(response),
+    }
 }
 
 /// Whether history no longer has what was written at `revision`, which a repeated request is

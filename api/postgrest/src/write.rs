@@ -28,11 +28,15 @@ use proto::bulk_write::Action;
 
 use super::aggregates::RowGroups;
 use super::embed::{Embedder, FETCHED_MAX, query, query_time};
+use super::embedding_budget::EMBEDDED_BYTES_MAX;
 use super::error::{RestError, RestFailure};
 use super::grouped_rows::array;
+use super::json_text::JsonText;
+use super::query_checks::check_filters;
 use super::read::{content_range, with_table};
 use super::request::{ROWS_MAX, RequestPreferences, RowFormat, RowSelection, UrlQuery};
-use super::rows::{DocumentRow, OBJECT_TYPE, answer, check_columns, in_form};
+use super::row_formats::respond_with_rows;
+use super::rows::{DocumentRow, OBJECT_TYPE, check_columns};
 use super::stored_queries::StoredQuery;
 use super::written_rows::WrittenRows;
 use aerodb_api_core::access::{BulkSelection, CallerWriter, DocumentReader, check_open, new_id};
@@ -65,7 +69,7 @@ const ARGUMENT_BYTES_MAX: usize = 1_000;
         ("Prefer" = Option<String>, Header, description = "`return=representation`, `resolution=merge-duplicates` or `resolution=ignore-duplicates`"),
     ),
     request_body = DocumentShape,
-    responses((status = 201, body = Vec<DocumentShape>), (status = 200, description = "All rows already existed"), ProblemResponses)
+    responses((status = 201, body = Vec<DocumentShape>), (status = 200, description = "All rows already existed and were merged"), ProblemResponses)
 )]
 pub(super) async fn insert(
     State(state): State<ApiState>,
@@ -200,6 +204,7 @@ impl<'a> RowWrite<'a> {
         query.items = with_own_count(std::mem::take(&mut query.items), &types);
         check_columns(&query.items, &types)?;
         check_groups(&query.items)?;
+        check_filters(&query.rows, &query.items, &types)?;
         let write = Self {
             state,
             caller,
@@ -216,6 +221,10 @@ impl<'a> RowWrite<'a> {
         if write.returns_rows() {
             let embedder = Embedder::new(state, caller, 0, &write.query);
             embedder.check(collection, &write.query.items, "").await?;
+            if action == AccessOperation::Insert {
+                // Rejects an invalid order before anything is written.
+                write.select_inserted(Vec::new())?;
+            }
         }
         Ok(write)
     }
@@ -372,7 +381,9 @@ impl<'a> RowWrite<'a> {
             .into());
         }
         let RowSelection { limit, offset, .. } = self.query.rows;
-        if !self.returns_rows() && limit.is_none() && offset == 0 {
+        // A bulk write takes a maximum of 0 as no maximum.
+        let may_change_rows = self.preferences.affected_max != Some(0);
+        if !self.returns_rows() && limit.is_none() && offset == 0 && may_change_rows {
             return self.bulk(all).await;
         }
         for round in 1.. {
@@ -479,17 +490,25 @@ impl<'a> RowWrite<'a> {
         let joined = embedder.inner_join_filters(self.collection, &self.query.items, "").await?;
         let mut query = query(conditions, order.as_deref(), &types, joined)?;
         (query.as_of, query.offset) = (Some(revision), *offset);
+        let mut bytes = 0;
         loop {
             // One more than may change tells that there are too many.
             query.limit = (limit.min(max + 1) - rows.len()).min(ROWS_MAX);
             let page = documents.page(&query, query_time(self.state)).await?;
+            let page_bytes = page.items.iter().map(Bytes::len).sum::<usize>();
+            bytes += page_bytes;
             rows.extend(page.items.into_iter().map(DocumentRow::new));
-            if rows.len() > max {
-                let detail =
-                    format!("the filter matches more than {max} rows: nothing was changed");
+            if rows.len() > max || bytes > EMBEDDED_BYTES_MAX {
+                let bound = if rows.len() > max {
+                    format!("{max} rows")
+                } else {
+                    format!("{} MiB", EMBEDDED_BYTES_MAX >> 20)
+                };
+                let detail = format!("the filter matches more than {bound}: nothing was changed");
                 let filter = query.filter.unwrap_or_default();
                 return Err(self.too_large(&detail, &filter).into());
             }
+            embedder.admit_rows(page_bytes).await?;
             if page.next_cursor.is_none() || rows.len() >= limit {
                 return Ok((revision, rows));
             }
@@ -537,54 +556,69 @@ impl<'a> RowWrite<'a> {
         written: WrittenRows,
     ) -> Result<Response, RestFailure> {
         let (revision, count) = (written.revision, written.rows.len());
-        let mut response = if self.returns_rows() {
+        let (mut response, shown) = if self.returns_rows() {
             let status = if status == StatusCode::NO_CONTENT { StatusCode::OK } else { status };
             let shown = self.shown(status, written).await;
             if count > 0 { shown.map_err(RestFailure::after_write)? } else { shown? }
         } else {
-            status.into_response()
+            (status.into_response(), count)
         };
         let counted = (self.preferences.count != Default::default()).then_some(count as u64);
-        response.headers_mut().insert(header::CONTENT_RANGE, content_range(0, count, counted));
+        let first = if self.is_paged_insert() { self.query.rows.offset } else { 0 };
+        response.headers_mut().insert(header::CONTENT_RANGE, content_range(first, shown, counted));
         Ok(if revision > 0 { ReadRevision::revision(revision).add_to(response) } else { response })
     }
 
-    /// The answer with the columns and embedded rows that were selected, as they were after the
-    /// write.
+    /// Whether `order`, `offset` and `limit` apply to the returned rows instead of the written
+    /// ones.
+    fn is_paged_insert(&self) -> bool {
+        self.action == AccessOperation::Insert
+            && self.returns_rows()
+            && !has_aggregates(&self.query.items)
+    }
+
+    /// The response with the selected columns and embedded rows as they were after the write, and
+    /// its number of rows.
     async fn shown(
         &self,
         status: StatusCode,
-        mut written: WrittenRows,
-    ) -> Result<Response, RestFailure> {
-        if self.is_single() && written.rows.is_empty() {
+        written: WrittenRows,
+    ) -> Result<(Response, usize), RestFailure> {
+        let WrittenRows { revision, mut rows, mut is_forgotten, .. } = written;
+        if self.is_single() && rows.is_empty() {
             // It was written, and the caller may not read it.
-            return Ok(response::typed(status, OBJECT_TYPE, "null"));
+            return Ok((response::typed(status, OBJECT_TYPE, "null"), 0));
+        }
+        if self.is_paged_insert() {
+            rows = self.select_inserted(rows)?;
         }
         let items = &self.query.items;
-        if !written.is_forgotten {
-            let mut embedder =
-                Embedder::new(self.state, self.caller, written.revision, &self.query);
-            match embedder.embed(self.collection, &mut written.rows, items, "").await {
+        let mut embedder = Embedder::new(self.state, self.caller, revision, &self.query);
+        embedder.left.add_other(rows.iter().map(DocumentRow::bytes).sum());
+        if !is_forgotten {
+            match embedder.embed(self.collection, &mut rows, items, "").await {
                 Err(RestFailure::Problem(problem)) if problem.code() == Code::Compacted => {
-                    written.is_forgotten = true;
+                    is_forgotten = true;
                 }
                 embedded => embedded?,
             }
         }
-        match written.is_forgotten {
-            false if has_aggregates(items) => {
-                let rows = written.rows.iter().map(DocumentRow::parsed);
-                let rows = rows.map(|row| row.map(|row| self.types.document_to_row(row)));
-                let rows: Vec<Value> = rows.collect::<Result<_, _>>()?;
-                let groups = RowGroups::of_rows(rows.iter(), items).into_rows();
-                in_form(status, array(&groups), self.preferences.form)
-            }
-            false => answer(status, &written.rows, items, &self.types, self.preferences.form),
-            true => {
-                let known = postgrest_query::items("id,_revision")?;
-                answer(status, &written.rows, &known, &self.types, self.preferences.form)
-            }
-        }
+        let mut count = rows.len();
+        let text = if is_forgotten {
+            let known = postgrest_query::items("id,_revision")?;
+            embedder.write_array(rows, &known, &self.types).await?
+        } else if has_aggregates(items) {
+            let rows = rows.iter().map(DocumentRow::parsed);
+            let rows = rows.map(|row| row.map(|row| self.types.document_to_row(row)));
+            let rows: Vec<Value> = rows.collect::<Result<_, _>>()?;
+            let groups = RowGroups::of_rows(rows.iter(), items).into_rows();
+            count = groups.len();
+            JsonText::from(array(&groups))
+        } else {
+            embedder.write_array(rows, items, &self.types).await?
+        };
+        let form = self.preferences.form;
+        Ok((respond_with_rows(self.state, status, (text, count), form).await?, count))
     }
 }
 

@@ -5,6 +5,7 @@ use aerodb_proto as proto;
 use http::StatusCode;
 
 use super::embed::FETCHED_MAX;
+use super::request::ConflictResolution;
 use super::rows::DocumentRow;
 use aerodb_api_core::access::DocumentReader;
 use aerodb_api_core::caller::Caller;
@@ -42,9 +43,10 @@ impl WrittenRows {
         Self { revision, rows, is_forgotten: false, is_created, documents }
     }
 
-    /// 201 if an upsert has created a row, else 200.
-    pub(super) fn upsert_status(&self) -> StatusCode {
-        if self.is_created { StatusCode::CREATED } else { StatusCode::OK }
+    /// 200 if an upsert has only merged into existing rows, else 201.
+    pub(super) fn upsert_status(&self, resolution: ConflictResolution) -> StatusCode {
+        let is_merged = resolution == ConflictResolution::Merge && !self.is_created;
+        if is_merged { StatusCode::OK } else { StatusCode::CREATED }
     }
 
     /// Whether some document came without its content.

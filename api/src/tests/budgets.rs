@@ -346,6 +346,42 @@ async fn large_responses_are_built_only_with_a_slot_of_their_caller() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn embedded_rows_are_reserved_while_the_response_is_built() {
+    const LINE: &str = "GET /rest/v1/links?select=id,c(text)";
+    const LINKS: usize = 10;
+    let api = TestApi::with_budgets(256 * MIB, 4 * MIB).await;
+    api.put_text("a", 600_000).await;
+    let links = json!({ "name": "links", "references": [{ "field": "c", "collection": "c" }] });
+    api.done("POST", "/admin/collections", Some(KEY), &links).await;
+    api.done("POST", "/api/links", Some(KEY), &json!(vec![json!({ "c": "a" }); LINKS])).await;
+    let check = |body: &[u8]| {
+        let rows: Vec<Value> = serde_json::from_slice(body).unwrap();
+        let sizes: Vec<_> =
+            rows.iter().map(|row| row["c"]["text"].as_str().map(str::len)).collect();
+        assert_eq!(sizes, [Some(600_000); LINKS]);
+    };
+
+    // It waits for memory instead of building a response that the budget would reject.
+    let held = exhaust(&api.state.front().budgets().responses);
+    let mut waiting = api.spawn_request(request(LINE, Some(KEY), 1, ""));
+    assert!(timeout(Duration::from_millis(300), &mut waiting).await.is_err());
+    drop(held);
+    let response = timeout(PATIENCE, waiting).await.unwrap().unwrap();
+    let reserved = api.response_bytes();
+    let body = axum::body::to_bytes(response.into_body(), ANSWER_BYTES_MAX).await.unwrap();
+    assert_eq!(reserved, body.len());
+    check(&body);
+
+    // Each of these is larger than the whole budget, so they take turns.
+    let send = |host| api.complete(request(LINE, Some(KEY), host, ""));
+    for response in futures::future::join_all([1; 4].map(send)).await {
+        check(&response.body);
+    }
+    assert_eq!(api.response_bytes(), 0);
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn responses_to_small_patches_count_and_never_invite_a_retry() {
     let api = TestApi::with_budgets(256 * MIB, 4 * MIB).await;
     api.put_text("a", 600_000).await;

@@ -350,7 +350,7 @@ async fn aggregates_sum_up_rows_and_what_they_embed() {
     }
     let counted = [("prefer", "count=exact")];
     let answer = api.send(Method::GET, "/rest/v1/orders?select=city,count()", &counted, "").await;
-    assert_eq!(answer.header("content-range"), "0-1/3");
+    assert_eq!(answer.header("content-range"), "0-1/2");
     api.end().await;
 }
 

@@ -382,7 +382,7 @@ async fn ignored_duplicates_are_skipped_and_others_written() {
     let written: Value = serde_json::from_slice(&body).unwrap();
     assert_eq!((status.as_u16(), written), (201, json!([{ "id": "a", "open": true }])));
     assert_eq!(api.get("/api/c/hidden").await.json()["n"], 1);
-    api.expect(&format!("POST c {rows}"), &[IGNORE], "200").await;
+    api.expect(&format!("POST c {rows}"), &[IGNORE], "201").await;
     api.end().await;
 }
 
@@ -592,10 +592,24 @@ async fn rows_of_functions_are_selected_like_others() {
     }
     let counted = call("POST", "rows?id=gt.1&limit=1", &[("prefer", "count=exact")]).await;
     assert_eq!(counted.header("content-range"), "0-0/2");
+    for (method, path, range) in [
+        ("POST", "number", "0-0/1"),
+        ("POST", "rows?select=id.max()", "0-0/1"),
+        ("HEAD", "rows", "0-2/3"),
+    ] {
+        let counted = call(method, path, &[("prefer", "count=exact")]).await;
+        assert_eq!(counted.header("content-range"), range, "{method} {path}");
+    }
+    let ranged = call("POST", "numbers", &[("range", "1-1")]).await;
+    assert_eq!(ranged.json(), json!([1]));
     for (path, headers, status, code) in [
         ("rows", &[SINGLE][..], 406, "PGRST116"),
         ("rows?select=id,notes(id)", &[], 400, "PGRST200"),
         ("rows?id=sl.x", &[], 400, "PGRST100"),
+        ("rows", &[("content-profile", "personal")], 406, "PGRST106"),
+        ("rows", &[("prefer", "handling=strict,max-affected=1")], 400, "PGRST128"),
+        ("rows", &[("prefer", "tx=rollback")], 400, "PGRST122"),
+        ("rows?select=c:count()&c=gt.1", &[], 400, "42803"),
         ("large?limit=1", &[], 400, "54000"),
         ("many?limit=1", &[], 400, "54000"),
     ] {
@@ -629,5 +643,66 @@ async fn embedded_rows_are_bounded_by_their_bytes() {
     let refused = api.expect("GET notes?select=people(text)", &[], "400 54000").await.json();
     assert_eq!(refused["message"], "the embedded resources exceed the limit of 256 MiB");
     assert_eq!(api.rest("GET notes?select=people(id)", &[]).await.status, 200);
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn parameters_are_applied_or_rejected() {
+    let api = TestApi::with_notes().await;
+    let prefer = |value: &'static str| vec![("prefer", value)];
+    let repeated: Vec<String> = (0..17).map(|number| format!("n{number}:n")).collect();
+    let repeated = format!("GET notes?select={}", repeated.join(","));
+    let transaction =
+        r#"POST rpc/transaction {"operations":[{"op":"delete","collection":"notes","id":"a"}]}"#;
+    for (asked, headers, expected) in [
+        ("GET notes?_distance=lt.1", vec![], "400 42703"),
+        ("DELETE notes?or=(id.eq.a,_relevance.is.null)", vec![], "400 42703"),
+        ("GET notes?select=author,c:count()&c=gt.1", vec![], "400 42803"),
+        ("GET people?select=notes(c:count())&notes.c=gt.1", vec![], "400 42803"),
+        (repeated.as_str(), vec![], "400 54000"),
+        ("GET notes?order=id&limit=3", vec![("range", "1-1")], "200 b"),
+        ("GET notes?order=id&offset=2", vec![("range", "0-9")], "200 c"),
+        ("GET notes", vec![("range", "2-1")], "416 PGRST103"),
+        ("GET notes?id=eq.a", prefer("timezone=Asia/Tokyo"), "200 a"),
+        ("GET notes?id=eq.a", prefer("handling=strict,timezone=Asia/Tokyo"), "400 PGRST122"),
+        ("DELETE notes?id=eq.a", prefer("handling=strict,max-affected=0"), "400 PGRST124"),
+        ("DELETE notes?id=eq.a", prefer("max-affected=one"), "400 PGRST122"),
+        (r#"POST notes [{"id":"x"},{"id":"y"}]"#, prefer("max-affected=1"), "400 PGRST124"),
+        (transaction, vec![("content-profile", "personal")], "406 PGRST106"),
+        (transaction, prefer("tx=rollback"), "400 PGRST122"),
+    ] {
+        api.expect(asked, &headers, expected).await;
+    }
+    assert_eq!(api.ids("notes").await, "a,b,c");
+    let filtered = api.rest("GET notes?select=n:n.sum()&n=gt.1", &[]).await;
+    assert_eq!(filtered.json(), json!([{ "n": 5 }]));
+    let insert = r#"POST notes?order=id.desc&limit=2 [{"id":"x"},{"id":"y"},{"id":"z"}]"#;
+    assert_eq!(api.expect(insert, &[RETURN], "201 z,y").await.header("content-range"), "0-1/*");
+    assert_eq!(api.ids("notes").await, "a,b,c,x,y,z");
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn integer_ids_are_summed_and_missing_rows_are_spread() {
+    let api = TestApi::start().await;
+    let schema = json!({ "properties": { "title": { "type": "string" } } });
+    let references = json!([{ "field": "list", "collection": "lists" }]);
+    for collection in [
+        json!({ "name": "lists", "ids": "integer", "schema": schema }),
+        json!({ "name": "items", "ids": "integer", "references": references }),
+    ] {
+        api.write(Method::POST, "/admin/collections", collection.to_string()).await;
+    }
+    api.expect(r#"POST lists [{"title":"a"},{"title":"b"}]"#, &[], "201").await;
+    let items = r#"POST items [{"kind":"x","list":2},{"kind":"x","list":2},{"kind":"y"}]"#;
+    api.expect(items, &[], "201").await;
+    for (path, expected) in [
+        ("items?select=id.sum(),lists:list.sum()", json!([{ "sum": 6, "lists": 4 }])),
+        ("items?select=id.sum()&kind=eq.z", json!([{ "sum": null }])),
+        ("items?select=kind,id.sum()&order=kind&limit=1", json!([{ "kind": "x", "sum": 3 }])),
+        ("items?select=id,...lists(*)&id=eq.3", json!([{ "id": 3, "title": null }])),
+    ] {
+        assert_eq!(api.rest(&format!("GET {path}"), &[]).await.json(), expected, "{path}");
+    }
     api.end().await;
 }

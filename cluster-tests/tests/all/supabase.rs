@@ -5,7 +5,10 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use cluster_tests::{Cluster, Options, SERVICE_KEY, binary, skip_test};
+use reqwest::Method;
 use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::process::Command;
 
 /// Where the packages are; `deploy/test` fetches them.
@@ -134,4 +137,66 @@ async fn all_services_work_below_a_path_of_a_proxy() {
     let args = vec!["--path-prefix=/db".to_owned()];
     let options = Options { proxy: false, args, ..Options::default() };
     run_at(&Cluster::start(1, options).await.unwrap(), &["below_path.cjs"]).await;
+}
+
+async fn start_with_collection() -> Cluster {
+    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let client = cluster.client(1);
+    client.post("/admin/collections", &json!({ "name": "c" })).await.unwrap().ok().unwrap();
+    client.post("/api/c", &json!({ "id": "a", "kind": "x" })).await.unwrap().ok().unwrap();
+    cluster
+}
+
+async fn connect(cluster: &Cluster) -> TcpStream {
+    TcpStream::connect(cluster.node(1).url().trim_start_matches("http://")).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rest_parameters_are_not_ignored() {
+    let cluster = start_with_collection().await;
+    let client = cluster.client(1);
+    for (method, path, (name, value), code) in [
+        (Method::GET, "c?_distance=lt.1", ("accept", "*/*"), "42703"),
+        (Method::GET, "c?select=kind,n:count()&n=gt.0", ("accept", "*/*"), "42803"),
+        (Method::DELETE, "c?id=eq.a", ("prefer", "handling=strict,max-affected=0"), "PGRST124"),
+        (Method::POST, "rpc/f", ("prefer", "handling=strict,max-affected=1"), "PGRST128"),
+        (Method::POST, "rpc/f", ("content-profile", "personal"), "PGRST106"),
+    ] {
+        let request = client.request(method, &format!("/rest/v1/{path}")).header(name, value);
+        let response = request.send().await.unwrap();
+        assert_eq!(response.code(), Some(code), "{path}: {response}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unescaped_urls_get_an_explanation() {
+    let cluster = start_with_collection().await;
+    let mut stream = connect(&cluster).await;
+    stream.write_all(b"GET /rest/v1/c?select=a->>b HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 400") && response.contains("%3E"), "{response}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_embedded_rows_are_not_copied_in_memory() {
+    const LINKS: usize = 250;
+    let cluster = start_with_collection().await;
+    let client = cluster.client(1);
+    let links = json!({ "name": "links", "references": [{ "field": "c", "collection": "c" }] });
+    client.post("/admin/collections", &links).await.unwrap().ok().unwrap();
+    let large = json!({ "id": "large", "text": "x".repeat(1_000_000) });
+    client.post("/api/c", &large).await.unwrap().ok().unwrap();
+    let rows = json!(vec![json!({ "c": "large" }); LINKS]);
+    client.post("/api/links", &rows).await.unwrap().ok().unwrap();
+    let before = cluster.node(1).peak_bytes().unwrap();
+    let mut stream = connect(&cluster).await;
+    let request = format!(
+        "GET /rest/v1/links?select=c(*) HTTP/1.1\r\nhost: x\r\napikey: {SERVICE_KEY}\r\nconnection: close\r\n\r\n"
+    );
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let received = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.unwrap();
+    assert!(received > LINKS as u64 * 1_000_000, "{received} bytes");
+    let growth = cluster.node(1).peak_bytes().unwrap().saturating_sub(before);
+    assert!(growth < received / 2, "peak memory grew by {growth} bytes");
 }

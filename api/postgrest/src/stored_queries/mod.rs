@@ -15,7 +15,6 @@ use aerodb_engine::view::CountMode;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
-use bytes::Bytes;
 use http::{HeaderMap, Method};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -265,22 +264,27 @@ impl RowReader<'_> {
             .hint("add a narrower filter or a limit to the stored query")
             .into());
         }
-        let (at, text, offset) = (found.at, Bytes::from(found.text), asked.rows.offset);
+        // The selected rows are a second copy.
+        self.state.front().budgets().reserve_response(2 * found.text.size()).await?;
+        let (at, text, offset) = (found.at, found.text.into_bytes(), asked.rows.offset);
         asked.rows.limit = Some(asked.rows.limit.unwrap_or(ROWS_MAX).min(ROWS_MAX));
         let selection = FunctionRowQuery::of(asked, self.preferences)?;
-        let _turn = turn(self.state, text.len()).await?;
-        let selected = self.state.fetching(move || Ok(selection.select(&text))).await??;
+        let selected = {
+            // Released before waiting for memory, which may be held by requests that need a turn.
+            let _turn = turn(self.state, text.len()).await?;
+            self.state.fetching(move || Ok(selection.select(&text))).await??
+        };
         let selected =
             selected.ok_or_else(|| Problem::internal("expected a JSON array of rows"))?;
         let is_counted = self.preferences.count != CountMode::None;
         let found = FoundRows {
-            text: selected.text,
+            text: selected.text.into(),
             shown: selected.shown,
             offset,
             count: is_counted.then_some(selected.matched as u64),
             ends_early: false,
             at,
         };
-        found.answer(self.preferences.form)
+        found.answer(self.state, self.preferences.form).await
     }
 }

@@ -2,15 +2,19 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_engine::InCollection;
 use aerodb_engine::json::Value;
 use aerodb_engine::prepare;
 use axum::response::Response;
 use http::StatusCode;
 
 use super::{ROUNDS_MAX, RowWrite, set};
+use crate::embed::query;
+use crate::embedded_order::date_time_fields;
 use crate::error::{RestError, RestFailure};
 use crate::request::ConflictResolution;
 use crate::row_keys::{RowKey, RowKeys, existing};
+use crate::rows::DocumentRow;
 use crate::written_rows::WrittenRows;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -25,7 +29,7 @@ impl RowWrite<'_> {
         let rows = rows.map(|row| with_text_id(self.types.row_to_document(row)));
         let rows: Vec<Value> = rows.collect::<Result<_, _>>()?;
         let Some(resolution) = self.preferences.resolution else {
-            self.check_single(rows.len())?;
+            self.check(rows.len())?;
             if rows.is_empty() {
                 return self.answer(StatusCode::CREATED, WrittenRows::none(0)).await;
             }
@@ -57,14 +61,15 @@ impl RowWrite<'_> {
                     (None, _) => operations.push(self.insertion(row.clone())),
                 }
             }
-            let is_single = self.check_single(operations.len());
-            if operations.is_empty() || is_single.is_err() {
+            let checked = self.check(operations.len());
+            if operations.is_empty() || checked.is_err() {
                 // An earlier attempt may have written the rows that are there.
                 if let Some(written) = self.repeated().await? {
-                    return self.answer(written.upsert_status(), written).await;
+                    return self.answer(written.upsert_status(resolution), written).await;
                 }
-                is_single?;
-                return self.answer(StatusCode::OK, WrittenRows::none(read)).await;
+                checked?;
+                let written = WrittenRows::none(read);
+                return self.answer(written.upsert_status(resolution), written).await;
             }
             // An update of a row that has changed meanwhile is as right as before.
             match self.transact(operations, 0).await {
@@ -79,11 +84,35 @@ impl RowWrite<'_> {
                 }
                 done => {
                     let written = done?;
-                    return self.answer(written.upsert_status(), written).await;
+                    return self.answer(written.upsert_status(resolution), written).await;
                 }
             }
         }
         Err(Problem::internal("the retry loop of an insert exited unexpectedly").into())
+    }
+
+    /// Applies `order`, `offset` and `limit` to the rows that an insert returns.
+    pub(super) fn select_inserted(
+        &self,
+        mut rows: Vec<DocumentRow>,
+    ) -> Result<Vec<DocumentRow>, RestFailure> {
+        let selection = &self.query.rows;
+        if let Some(order) = selection.order.as_deref() {
+            let date_times = date_time_fields(self.state, self.collection);
+            let order = query(&[], Some(order), &self.types, Vec::new())?.order;
+            let order = order.comparing_date_times(&date_times);
+            let mut sorted = Vec::with_capacity(rows.len());
+            for row in rows {
+                let key = order.key(&row.parsed()?);
+                let key =
+                    key.map_err(|error| Problem::new(Code::InvalidOrder, error.to_string()))?;
+                sorted.push(((key, row.id()), row));
+            }
+            sorted.sort_by(|(a, _), (b, _)| order.compare(a, b));
+            rows = sorted.into_iter().map(|(_, row)| row).collect();
+        }
+        let limit = selection.limit.unwrap_or(usize::MAX);
+        Ok(rows.into_iter().skip(selection.offset).take(limit).collect())
     }
 
     /// `rows` with the defaults of `columns`, by which rows that are there are found. As in SQL, a

@@ -119,6 +119,18 @@ impl RowCondition {
         }
     }
 
+    /// Returns the first top-level column in this condition that `is_wanted`.
+    pub fn find_column(&self, is_wanted: &dyn Fn(&str) -> bool) -> Option<&str> {
+        match self {
+            Self::All(items) | Self::Any(items) => {
+                items.iter().find_map(|item| item.find_column(is_wanted))
+            }
+            Self::Not(condition) => condition.find_column(is_wanted),
+            Self::Compare { path, .. } => path.split('.').next().filter(|name| is_wanted(name)),
+            Self::Selected(_) | Self::Unknown => None,
+        }
+    }
+
     /// Maps this condition's columns through `find`. Returns `None` if any column has no mapping.
     pub fn on_columns(&self, find: &dyn Fn(&str) -> Option<String>) -> Option<Self> {
         let all = |items: &[Self]| {

@@ -10,12 +10,15 @@ use tokio::net::TcpListener;
 
 use super::AbuseArgs;
 use super::memory_cap::MemoryCap;
+use super::scenarios::Abuse;
 use crate::product::{Aerodb, READY_WITHIN};
 
 /// A small component: `/echo` returns its body, `/flood` writes without an end.
 const FUNCTION: &[u8] = include_bytes!("../../../../api/wasm/tests/guest.wasm");
 /// The abusing user's storage quota, which is used up.
 const QUOTA_BYTES: usize = 100_000;
+/// Documents of 1 MB that together are just below the embedding limit of 256 MiB.
+const EMBEDDED_DOCUMENTS: usize = 250;
 const IDLE_WITHIN: Duration = Duration::from_secs(30);
 
 pub(super) struct AbusedCluster {
@@ -42,6 +45,9 @@ impl AbusedCluster {
         }
         let client = aerodb.cluster.client(1);
         create_collections(&client).await?;
+        if args.abuse.is_empty() || args.abuse.contains(&Abuse::EmbeddedRows) {
+            create_album(&client).await?;
+        }
         let (_, abuser) = sign_up(&client, "abuser").await?;
         let (_, writer) = sign_up(&client, "writer").await?;
         let abuser_without_quota = create_files(&client).await?;
@@ -140,6 +146,30 @@ async fn create_collections(client: &TestClient) -> Result<()> {
         client.post("/api/notes", &notes.collect()).await?.ok()?;
     }
     client.post("/api/texts", &json!({ "text": random_text(900_000) })).await?.ok()?;
+    Ok(())
+}
+
+/// Creates an album of large photos, and as many likes of one photo.
+async fn create_album(client: &TestClient) -> Result<()> {
+    let refer =
+        |field: &str, collection: &str| json!([{ "field": field, "collection": collection }]);
+    for (name, references) in [
+        ("albums", json!([])),
+        ("photos", refer("album", "albums")),
+        ("likes", refer("photo", "photos")),
+    ] {
+        let collection = json!({ "name": name, "references": references });
+        client.post("/admin/collections", &collection).await?.ok()?;
+        open_to_all(client, name).await?;
+    }
+    client.post("/api/albums", &json!({ "id": "all" })).await?.ok()?;
+    let data = "x".repeat(1_000_000);
+    for number in 0..EMBEDDED_DOCUMENTS {
+        let photo = json!({ "id": number.to_string(), "album": "all", "data": data });
+        client.post("/rest/v1/photos", &photo).await?.ok()?;
+    }
+    let likes = vec![json!({ "photo": "0" }); EMBEDDED_DOCUMENTS];
+    client.post("/api/likes", &Value::Array(likes)).await?.ok()?;
     Ok(())
 }
 

@@ -13,6 +13,8 @@ pub(super) enum Abuse {
     StalledBodies,
     /// Large responses of which the client reads only the headers
     UnreadResponses,
+    /// Responses that embed 250 MB, in distinct rows or in copies of one row
+    EmbeddedRows,
     /// 6 MB of empty rows
     TooManyRows,
     /// 6 MB in a few rows that are full of small values, and invalid at the end
@@ -76,6 +78,10 @@ impl Abuse {
                 at("offline", "POST /offline/v1/notes/pull", "{}".to_owned()),
                 at("storage", "GET /storage/v1/object/public/files/large", String::new()),
                 at("functions", "GET /functions/v1/guest/flood", String::new()),
+            ],
+            Self::EmbeddedRows => vec![
+                at("rest", "GET /rest/v1/albums?select=photos(*)", String::new()),
+                at("rest", "GET /rest/v1/likes?select=photos(*)", String::new()),
             ],
             Self::TooManyRows => vec![
                 at("api", "POST /api/notes", rows()),

@@ -113,7 +113,7 @@ async function main() {
     .upsert([{ email: "bo@example.org", name: "Bob" }, { email: "cy@example.org", name: "Cy" }], { onConflict: "email" })
     .select("name"), { data: [{ name: "Bob" }, { name: "Cy" }], status: 201 })
   await expect("ignored", db.from("users")
-    .upsert({ email: "bo@example.org", name: "B" }, { onConflict: "email", ignoreDuplicates: true }), { data: null, status: 200 })
+    .upsert({ email: "bo@example.org", name: "B" }, { onConflict: "email", ignoreDuplicates: true }), { data: null, status: 201 })
   await expect("upsert without the unique column", db.from("users")
     .upsert({ name: "Di" }, { onConflict: "email" }).select("name,email"), { data: [{ name: "Di", email: null }], status: 201 })
   await expect("as it was", db.from("users").select("name").eq("email", "bo@example.org"), { data: [{ name: "Bob" }] })

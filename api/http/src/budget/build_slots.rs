@@ -21,6 +21,8 @@ use crate::error::{Code, Problem};
 
 /// Bytes of documents that a request may read without a build slot.
 pub const LARGE_RESPONSE_BYTES: usize = 1 << 20;
+/// One response may take three eighths of the node's memory to build, but at least this much.
+const BUILD_BYTES_MAX_FLOOR: usize = 384 << 20;
 /// The least that the reservation of an unfinished response grows by.
 const RESERVATION_STEP_BYTES: usize = 256 << 10;
 /// Requests of one caller that may wait for a slot. Each holds up to [`LARGE_RESPONSE_BYTES`].
@@ -123,10 +125,21 @@ impl MemoryBudgets {
     /// The reservation never shrinks before [`Self::settle_response`].
     ///
     /// # Errors
-    /// As [`Self::acquire_build_slot`], and when the wait for memory times out.
+    /// As [`Self::acquire_build_slot`], when the wait for memory times out, and when `bytes` is
+    /// more than one response may take on this node.
     pub async fn reserve_response(&self, bytes: usize) -> Result<(), Problem> {
         if bytes <= LARGE_RESPONSE_BYTES {
             return Ok(());
+        }
+        // The download budget is a quarter of the node's memory.
+        let bytes_max = (self.downloads.bytes_max() / 2 * 3).max(BUILD_BYTES_MAX_FLOOR);
+        if bytes > bytes_max {
+            let detail = format!(
+                "building the response takes more than {} MiB of this node's memory: request fewer \
+                 rows or columns",
+                bytes_max >> 20
+            );
+            return Err(Problem::new(Code::QueryTooExpensive, detail));
         }
         self.acquire_build_slot().await?;
         let reservation = response_reservation(&self.responses);
@@ -236,6 +249,17 @@ mod tests {
         });
         futures::future::join_all(requests).await;
         assert_eq!(budgets.responses.reserved_bytes(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_response_that_the_node_cannot_hold_is_refused() {
+        let budgets = budgets();
+        let building = async {
+            budgets.reserve_response(BUILD_BYTES_MAX_FLOOR).await.unwrap();
+            let refused = budgets.reserve_response(BUILD_BYTES_MAX_FLOOR + 1).await.unwrap_err();
+            assert_eq!(refused.code(), Code::QueryTooExpensive);
+        };
+        REQUEST_ACCOUNT.scope(RefCell::default(), building).await;
     }
 
     #[tokio::test]

@@ -140,6 +140,14 @@ async fn create_collections(client: &TestClient) -> Result<()> {
     let pages = json!({ "name": "pages", "schema": rich_text_schema() });
     client.post("/admin/collections", &pages).await?.ok()?;
     open_to_all(client, "pages").await?;
+    // Only the last branch accepts the value 1.
+    let branches: Vec<_> = (1..=2_000).rev().map(|least| json!({ "minimum": least })).collect();
+    let schema = json!({ "properties": { "values": { "items": { "anyOf": branches } } } });
+    client
+        .post("/admin/collections", &json!({ "name": "series", "schema": schema }))
+        .await?
+        .ok()?;
+    open_to_all(client, "series").await?;
     // A page of 15 MB.
     for _ in 0..10 {
         let notes = (0..50).map(|_| json!({ "text": random_text(30_000) }));

@@ -21,6 +21,8 @@ pub(super) enum Abuse {
     DenseRows,
     /// An invalid document of 11 levels against a recursive `oneOf` schema
     RecursiveSchema,
+    /// A valid document whose validation exceeds the leader's work limit
+    ExpensiveWrites,
     /// A regex that takes seconds for one document
     Regex,
     /// OAuth sign-ins that are never finished
@@ -82,6 +84,10 @@ impl Abuse {
             Self::EmbeddedRows => vec![
                 at("rest", "GET /rest/v1/albums?select=photos(*)", String::new()),
                 at("rest", "GET /rest/v1/likes?select=photos(*)", String::new()),
+                Scenario {
+                    headers: "accept: text/csv\r\n".to_owned(),
+                    ..at("rest", "GET /rest/v1/albums?select=id,photos(*)", String::new())
+                },
             ],
             Self::TooManyRows => vec![
                 at("api", "POST /api/notes", rows()),
@@ -105,6 +111,13 @@ impl Abuse {
                 vec![
                     at("api", "POST /api/pages", body.to_string()),
                     at("rest", "POST /rest/v1/pages", body.to_string()),
+                ]
+            }
+            Self::ExpensiveWrites => {
+                let body = json!({ "values": vec![1; 50_000] }).to_string();
+                vec![
+                    at("api", "POST /api/series", body.clone()),
+                    at("rest", "POST /rest/v1/series", body),
                 ]
             }
             Self::Regex => {

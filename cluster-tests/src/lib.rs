@@ -44,7 +44,7 @@ mod network;
 mod node;
 mod owner;
 mod ports;
-mod process;
+pub mod process;
 mod prometheus;
 mod s3_server;
 mod same_value;
@@ -63,7 +63,10 @@ pub use cluster::{
 pub use damage::{DataFileClass, FileDamage};
 pub use dice::SeededDice;
 pub use figures::{figure, longest, median, rounds};
-pub use network::{BlockedTraffic, TestNetwork, TrafficSource};
+pub use network::{
+    BlockedTraffic, LinkTreatment, ProxyCounts, ProxyOptions, ProxyRoute, TestNetwork,
+    TrafficSource,
+};
 pub use node::TestNode;
 pub use ports::PortLease;
 pub use process::spawn;

@@ -1,10 +1,11 @@
 //! The network between the nodes: a small TCP proxy in front of every peer port, which can cut the
-//! links that a test names.
+//! links that a test names, delay their traffic and lose responses. The `jepsen` crate uses it too.
 //!
 //! Node K listens on its own port, and the other nodes know it under its proxy's address. A proxy
 //! must know which node connects, because `isolate(k)` has to stop what k sends as well as what it
 //! gets. Source addresses tell nothing on one machine, so the proxy looks up which process owns the
-//! other end of the connection ([`owner`]).
+//! other end of the connection ([`owner`]). In network namespaces, each pair of nodes has its own
+//! listener instead.
 //!
 //! A look at the rules and the write that it allows are one step, under the rules' lock: once a
 //! call that blocks has returned, no further byte passes.
@@ -12,19 +13,24 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::Child;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 use tokio::io::AsyncWriteExt;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
-use crate::NodeId;
 use crate::owner::owner;
+use crate::{NodeId, process};
 
 /// How much one connection takes out of a socket at a time.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -54,6 +60,55 @@ pub enum TrafficSource {
     Other,
 }
 
+/// Delay and loss on one direction of a link. TCP delivers each byte once and in order, so the
+/// proxy never duplicates or reorders data within a connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LinkTreatment {
+    /// The minimum delay of each chunk.
+    pub delay: Duration,
+    /// The maximum additional delay, drawn for each chunk. Chunks of different connections can
+    /// overtake each other.
+    pub jitter: Duration,
+    /// How many of 1,000 response chunks are lost together with their connection. The request has
+    /// arrived, but the client gets no response and retries.
+    pub answers_lost_permille: u32,
+}
+
+/// Settings of a [`TestNetwork`].
+#[derive(Clone, Copy, Debug)]
+pub struct ProxyOptions {
+    /// The seed for jitter and lost responses.
+    pub seed: u64,
+    /// The number of chunks that can be queued per connection and direction.
+    pub chunks_max: usize,
+    /// Whether connections still open, close and reset across a blocked link.
+    pub blocks_only_data: bool,
+}
+
+/// The origin and destination of a listener's connections.
+#[derive(Clone, Debug)]
+pub struct ProxyRoute {
+    /// The node that connects. If `None`, it is looked up for each connection.
+    pub from: Option<NodeId>,
+    /// The node that receives the connections.
+    pub to: NodeId,
+    /// The address on which that node listens.
+    pub target: SocketAddr,
+    /// The network namespace from which the proxy connects to it.
+    pub namespace: Option<PathBuf>,
+}
+
+/// The number of chunks that each fault has affected.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ProxyCounts {
+    /// Chunks stopped by [`BlockedTraffic::Hold`].
+    pub held: u64,
+    /// Delayed chunks.
+    pub delayed: u64,
+    /// Responses that were lost with their connection.
+    pub answers_lost: u64,
+}
+
 /// The peer network of one cluster. Faults add up until healed.
 #[derive(Debug)]
 pub struct TestNetwork {
@@ -67,6 +122,10 @@ pub struct TestNetwork {
 
 #[derive(Debug)]
 struct NetworkProxyState {
+    options: ProxyOptions,
+    /// Connections so far. Each has its own random numbers.
+    connections: AtomicU64,
+    counts: Mutex<ProxyCounts>,
     /// Current rules.
     rules: watch::Sender<PartitionRules>,
     /// The process of each running node.
@@ -81,6 +140,8 @@ struct PartitionRules {
     isolated: BTreeMap<NodeId, BlockedTraffic>,
     /// Directed blocks from one node to another.
     blocked: BTreeMap<(NodeId, NodeId), BlockedTraffic>,
+    /// Delay and loss from one node to another.
+    treatments: BTreeMap<(NodeId, NodeId), LinkTreatment>,
 }
 
 impl PartitionRules {
@@ -94,12 +155,30 @@ impl PartitionRules {
         };
         alone(from).or_else(|| alone(to)).or_else(pair).copied()
     }
+
+    fn treatment(&self, way: ProxyDirection) -> LinkTreatment {
+        let (TrafficSource::Node(from), TrafficSource::Node(to)) = (way.from, way.to) else {
+            return LinkTreatment::default();
+        };
+        self.treatments.get(&(from, to)).copied().unwrap_or_default()
+    }
 }
 
 impl TestNetwork {
     /// Puts a proxy in front of each of `nodes`, given the address on which each listens or will
     /// listen.
     pub fn start(nodes: &[(NodeId, SocketAddr)]) -> Result<Self> {
+        let mut network =
+            Self::new(ProxyOptions { seed: 0, chunks_max: 1, blocks_only_data: false })?;
+        for &(node, target) in nodes {
+            let addr = network.serve_loopback(node, target)?;
+            network.addrs.insert(node, addr);
+        }
+        Ok(network)
+    }
+
+    /// Starts a network without listeners.
+    pub fn new(options: ProxyOptions) -> Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("network")
@@ -107,20 +186,32 @@ impl TestNetwork {
             .build()
             .context("start the network's thread")?;
         let shared = Arc::new(NetworkProxyState {
+            options,
+            connections: AtomicU64::new(0),
+            counts: Mutex::default(),
             rules: watch::Sender::new(PartitionRules::default()),
             pids: Mutex::default(),
             carried: Mutex::default(),
         });
-        let mut addrs = BTreeMap::new();
-        for &(node, target) in nodes {
-            // Stays bound as long as the network lives, so any port will do.
-            let listener = std::net::TcpListener::bind("127.0.0.1:0").context("bind a proxy")?;
-            listener.set_nonblocking(true)?;
-            addrs.insert(node, listener.local_addr()?);
-            let _inside = runtime.enter();
-            runtime.spawn(serve(shared.clone(), TcpListener::from_std(listener)?, node, target));
-        }
-        Ok(Self { shared, addrs, runtime: Some(runtime) })
+        Ok(Self { shared, addrs: BTreeMap::new(), runtime: Some(runtime) })
+    }
+
+    /// Puts a proxy in front of node `to` on the loopback interface and returns its address.
+    pub fn serve_loopback(&self, to: NodeId, target: SocketAddr) -> Result<SocketAddr> {
+        // Stays bound as long as the network lives, so any port will do.
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").context("bind a proxy")?;
+        let addr = listener.local_addr()?;
+        self.serve(listener, ProxyRoute { from: None, to, target, namespace: None })?;
+        Ok(addr)
+    }
+
+    /// Forwards the connections of `listener` along `route`.
+    pub fn serve(&self, listener: std::net::TcpListener, route: ProxyRoute) -> Result<()> {
+        let runtime = self.runtime.as_ref().context("the proxy has stopped")?;
+        listener.set_nonblocking(true)?;
+        let _inside = runtime.enter();
+        runtime.spawn(serve(self.shared.clone(), TcpListener::from_std(listener)?, route));
+        Ok(())
     }
 
     /// The address under which the others reach `node`.
@@ -171,6 +262,29 @@ impl TestNetwork {
     /// Ends all faults.
     pub fn heal(&self) {
         self.shared.rules.send_modify(|rules| *rules = PartitionRules::default());
+    }
+
+    /// Replaces all faults in one step. The keys are pairs of sender and receiver.
+    pub fn replace_faults(
+        &self,
+        blocked: BTreeMap<(NodeId, NodeId), BlockedTraffic>,
+        treatments: BTreeMap<(NodeId, NodeId), LinkTreatment>,
+    ) {
+        self.shared.rules.send_replace(PartitionRules {
+            isolated: BTreeMap::new(),
+            blocked,
+            treatments,
+        });
+    }
+
+    /// The effects of faults since the start.
+    pub fn counts(&self) -> ProxyCounts {
+        *lock(&self.shared.counts)
+    }
+
+    /// Attributes the connections of process `pid` to `node`.
+    pub fn set_pid(&self, node: NodeId, pid: u32) {
+        lock(&self.shared.pids).insert(node, pid);
     }
 
     /// Bytes carried from one end to another since the start: shows that a cut really cut, or that
@@ -242,15 +356,10 @@ impl NetworkProxyState {
     }
 }
 
-async fn serve(
-    shared: Arc<NetworkProxyState>,
-    listener: TcpListener,
-    node: NodeId,
-    target: SocketAddr,
-) {
+async fn serve(shared: Arc<NetworkProxyState>, listener: TcpListener, route: ProxyRoute) {
     loop {
         match listener.accept().await {
-            Ok((inbound, _)) => drop(tokio::spawn(carry(shared.clone(), inbound, node, target))),
+            Ok((inbound, _)) => drop(tokio::spawn(carry(shared.clone(), inbound, route.clone()))),
             // Out of file descriptors, most likely: nothing to wait for but that others close
             // theirs.
             Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
@@ -261,36 +370,42 @@ async fn serve(
 /// The connection ends now, with whatever is in flight lost.
 struct ProxyDisconnect;
 
-/// Carries one connection from its opener to `node`, until it ends or is broken.
-async fn carry(
-    shared: Arc<NetworkProxyState>,
-    inbound: TcpStream,
-    node: NodeId,
-    target: SocketAddr,
-) {
-    let looking = shared.clone();
-    // Reads files under /proc and may wait for a start to end.
-    let looked = tokio::task::spawn_blocking(move || (looking.source(&inbound), inbound)).await;
-    let Ok((opener, inbound)) = looked else { return };
+impl ProxyRoute {
+    async fn connect(&self) -> io::Result<TcpStream> {
+        let Some(namespace) = self.namespace.clone() else {
+            return TcpStream::connect(self.target).await;
+        };
+        let create = move || process::inside(&namespace, TcpSocket::new_v4);
+        let socket = tokio::task::spawn_blocking(create).await.map_err(io::Error::other)??;
+        socket.connect(self.target).await
+    }
+}
+
+/// Forwards one connection until it closes or is reset.
+async fn carry(shared: Arc<NetworkProxyState>, inbound: TcpStream, route: ProxyRoute) {
+    let (opener, inbound) = if let Some(from) = route.from {
+        (TrafficSource::Node(from), inbound)
+    } else {
+        let looking = shared.clone();
+        // Reads files under /proc and may wait for a node to start.
+        let looked = tokio::task::spawn_blocking(move || (looking.source(&inbound), inbound)).await;
+        let Ok(looked) = looked else { return };
+        looked
+    };
 
     let forth =
-        ProxyDirection { from: opener, to: TrafficSource::Node(node), opened_by_from: true };
+        ProxyDirection { from: opener, to: TrafficSource::Node(route.to), opened_by_from: true };
     let back = ProxyDirection { from: forth.to, to: forth.from, opened_by_from: false };
-    let mut forth = ProxyPipe {
-        way: forth,
+    let pipe = |way| ProxyPipe {
+        way,
         rules: shared.rules.subscribe(),
         shared: shared.clone(),
         lost: false,
     };
-    let back = ProxyPipe {
-        way: back,
-        rules: shared.rules.subscribe(),
-        shared: shared.clone(),
-        lost: false,
-    };
+    let (mut forth, back) = (pipe(forth), pipe(back));
 
     let opened = match forth.until_open().await {
-        Ok(()) => TcpStream::connect(target).await.map_err(|_| ProxyDisconnect),
+        Ok(()) => route.connect().await.map_err(|_| ProxyDisconnect),
         Err(ProxyDisconnect) => Err(ProxyDisconnect),
     };
     let Ok(outbound) = opened else {
@@ -302,10 +417,18 @@ async fn carry(
     let (in_read, mut in_write) = inbound.into_split();
     let (out_read, mut out_write) = outbound.into_split();
 
+    let number = shared.connections.fetch_add(1, Ordering::Relaxed);
+    let from = if let TrafficSource::Node(from) = opener { from } else { 0 };
+    let seed_random = |direction: u64| {
+        let words = [shared.options.seed, (from << 32) | route.to, number, direction];
+        StdRng::from_seed(std::array::from_fn(|at| words[at / 8].to_le_bytes()[at % 8]))
+    };
     let (way, mut rules) = (forth.way, forth.rules.clone());
+    let forth = forth.run(&in_read, &mut out_write, seed_random(0));
+    let back = back.run(&out_read, &mut in_write, seed_random(1));
     let cut = async { _ = rules.wait_for(|rules| way.is_reset(rules)).await };
     let ended = tokio::select! {
-        ended = async { tokio::try_join!(forth.run(&in_read, &mut out_write), back.run(&out_read, &mut in_write)) } => ended,
+        ended = async move { tokio::try_join!(forth, back) } => ended,
         () = cut => Err(ProxyDisconnect),
     };
     if let Err(ProxyDisconnect) = ended {
@@ -355,7 +478,46 @@ impl ProxyDirection {
     }
 }
 
-/// A way with what it takes to walk it.
+/// The result of a read and the time at which to deliver it. An empty chunk ends the stream.
+type QueuedChunk = (Instant, io::Result<Vec<u8>>);
+
+/// Reads chunks into `queue` and applies the link's [`LinkTreatment`] to them.
+async fn read_chunks(
+    shared: &NetworkProxyState,
+    way: ProxyDirection,
+    read: &OwnedReadHalf,
+    mut random: StdRng,
+    queue: mpsc::Sender<QueuedChunk>,
+) -> Result<(), ProxyDisconnect> {
+    let mut buffer = vec![0; CHUNK_BYTES];
+    loop {
+        let got = match read.readable().await.and_then(|()| read.try_read(&mut buffer)) {
+            Ok(got @ 1..) => got,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
+            Err(_) if shared.options.blocks_only_data => return Err(ProxyDisconnect),
+            end => {
+                let end = (Instant::now(), end.map(|_| Vec::new()));
+                return queue.send(end).await.map_err(|_| ProxyDisconnect);
+            }
+        };
+        let treatment = shared.rules.borrow().treatment(way);
+        if !way.opened_by_from && random.random_range(0..1_000) < treatment.answers_lost_permille {
+            lock(&shared.counts).answers_lost += 1;
+            return Err(ProxyDisconnect);
+        }
+        let mut delay = treatment.delay;
+        if !treatment.jitter.is_zero() {
+            delay += treatment.jitter.mul_f64(random.random_range(0.0..1.0));
+        }
+        if !delay.is_zero() {
+            lock(&shared.counts).delayed += 1;
+        }
+        let chunk = (Instant::now() + delay, Ok(buffer[..got].to_vec()));
+        queue.send(chunk).await.map_err(|_| ProxyDisconnect)?;
+    }
+}
+
+/// Forwards one direction of a connection.
 struct ProxyPipe {
     way: ProxyDirection,
     rules: watch::Receiver<PartitionRules>,
@@ -365,29 +527,40 @@ struct ProxyPipe {
 }
 
 impl ProxyPipe {
-    /// Moves bytes until the reading end is done, then says so to the writing end.
+    /// Forwards data until the reading end closes, then closes the writing end.
     async fn run(
         mut self,
         read: &OwnedReadHalf,
         write: &mut OwnedWriteHalf,
+        random: StdRng,
     ) -> Result<(), ProxyDisconnect> {
-        let mut buffer = vec![0; CHUNK_BYTES];
-        loop {
-            let got = match read.readable().await.and_then(|()| read.try_read(&mut buffer)) {
-                Ok(got) => got,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
-                Err(_) => {
-                    // That one end broke is news to the other, and news does not pass a cut.
-                    self.until_open().await?;
-                    return Err(ProxyDisconnect);
-                }
-            };
-            if got == 0 {
-                self.until_open().await?;
-                return write.shutdown().await.map_err(|_| ProxyDisconnect);
+        let (shared, way) = (self.shared.clone(), self.way);
+        let (queue, chunks) = mpsc::channel(shared.options.chunks_max);
+        let reading = read_chunks(&shared, way, read, random, queue);
+        tokio::try_join!(reading, self.deliver(write, chunks)).map(drop)
+    }
+
+    async fn deliver(
+        &mut self,
+        write: &mut OwnedWriteHalf,
+        mut chunks: mpsc::Receiver<QueuedChunk>,
+    ) -> Result<(), ProxyDisconnect> {
+        while let Some((due, chunk)) = chunks.recv().await {
+            // A sleep lasts until the timer's next millisecond, even if it is already due.
+            if due > Instant::now() {
+                tokio::time::sleep_until(due).await;
             }
-            self.send(write, &buffer[..got]).await?;
+            match chunk {
+                Ok(bytes) if !bytes.is_empty() => self.send(write, &bytes).await?,
+                end => {
+                    // The other side must not learn of a close or a reset across a blocked link.
+                    self.until_open().await?;
+                    end.map_err(|_| ProxyDisconnect)?;
+                    break;
+                }
+            }
         }
+        write.shutdown().await.map_err(|_| ProxyDisconnect)
     }
 
     /// Writes `bytes` as far and as soon as the rules allow.
@@ -396,6 +569,7 @@ impl ProxyPipe {
         write: &OwnedWriteHalf,
         mut bytes: &[u8],
     ) -> Result<(), ProxyDisconnect> {
+        let mut was_held = false;
         while !bytes.is_empty() {
             let wrote = {
                 // The look and the write are one step under this lock.
@@ -415,13 +589,20 @@ impl ProxyPipe {
                     write.writable().await.map_err(|_| ProxyDisconnect)?;
                 }
                 Some(Err(_)) => return Err(ProxyDisconnect),
-                None => self.rules.changed().await.map_err(|_| ProxyDisconnect)?,
+                None => {
+                    lock(&self.shared.counts).held += u64::from(!was_held);
+                    was_held = true;
+                    self.rules.changed().await.map_err(|_| ProxyDisconnect)?;
+                }
             }
         }
         Ok(())
     }
 
     async fn until_open(&mut self) -> Result<(), ProxyDisconnect> {
+        if self.shared.options.blocks_only_data {
+            return Ok(());
+        }
         loop {
             match self.way.verdict(&self.rules.borrow_and_update(), self.lost)? {
                 ProxyVerdict::Carry => return Ok(()),

@@ -4,11 +4,12 @@ use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use rustix::process::Signal;
 
 use crate::network::TestNetwork;
 use crate::ports::PortLease;
@@ -143,17 +144,7 @@ impl TestNode {
         state.starts += 1;
         writeln!(log, "--- harness: start {} of node {} ---", state.starts, self.id)?;
         let binary = state.binary.as_ref().unwrap_or(&setup.binary);
-        let mut command = Command::new(binary);
-        command.args(&setup.args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        // Variables of the caller's shell must not configure the nodes.
-        for (name, _) in
-            std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("AERODB_"))
-        {
-            command.env_remove(name);
-        }
-        command
-            .env("RUST_BACKTRACE", "1")
-            .envs(setup.env.iter().map(|(name, value)| (name, value)));
+        let command = process::build_node_command(binary, &setup.args, &setup.env, log)?;
         let child = match &setup.network {
             Some(network) => network.enter(self.id, || process::spawn(command)),
             None => process::spawn(command),
@@ -179,7 +170,7 @@ impl TestNode {
     /// Asks it to end with SIGTERM and waits until it did.
     pub async fn terminate(&self, deadline: Duration) -> Result<ExitStatus> {
         match &self.look().child {
-            Some(child) => process::signal(child, libc::SIGTERM)?,
+            Some(child) => process::signal(child, Signal::TERM)?,
             None => bail!("node {} does not run", self.id),
         }
         let what = format!("node {} to end after SIGTERM", self.id);
@@ -196,8 +187,7 @@ impl TestNode {
     pub fn pause(&self) -> Result<()> {
         let mut state = self.look();
         let Some(child) = &state.child else { bail!("node {} does not run", self.id) };
-        process::signal(child, libc::SIGSTOP)?;
-        process::wait_stopped(child)?;
+        process::pause(child)?;
         state.paused = true;
         Ok(())
     }
@@ -206,7 +196,7 @@ impl TestNode {
     pub fn resume(&self) -> Result<()> {
         let mut state = self.look();
         let Some(child) = &state.child else { bail!("node {} does not run", self.id) };
-        process::signal(child, libc::SIGCONT)?;
+        process::signal(child, Signal::CONT)?;
         state.paused = false;
         Ok(())
     }

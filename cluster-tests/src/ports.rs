@@ -12,8 +12,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
-use crate::process;
-
 /// Where leases begin: above what is usually taken by services.
 const FIRST: u16 = 10_000;
 /// Where leases end if the kernel does not say where the range of outgoing connections starts.
@@ -76,7 +74,8 @@ impl PortLease {
 
 /// The folder of the lock files: one for each user, whose rights to it are then never in question.
 fn folder() -> Result<PathBuf> {
-    let folder = std::env::temp_dir().join(format!("aerodb-test-ports-{}", process::user_id()));
+    let user = rustix::process::getuid().as_raw();
+    let folder = std::env::temp_dir().join(format!("aerodb-test-ports-{user}"));
     fs::create_dir_all(&folder).with_context(|| format!("create {folder:?}"))?;
     Ok(folder)
 }

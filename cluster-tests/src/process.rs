@@ -1,50 +1,102 @@
-//! Starting a child that cannot outlive us, and sending it signals.
+//! Starts child processes that cannot outlive this one, optionally in a network namespace, and
+//! sends signals to them.
 
+use std::fs::File;
 use std::io;
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command};
+use std::path::Path;
+use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
 use std::sync::mpsc;
 
-/// Starts `command` so that the kernel kills it when this process ends, however it ends.
+use rustix::process::{Pid, Signal, WaitIdOptions};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+
+/// Starts `command` so that the kernel kills it when this process exits for any reason.
 ///
-/// The kernel ties that promise to the *thread* that started the child, and a test's threads come
-/// and go. So one thread that lives as long as the process starts all children.
-///
-/// # Errors
-/// When it cannot be started.
-pub fn spawn(mut command: Command) -> io::Result<Child> {
-    die_with_parent(&mut command);
+/// The kernel ties this to the *thread* that started the child, and the threads of tests and
+/// runtimes come and go. One thread that lives as long as the process therefore starts all
+/// children.
+pub fn spawn(command: Command) -> io::Result<Child> {
+    spawn_in_namespace(command, None)
+}
+
+/// Like [`spawn`], but in the given network namespace.
+pub fn spawn_in_namespace(command: Command, namespace: Option<&Path>) -> io::Result<Child> {
+    start(command, namespace, libc::SIGKILL)
+}
+
+/// Runs `command` to completion. If this process exits first, the child receives SIGTERM, so that
+/// it can clean up.
+pub fn run(mut command: Command) -> io::Result<Output> {
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    start(command, None, libc::SIGTERM)?.wait_with_output()
+}
+
+/// Builds the command for a node that writes its output to `log`.
+pub fn build_node_command(
+    binary: &Path,
+    args: &[String],
+    env: &[(String, String)],
+    log: File,
+) -> io::Result<Command> {
+    let mut command = Command::new(binary);
+    command.args(args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    // Variables of the caller's shell must not configure the nodes.
+    for (name, _) in
+        std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("AERODB_"))
+    {
+        command.env_remove(name);
+    }
+    command.env("RUST_BACKTRACE", "1").envs(env.iter().map(|(name, value)| (name, value)));
+    Ok(command)
+}
+
+fn start(
+    mut command: Command,
+    namespace: Option<&Path>,
+    death_signal: libc::c_int,
+) -> io::Result<Child> {
+    let namespace = namespace.map(File::open).transpose()?;
+    prepare(&mut command, namespace, death_signal);
     let (reply, answer) = mpsc::sync_channel(1);
-    starter().send((command, reply)).map_err(io::Error::other)?;
+    starter()?.send((command, reply)).map_err(io::Error::other)?;
     answer.recv().map_err(io::Error::other)?
 }
 
-type TestSpawnJob = (Command, mpsc::SyncSender<io::Result<Child>>);
+type SpawnJob = (Command, mpsc::SyncSender<io::Result<Child>>);
 
-fn starter() -> &'static mpsc::Sender<TestSpawnJob> {
-    static STARTER: OnceLock<mpsc::Sender<TestSpawnJob>> = OnceLock::new();
-    STARTER.get_or_init(|| {
-        let (jobs, todo) = mpsc::channel::<TestSpawnJob>();
-        let run = move || {
-            for (mut command, reply) in todo {
-                // The caller may be gone: then the child is dropped, and ends with the process.
-                let _ = reply.send(command.spawn());
-            }
-        };
-        std::thread::Builder::new().name("starter".into()).spawn(run).expect("start a thread");
-        jobs
-    })
+fn starter() -> io::Result<mpsc::Sender<SpawnJob>> {
+    static STARTER: OnceLock<mpsc::Sender<SpawnJob>> = OnceLock::new();
+    if let Some(starter) = STARTER.get() {
+        return Ok(starter.clone());
+    }
+    let (jobs, todo) = mpsc::channel::<SpawnJob>();
+    let run = move || {
+        for (mut command, reply) in todo {
+            // The caller may be gone: then the child is dropped, and ends with the process.
+            let _ = reply.send(command.spawn());
+        }
+    };
+    std::thread::Builder::new().name("starter".into()).spawn(run)?;
+    // Another thread may have been quicker; then this starter's loop ends with its channel.
+    Ok(STARTER.get_or_init(|| jobs).clone())
 }
 
 #[allow(unsafe_code)]
-fn die_with_parent(command: &mut Command) {
+fn prepare(command: &mut Command, namespace: Option<File>, death_signal: libc::c_int) {
     let parent = std::process::id();
-    // SAFETY: runs between fork and exec and makes only calls that are safe after a fork: prctl,
-    // getppid, _exit.
+    // SAFETY: runs between fork and exec and makes only calls that are safe after a fork: setns,
+    // prctl, getppid, _exit.
     unsafe {
         command.pre_exec(move || {
-            if libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) != 0 {
+            if let Some(namespace) = &namespace
+                && libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) != 0
+            {
+                return Err(io::Error::last_os_error());
+            }
+            if libc::prctl(libc::PR_SET_PDEATHSIG, death_signal) != 0 {
                 return Err(io::Error::last_os_error());
             }
             // The parent may have ended before the kernel was told.
@@ -56,44 +108,39 @@ fn die_with_parent(command: &mut Command) {
     }
 }
 
-/// Sends `signal` to a child that has not been reaped yet (so `pid` is still its own).
-#[allow(unsafe_code)]
-pub(crate) fn signal(child: &Child, signal: libc::c_int) -> io::Result<()> {
-    let pid = libc::pid_t::try_from(child.id()).map_err(io::Error::other)?;
-    // SAFETY: plain system call on numbers; a child that is not reaped keeps its pid.
-    if unsafe { libc::kill(pid, signal) } == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+/// Runs `work` on a thread inside the network namespace. Sockets that it makes stay in that
+/// namespace, wherever they are used later.
+pub fn inside<T: Send>(
+    namespace: &Path,
+    work: impl FnOnce() -> io::Result<T> + Send,
+) -> io::Result<T> {
+    let namespace = File::open(namespace)?;
+    std::thread::scope(|scope| {
+        let thread = scope.spawn(move || {
+            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+            work()
+        });
+        thread.join().map_err(|_| io::Error::other("the thread inside the namespace panicked"))?
+    })
 }
 
-/// Waits until a child that was sent SIGSTOP stands still with all its threads, or has ended.
-#[allow(unsafe_code)]
-pub(crate) fn wait_stopped(child: &Child) -> io::Result<()> {
+/// Sends `signal` to a child that has not been reaped yet (so its pid is still its own).
+pub fn signal(child: &Child, signal: Signal) -> io::Result<()> {
+    Ok(rustix::process::kill_process(Pid::from_child(child), signal)?)
+}
+
+/// Sends SIGSTOP to a child and waits until all its threads have stopped or it has exited.
+pub fn pause(child: &Child) -> io::Result<()> {
+    signal(child, Signal::STOP)?;
+    let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
     loop {
-        // SAFETY: the structure is plain numbers that the call fills in; with WNOWAIT the child is
-        // not reaped here.
-        let done = unsafe {
-            let mut info: libc::siginfo_t = std::mem::zeroed();
-            libc::waitid(
-                libc::P_PID,
-                child.id(),
-                &raw mut info,
-                libc::WSTOPPED | libc::WEXITED | libc::WNOWAIT,
-            )
-        };
-        if done == 0 {
-            return Ok(());
-        }
-        let error = io::Error::last_os_error();
-        if error.kind() != io::ErrorKind::Interrupted {
-            return Err(error);
+        match rustix::process::waitid(rustix::process::WaitId::Pid(Pid::from_child(child)), options)
+        {
+            Ok(_) => return Ok(()),
+            Err(rustix::io::Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
         }
     }
-}
-
-/// The number of the user whose process this is.
-#[allow(unsafe_code)]
-pub(crate) fn user_id() -> u32 {
-    // SAFETY: takes nothing, returns a number, cannot fail.
-    unsafe { libc::getuid() }
 }
 
 #[cfg(test)]
@@ -106,16 +153,28 @@ mod tests {
         let mut command = Command::new("sleep");
         command.arg("600");
         let mut child = std::thread::spawn(move || spawn(command).unwrap()).join().unwrap();
-        // Were it tied to the thread above, the kernel would have killed it by now or within this
-        // yield.
         std::thread::yield_now();
         assert!(child.try_wait().unwrap().is_none());
-        signal(&child, libc::SIGKILL).unwrap();
+        pause(&child).unwrap();
+        signal(&child, Signal::KILL).unwrap();
         assert_eq!(child.wait().unwrap().signal(), Some(libc::SIGKILL));
+    }
+
+    #[test]
+    fn program_output_is_kept() {
+        let mut command = Command::new("sh");
+        command.args(["-c", "echo out; echo err >&2; exit 3"]);
+        let output = run(command).unwrap();
+        assert_eq!((&output.stdout[..], &output.stderr[..]), (&b"out\n"[..], &b"err\n"[..]));
+        assert_eq!(output.status.code(), Some(3));
     }
 
     #[test]
     fn a_missing_program_is_an_error() {
         assert!(spawn(Command::new("/nonexistent/program")).is_err());
+        assert!(
+            spawn_in_namespace(Command::new("true"), Some(Path::new("/nonexistent/namespace")))
+                .is_err()
+        );
     }
 }

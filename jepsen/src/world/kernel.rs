@@ -18,13 +18,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use cluster_tests::{ProxyRoute, TestNetwork, process};
 use serde_json::Value;
 
 use super::network::{LinkParty, NetworkFaults, NetworkToll};
-use super::proxy::FaultProxy;
 use super::slot::RunSlot;
 use super::sync::UnpoisonedMutex;
-use super::{process, tool};
+use super::tool;
 
 /// Where nodes listen for their clients.
 pub(crate) const HTTP_PORT: u16 = 7_400;
@@ -292,7 +292,7 @@ impl NamespaceNetwork {
     }
 
     /// Lets the proxy listen inside the node's namespace for all others.
-    pub(crate) fn listen_for(&self, node: u64, proxy: &FaultProxy) -> Result<()> {
+    pub(crate) fn listen_for(&self, node: u64, proxy: &TestNetwork) -> Result<()> {
         let others: Vec<u64> = self.nodes().filter(|other| *other != node).collect();
         let namespace = self.namespace(node);
         for other in others {
@@ -300,7 +300,13 @@ impl NamespaceNetwork {
             let listener = process::inside(&namespace, || std::net::TcpListener::bind(addr))
                 .with_context(|| format!("listen on {addr} for node {node}"))?;
             let target = SocketAddr::from((self.addr(other), PEER_PORT));
-            proxy.serve_namespace(listener, namespace.clone(), node, other, target)?;
+            let route = ProxyRoute {
+                from: Some(node),
+                to: other,
+                target,
+                namespace: Some(namespace.clone()),
+            };
+            proxy.serve(listener, route)?;
         }
         Ok(())
     }

@@ -20,8 +20,6 @@ mod look;
 pub mod network;
 mod node;
 mod packages;
-mod process;
-mod proxy;
 mod setup;
 mod slot;
 mod sync;
@@ -35,12 +33,13 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use cluster_tests::PortLease;
 
+pub use cluster_tests::LinkTreatment;
+pub(crate) use cluster_tests::process::run as run_program;
 pub use fuse::{DiskFaults, DiskToll};
 pub use look::{JepsenLeader, ObservedNode};
-pub use network::{FaultyNetwork, LinkParty, LinkTreatment, NetworkFaults, NetworkToll};
+pub use network::{FaultyNetwork, LinkParty, NetworkFaults, NetworkToll};
 pub use node::{JepsenNode, UnexpectedExit};
 pub use packages::{MissingRequirement, advice, is_root, missing};
-pub(crate) use process::run as run_program;
 pub use setup::{FaultRequirements, JepsenClusterSpec};
 pub(crate) use slot::unmount_under;
 
@@ -186,7 +185,7 @@ impl JepsenCluster {
             let namespace = network.kernel.as_ref().map(|kernel| kernel.namespace(id));
             let pid = node.start(namespace.as_deref())?;
             if let Some(proxy) = &network.proxy {
-                proxy.set_pid(id, Some(pid));
+                proxy.set_pid(id, pid);
             }
             Ok(())
         })

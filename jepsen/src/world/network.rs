@@ -1,17 +1,19 @@
 //! The network of a run, and what is wrong with it now.
 //!
 //! Nodes in namespaces talk over the kernel's own TCP and bridge ([`NamespaceNetwork`]); without
-//! root they share the loopback and talk through our proxy ([`FaultProxy`]). Both are told the same
-//! [`NetworkFaults`].
+//! root they share the loopback and talk through our proxy ([`TestNetwork`]). Both are told the
+//! same [`NetworkFaults`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use anyhow::{Context, Result};
+use cluster_tests::{BlockedTraffic, LinkTreatment, ProxyCounts, ProxyOptions, TestNetwork};
 
 use super::kernel::NamespaceNetwork;
-use super::proxy::FaultProxy;
 use super::sync::UnpoisonedMutex;
+
+/// Chunks in transit through the proxy, per connection and direction.
+const PROXY_CHUNKS_MAX: usize = 256;
 
 /// One end of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,19 +26,6 @@ pub enum LinkParty {
 
 /// A way from one party to another.
 pub type LinkDirection = (LinkParty, LinkParty);
-
-/// How bytes fare on a way that goes through our proxy.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LinkTreatment {
-    /// How long each piece takes at least.
-    pub delay: Duration,
-    /// How much longer it may take, drawn for each piece. Pieces of one connection stay in order;
-    /// those of different connections overtake each other.
-    pub jitter: Duration,
-    /// Of 1,000 pieces of answers (what flows back on a connection), how many are lost with their
-    /// connection: the request has arrived, but the client gets no answer and repeats it.
-    pub answers_lost_permille: u32,
-}
 
 /// All that is wrong with the network. The default is a network without faults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -103,16 +92,21 @@ impl std::ops::Add for NetworkToll {
     }
 }
 
+/// Starts the proxy, which adds delays and loses responses. Without namespaces it also cuts links.
+pub(crate) fn start_proxy(seed: u64) -> Result<TestNetwork> {
+    TestNetwork::new(ProxyOptions { seed, chunks_max: PROXY_CHUNKS_MAX, blocks_only_data: true })
+}
+
 /// The network of a run.
 #[derive(Debug)]
 pub struct FaultyNetwork {
     faults: UnpoisonedMutex<NetworkFaults>,
     pub(crate) kernel: Option<NamespaceNetwork>,
-    pub(crate) proxy: Option<FaultProxy>,
+    pub(crate) proxy: Option<TestNetwork>,
 }
 
 impl FaultyNetwork {
-    pub(crate) fn new(kernel: Option<NamespaceNetwork>, proxy: Option<FaultProxy>) -> Self {
+    pub(crate) fn new(kernel: Option<NamespaceNetwork>, proxy: Option<TestNetwork>) -> Self {
         Self { faults: UnpoisonedMutex::default(), kernel, proxy }
     }
 
@@ -167,14 +161,22 @@ impl FaultyNetwork {
     /// Effects on traffic since the start.
     pub fn toll(&self) -> NetworkToll {
         let kernel = self.kernel.as_ref().map(NamespaceNetwork::toll).unwrap_or_default();
-        kernel + self.proxy.as_ref().map(FaultProxy::toll).unwrap_or_default()
+        let ProxyCounts { held, delayed, answers_lost } =
+            self.proxy.as_ref().map(TestNetwork::counts).unwrap_or_default();
+        kernel + NetworkToll { cut: held, delayed, answers_lost, ..NetworkToll::default() }
     }
 
     fn apply(&self, before: &NetworkFaults, faults: &NetworkFaults) -> Result<()> {
         if let Some(proxy) = &self.proxy {
             // Cuts are the kernel's where there is one: it drops packets, which is what a real
             // network does.
-            proxy.set(faults, self.kernel.is_none());
+            let cut = faults.cut.iter().filter_map(|way| match *way {
+                (LinkParty::Node(from), LinkParty::Node(to)) if self.kernel.is_none() => {
+                    Some(((from, to), BlockedTraffic::Hold))
+                }
+                _ => None,
+            });
+            proxy.replace_faults(cut.collect(), faults.treatment.clone());
         }
         let Some(kernel) = &self.kernel else { return Ok(()) };
         for node in kernel.nodes() {

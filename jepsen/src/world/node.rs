@@ -3,13 +3,14 @@
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus};
 
 use anyhow::{Context, Result, bail, ensure};
+use cluster_tests::process;
 use rustix::process::Signal;
 
+use super::clock;
 use super::sync::UnpoisonedMutex;
-use super::{clock, process};
 
 /// How much of the end of a log is looked at.
 const TAIL_BYTES_MAX: u64 = 64 * 1024;
@@ -179,22 +180,9 @@ impl JepsenNode {
         state.starts += 1;
         writeln!(log, "--- world: start {} of node {} ---", state.starts, self.id())?;
         state.log_from = log.metadata()?.len();
-        let mut command = Command::new(&setup.binary);
-        command
-            .args(if state.replaced { &setup.join_args } else { &setup.args })
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log);
-        // Variables of the caller's shell must not configure the nodes.
-        for (name, _) in
-            std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("AERODB_"))
-        {
-            command.env_remove(name);
-        }
-        command
-            .env("RUST_BACKTRACE", "1")
-            .envs(setup.env.iter().map(|(name, value)| (name, value)));
-        let child = process::spawn(command, namespace)
+        let args = if state.replaced { &setup.join_args } else { &setup.args };
+        let command = process::build_node_command(&setup.binary, args, &setup.env, log)?;
+        let child = process::spawn_in_namespace(command, namespace)
             .with_context(|| format!("start {:?}", setup.binary))?;
         let pid = child.id();
         state.child = Some(child);
@@ -236,8 +224,7 @@ impl JepsenNode {
     pub fn pause(&self) -> Result<()> {
         let mut state = self.look();
         let Some(child) = &state.child else { bail!("node {} does not run", self.id()) };
-        process::signal(child, Signal::STOP)?;
-        process::wait_stopped(child)?;
+        process::pause(child)?;
         state.paused = true;
         Ok(())
     }

@@ -12,7 +12,6 @@ use super::fuse::FuseMount;
 use super::kernel::{self, NamespaceNetwork};
 use super::network::FaultyNetwork;
 use super::node::{JepsenNode, JepsenNodeSettings};
-use super::proxy::FaultProxy;
 use super::slot::RunSlot;
 use super::sync::UnpoisonedMutex;
 use super::{JepsenCluster, SERVICE_KEY, advice, clock, missing};
@@ -118,7 +117,7 @@ impl JepsenCluster {
             None
         };
         let proxy = if spec.needs.proxy || !namespaces {
-            Some(FaultProxy::start(spec.seed)?)
+            Some(super::network::start_proxy(spec.seed)?)
         } else {
             None
         };

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use aerodb_engine::Limits;
 use aerodb_engine::kv::StoreEnv;
-use aerodb_proto::LogLoss;
+use aerodb_proto::{LogLoss, StoredMembership};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 use parking_lot::Mutex;
@@ -31,6 +31,7 @@ use self::deferred::DeferredConsensus;
 pub use self::error::StartError;
 use self::joining::OwnRecord;
 use self::storage::OpenStorage;
+use self::survey::LearnedMembership;
 use crate::Raft;
 use crate::applied_position::AppliedPosition;
 use crate::convert;
@@ -90,242 +91,362 @@ pub struct Services {
 ///
 /// # Errors
 /// When the data, the address or the options are not good.
-pub async fn start(mut options: Options, services: Services) -> Result<Handle, StartError> {
-    let storage = OpenStorage::open(&options, &services).await?;
-    let Services { env, clock, random, connector, spawner, machine, registry, fence, .. } =
-        services;
-    let data_dir = options.data_dir.display().to_string();
-    let data = |reason: String| StartError::Data { dir: data_dir.clone(), reason };
-    let process = ProcessStats::new(machine);
-    let metrics = Metrics::new(&registry).map_err(|e| StartError::Options(e.to_string()))?;
-    let metrics = Arc::new(metrics);
-
-    let own = OwnRecord::load(&*storage.log_db, &options, &random, storage.content()?)?;
-    options.node_id = own.node_id();
-    let cluster_id = storage.cluster_id(&own)?;
-    let needs_snapshot = storage.needs_snapshot();
-    let membership = storage.membership_for_recovery()?;
-    let OpenStorage { engine, log, log_db, snapshots, incoming, verifier, integrity, .. } = storage;
-    let mut log_here = log.clone();
-
-    let identity = NodeIdentity::new(options.node_id, &options.peer_addr, &cluster_id)
-        .with_feature_level(options.feature_level);
-    identity.set_cluster_level(engine.meta().level_in_force());
-    let identity = Arc::new(identity);
-    let network_options = NetworkOptions::for_election(options.election_max);
-    let channels =
-        Arc::new(PeerConnections::new(connector.clone(), spawner.clone(), network_options.clone()));
-    let peers = Peers::new(channels.clone(), identity.clone(), first_members(&options, &own));
-    let network = {
-        let log = log.clone();
-        PeerClientFactory::new(
-            identity.clone(),
-            channels.clone(),
-            spawner.clone(),
-            Arc::new(move || log.first_index()),
-        )
-        .with_verifier(verifier)
-    };
-    let (transfers, snapshot_sender) = (network.transfers().clone(), network.clone());
-    let messages = Messages::new(peers.clone(), metrics.messages_dropped.clone());
-
-    joining::check_cluster(&options, &channels, &identity).await?;
-
+pub async fn start(options: Options, services: Services) -> Result<Handle, StartError> {
+    let mut starting = StartingNode::open(options, services).await?;
+    joining::check_cluster(&starting.options, &starting.channels, &starting.identity).await?;
+    starting.form_cluster_if_restored().await?;
     // The port opens before Raft runs: nodes of a new cluster ask each other for their status.
-    let gate = Arc::new(VoteGate::new(false));
-    let consensus = Arc::new(DeferredConsensus::default());
-    disaster_recovery::form_single_node_cluster(&options, &engine, &mut log_here, &*log_db)
-        .await
-        .map_err(|e| data(e.to_string()))?;
-    let found = aerodb_proto::StatusResponse {
-        membership: membership.clone(),
-        ..bootstrap::data_status(&options, &own, &log, &engine, &integrity)
-    };
-    let is_new = !found.initialized;
-    let handler = Arc::new(Handler::new(found, identity.clone(), options.starting.clone()));
-    let learned = handler.told();
-    learned.note_own(membership.as_ref());
-    let stop = CancellationToken::new();
-    let listen_failed = |e: std::io::Error| StartError::Listen {
-        addr: options.peer_addr.clone(),
-        reason: e.to_string(),
-    };
-    let listener = connector.listen(&options.listen_peer).await.map_err(listen_failed)?;
-    let service = PeerService {
-        identity: identity.clone(),
-        gate: gate.clone(),
-        consensus: consensus.clone(),
-        incoming: incoming.clone(),
-        handler: handler.clone(),
-        refusals: Arc::default(),
-        options: network_options,
-        stop: stop.clone(),
-    };
-    let serving = |connections, service| async move {
-        if let Err(error) = serve(connections, service).await {
-            tracing::error!(%error, "the peer listener stopped");
-        }
-    };
-    let PeerListener { accepted, accepted_other, .. } = listener;
-    tokio::spawn(serving(accepted_other, service.clone()));
-    spawner.consensus(Box::pin(serving(accepted, service)));
+    let port = starting.open_peer_port().await?;
+    if starting.needs_snapshot {
+        starting.receive_snapshot(&port).await?;
+    }
+    let applied_term = starting.align_stores().await?;
+    let mode = starting.choose_mode(&port, applied_term).await?;
+    starting.publish_data_status()?;
+    let raft = starting.start_raft(&port, mode).await?;
+    let (consensus, time) = starting.start_reads_and_writes(&raft, &port, mode).await;
 
-    if needs_snapshot {
+    let (env, snapshot_sender) = (starting.services.env.clone(), starting.network.clone());
+    let node = Arc::new(starting.into_node(raft, consensus, time, port.stop));
+    port.handler.attach(node.clone());
+    bootstrap::start_participating(&node, mode, port.learned).await?;
+    upkeep::start(&node);
+    integrity::start(&node, env, snapshot_sender);
+    Ok(Handle::new(node))
+}
+
+/// The parts of a node that exist before Raft runs. Its methods are the steps of [`start`].
+struct StartingNode {
+    options: Options,
+    services: Services,
+    storage: OpenStorage,
+    process: ProcessStats,
+    metrics: Arc<Metrics>,
+    own: OwnRecord,
+    /// Whether the state must be replaced by a snapshot from another member.
+    needs_snapshot: bool,
+    /// The newest known membership, if this node needs other members before Raft can run.
+    membership: Option<StoredMembership>,
+    identity: Arc<NodeIdentity>,
+    network_options: NetworkOptions,
+    channels: Arc<PeerConnections>,
+    peers: Peers,
+    network: PeerClientFactory,
+    messages: Messages,
+}
+
+/// The open peer port.
+struct PeerPort {
+    gate: Arc<VoteGate>,
+    consensus: Arc<DeferredConsensus>,
+    handler: Arc<Handler>,
+    learned: Arc<LearnedMembership>,
+    stop: CancellationToken,
+    /// Whether the node had no data when the port opened.
+    is_new: bool,
+}
+
+/// Raft, and the progress of its state machine.
+struct RunningRaft {
+    raft: Raft,
+    applied: watch::Receiver<AppliedPosition>,
+    catalog: watch::Receiver<u64>,
+}
+
+impl StartingNode {
+    /// Opens the stores and creates the clients for other nodes.
+    async fn open(mut options: Options, services: Services) -> Result<Self, StartError> {
+        let storage = OpenStorage::open(&options, &services).await?;
+        let Services { random, connector, spawner, machine, registry, .. } = &services;
+        let process = ProcessStats::new(machine.clone());
+        let metrics = Metrics::new(registry).map_err(|e| StartError::Options(e.to_string()))?;
+        let metrics = Arc::new(metrics);
+
+        let own = OwnRecord::load(&*storage.log_db, &options, random, storage.content()?)?;
+        options.node_id = own.node_id();
+        let cluster_id = storage.cluster_id(&own)?;
+        let needs_snapshot = storage.needs_snapshot();
+        let membership = storage.membership_for_recovery()?;
+
+        let identity = NodeIdentity::new(options.node_id, &options.peer_addr, &cluster_id)
+            .with_feature_level(options.feature_level);
+        identity.set_cluster_level(storage.engine.meta().level_in_force());
+        let identity = Arc::new(identity);
+        let network_options = NetworkOptions::for_election(options.election_max);
+        let channels = Arc::new(PeerConnections::new(
+            connector.clone(),
+            spawner.clone(),
+            network_options.clone(),
+        ));
+        let peers = Peers::new(channels.clone(), identity.clone(), first_members(&options, &own));
+        let network = {
+            let log = storage.log.clone();
+            PeerClientFactory::new(
+                identity.clone(),
+                channels.clone(),
+                spawner.clone(),
+                Arc::new(move || log.first_index()),
+            )
+            .with_verifier(storage.verifier.clone())
+        };
+
+        let messages = Messages::new(peers.clone(), metrics.messages_dropped.clone());
+        Ok(Self {
+            options,
+            services,
+            storage,
+            process,
+            metrics,
+            own,
+            needs_snapshot,
+            membership,
+            identity,
+            network_options,
+            channels,
+            peers,
+            network,
+            messages,
+        })
+    }
+
+    /// Makes this node the only member if its data was restored or recovered.
+    async fn form_cluster_if_restored(&mut self) -> Result<(), StartError> {
+        let OpenStorage { engine, log, log_db, .. } = &mut self.storage;
+        let formed =
+            disaster_recovery::form_single_node_cluster(&self.options, engine, log, &**log_db)
+                .await;
+        formed.map_err(|e| self.storage.failed(e))
+    }
+
+    /// Starts serving other nodes. Votes and entries are rejected until the gate opens.
+    async fn open_peer_port(&self) -> Result<PeerPort, StartError> {
+        let Self { options, own, membership, identity, .. } = self;
+        let Services { connector, spawner, .. } = &self.services;
+        let OpenStorage { engine, log, incoming, integrity, .. } = &self.storage;
+        let gate = Arc::new(VoteGate::new(false));
+        let consensus = Arc::new(DeferredConsensus::default());
+        let found = aerodb_proto::StatusResponse {
+            membership: membership.clone(),
+            ..bootstrap::data_status(options, own, log, engine, integrity)
+        };
+        let is_new = !found.initialized;
+        let handler = Arc::new(Handler::new(found, identity.clone(), options.starting.clone()));
+        let learned = handler.told();
+        learned.note_own(membership.as_ref());
+        let stop = CancellationToken::new();
+        let listen_failed = |e: std::io::Error| StartError::Listen {
+            addr: options.peer_addr.clone(),
+            reason: e.to_string(),
+        };
+        let listener = connector.listen(&options.listen_peer).await.map_err(listen_failed)?;
+        let service = PeerService {
+            identity: identity.clone(),
+            gate: gate.clone(),
+            consensus: consensus.clone(),
+            incoming: incoming.clone(),
+            handler: handler.clone(),
+            refusals: Arc::default(),
+            options: self.network_options.clone(),
+            stop: stop.clone(),
+        };
+        let serving = |connections, service| async move {
+            if let Err(error) = serve(connections, service).await {
+                tracing::error!(%error, "the peer listener stopped");
+            }
+        };
+        let PeerListener { accepted, accepted_other, .. } = listener;
+        tokio::spawn(serving(accepted_other, service.clone()));
+        spawner.consensus(Box::pin(serving(accepted, service)));
+        Ok(PeerPort { gate, consensus, handler, learned, stop, is_new })
+    }
+
+    /// Waits for a snapshot from another member that reaches the start of the log.
+    async fn receive_snapshot(&self, port: &PeerPort) -> Result<(), StartError> {
+        let PeerPort { gate, consensus, learned, .. } = port;
+        let OpenStorage { log, snapshots, incoming, .. } = &self.storage;
         let request = SnapshotRequest {
             next_index_min: log.first_index(),
-            peers: &peers,
-            learned: &learned,
-            identity: &identity,
-            messages: &messages,
-            incoming: &incoming,
-            starting: &options.starting,
+            peers: &self.peers,
+            learned,
+            identity: &self.identity,
+            messages: &self.messages,
+            incoming,
+            starting: &self.options.starting,
         };
-        let sink = deferred::SnapshotSink { store: snapshots.clone(), spawner: spawner.clone() };
+        let sink = deferred::SnapshotSink {
+            store: snapshots.clone(),
+            spawner: self.services.spawner.clone(),
+        };
         consensus.set_snapshot_sink(Some(sink)).await;
         gate.set_accept_appends(true);
-        let received = request.wait_for(&snapshots).await;
+        let received = request.wait_for(snapshots).await;
         gate.set_accept_appends(false);
         consensus.set_snapshot_sink(None).await;
-        received?;
+        received
     }
-    storage::install_newer_snapshot(&engine, &snapshots, &*spawner)
-        .await
-        .map_err(|e| data(e.to_string()))?;
-    identity.set_cluster_level(engine.meta().level_in_force());
-    let applied_id = engine.meta().applied;
-    if let Some(id) = &applied_id {
-        log_here.align_with_state(convert::log_id(id)).await.map_err(|e| data(e.to_string()))?;
-    }
-    // A power cut may leave a snapshot that is older than the applied state. If the log ends before
-    // the applied index, Raft starts it behind that index.
-    let first = match applied_id {
-        Some(id) if log.last_log_id().is_none_or(|last| last.index() < id.index) => id.index + 1,
-        _ => log.first_index(),
-    };
-    snapshots.forget_before(first).map_err(|e| data(e.to_string()))?;
-    let begin = if own.is_joining() && is_new {
-        options.node_id = joining::join(&options, &own, &*log_db, &channels, &identity).await?;
-        BootstrapMode::Join
-    } else {
-        let context = BootstrapContext {
-            options: &options,
-            log_db: &*log_db,
-            peers: &peers,
-            learned: &learned,
-            identity: &identity,
-            random: &random,
-            applied_term: applied_id.map_or(0, |id| id.term),
+
+    /// Makes the state, the log and the snapshots consistent with each other. Returns the term of
+    /// the last applied entry.
+    async fn align_stores(&self) -> Result<u64, StartError> {
+        let OpenStorage { engine, snapshots, .. } = &self.storage;
+        let mut log = self.storage.log.clone();
+        storage::install_newer_snapshot(engine, snapshots, &*self.services.spawner)
+            .await
+            .map_err(|e| self.storage.failed(e))?;
+        self.identity.set_cluster_level(engine.meta().level_in_force());
+        let applied_id = engine.meta().applied;
+        if let Some(id) = &applied_id {
+            log.align_with_state(convert::log_id(id)).await.map_err(|e| self.storage.failed(e))?;
+        }
+        // A power cut may leave a snapshot that is older than the applied state. If the log ends
+        // before the applied index, Raft starts it behind that index.
+        let first = match applied_id {
+            Some(id) if log.last_log_id().is_none_or(|last| last.index() < id.index) => {
+                id.index + 1
+            }
+            _ => log.first_index(),
         };
-        context.decide(&mut log_here).await?
-    };
-    let marker = loss_marker::read(&*log_db).map_err(|e| data(e.to_string()))?;
-    integrity.set_log_loss(marker.map_or(LogLoss::None, |marker| marker.loss));
-    if !engine.cluster_id().map_err(|e| data(e.to_string()))?.is_empty() {
-        identity.set_founded();
+        snapshots.forget_before(first).map_err(|e| self.storage.failed(e))?;
+        Ok(applied_id.map_or(0, |id| id.term))
     }
 
-    let (applied_tx, applied) = watch::channel(AppliedPosition::of(&engine.meta()));
-    let (catalog_tx, catalog) = watch::channel(engine.meta().catalog_revision);
-    let machine = StateMachine {
-        engine: engine.clone(),
-        snapshots: snapshots.clone(),
-        applied: Arc::new(applied_tx),
-        catalog: Arc::new(catalog_tx),
-        spawner: spawner.clone(),
-        clock: clock.clone(),
-        metrics: metrics.clone(),
-        fence: fence.clone(),
-        identity: identity.clone(),
-    };
-    options.starting.set_step(match begin {
-        BootstrapMode::Relearn => {
-            "this node may have lost log entries and is catching up from the other members"
+    /// Joins a cluster, or decides whether to found one, resume or relearn.
+    async fn choose_mode(
+        &mut self,
+        port: &PeerPort,
+        applied_term: u64,
+    ) -> Result<BootstrapMode, StartError> {
+        let Self { options, own, channels, identity, peers, .. } = self;
+        let log_db = &*self.storage.log_db;
+        if own.is_joining() && port.is_new {
+            options.node_id = joining::join(options, own, log_db, channels, identity).await?;
+            return Ok(BootstrapMode::Join);
         }
-        BootstrapMode::Join => "this node is waiting for the cluster's data",
-        BootstrapMode::New | BootstrapMode::Resume => {
-            "this node is replaying its log and catching up with the cluster"
+        let (learned, random) = (&port.learned, &self.services.random);
+        let context =
+            BootstrapContext { options, log_db, peers, learned, identity, random, applied_term };
+        context.decide(&mut self.storage.log).await
+    }
+
+    /// Publishes whether the log has lost entries and whether the cluster has been founded.
+    fn publish_data_status(&self) -> Result<(), StartError> {
+        let OpenStorage { engine, log_db, integrity, .. } = &self.storage;
+        let marker = loss_marker::read(&**log_db).map_err(|e| self.storage.failed(e))?;
+        integrity.set_log_loss(marker.map_or(LogLoss::None, |marker| marker.loss));
+        if !engine.cluster_id().map_err(|e| self.storage.failed(e))?.is_empty() {
+            self.identity.set_founded();
         }
-    });
-    let config = Config { enable_elect: begin != BootstrapMode::Relearn, ..raft_config(&options) };
-    let config = Arc::new(config.validate().map_err(|e| StartError::Options(e.to_string()))?);
-    let raft =
-        run_consensus(&*spawner, Raft::new(options.node_id, config, network, log.clone(), machine))
-            .await;
-    let raft = raft.map_err(|e| StartError::Raft(e.to_string()))?;
-    peers.attach(raft.clone());
-    fence_when_it_ends(&raft, fence.clone(), stop.clone());
-    consensus.set(raft.clone());
+        Ok(())
+    }
 
-    let leadership = leadership::follow(&raft);
-    let patience = options.election_max;
-    let node_id = options.node_id;
-    let relearning = watch::Sender::new(begin == BootstrapMode::Relearn);
-    let voter = Voter { log: log.clone(), relearning: relearning.subscribe() };
-    let voter_check = VoterCheck::new(node_id, raft.clone(), peers.clone());
-    // Mostly others ask it, and they ask there.
-    let leader_reads = {
-        let (raft, sole_voter) =
-            (raft.clone(), SoleVoter::new(node_id, raft.clone(), peers.clone(), log.clone()));
-        run_consensus(&*spawner, async move {
-            LeaderReads::start(raft, sole_voter, voter_check, patience)
-        })
-        .await
-    };
-    let reads = ReadIndexClient::start(
-        node_id,
-        leader_reads.clone(),
-        voter.clone(),
-        leadership.clone(),
-        peers.clone(),
-        patience * 2,
-    );
-    let time = Arc::new(ClusterClock::new(clock.clone()));
-    let proposer = Proposer::start(ProposerContext {
-        node_id,
-        raft: raft.clone(),
-        engine: engine.clone(),
-        clock: time.clone(),
-        leadership: leadership.clone(),
-        applied: applied.clone(),
-        reads: leader_reads.clone(),
-        fence: fence.clone(),
-        metrics: metrics.clone(),
-        entry_bytes_max: options.entry_bytes_max,
-        entries_in_flight_min: options.entries_in_flight_min,
-        entries_in_flight_max: options.entries_in_flight_max,
-        intake_max: options.intake_max,
-        intake_bytes_max: options.intake_bytes_max,
-    });
-    let window = SubmitWindow::new(options.session_window_max, options.session_window_bytes_max);
-    let submitter = Submitter::new(
-        node_id,
-        proposer.clone(),
-        leadership.clone(),
-        peers.clone(),
-        window,
-        metrics.clone(),
-    );
+    /// Starts Raft and connects it to the peer port.
+    async fn start_raft(
+        &self,
+        port: &PeerPort,
+        mode: BootstrapMode,
+    ) -> Result<RunningRaft, StartError> {
+        let Self { options, metrics, identity, peers, network, .. } = self;
+        let Services { clock, spawner, fence, .. } = &self.services;
+        let OpenStorage { engine, log, snapshots, .. } = &self.storage;
+        let (applied_tx, applied) = watch::channel(AppliedPosition::of(&engine.meta()));
+        let (catalog_tx, catalog) = watch::channel(engine.meta().catalog_revision);
+        let machine = StateMachine {
+            engine: engine.clone(),
+            snapshots: snapshots.clone(),
+            applied: Arc::new(applied_tx),
+            catalog: Arc::new(catalog_tx),
+            spawner: spawner.clone(),
+            clock: clock.clone(),
+            metrics: metrics.clone(),
+            fence: fence.clone(),
+            identity: identity.clone(),
+        };
+        options.starting.set_step(match mode {
+            BootstrapMode::Relearn => {
+                "this node may have lost log entries and is catching up from the other members"
+            }
+            BootstrapMode::Join => "this node is waiting for the cluster's data",
+            BootstrapMode::New | BootstrapMode::Resume => {
+                "this node is replaying its log and catching up with the cluster"
+            }
+        });
+        let config =
+            Config { enable_elect: mode != BootstrapMode::Relearn, ..raft_config(options) };
+        let config = Arc::new(config.validate().map_err(|e| StartError::Options(e.to_string()))?);
+        let raft = Raft::new(options.node_id, config, network.clone(), log.clone(), machine);
+        let raft =
+            run_consensus(&**spawner, raft).await.map_err(|e| StartError::Raft(e.to_string()))?;
+        peers.attach(raft.clone());
+        fence_when_it_ends(&raft, fence.clone(), port.stop.clone());
+        port.consensus.set(raft.clone());
+        Ok(RunningRaft { raft, applied, catalog })
+    }
 
-    let names = CertificateNames::of(&options, connector.is_ca_shared());
-    let node = Arc::new(RaftNode {
-        options,
-        storage: NodeStorage {
-            engine,
-            log,
-            log_db,
-            applied,
-            catalog,
-            files: Mutex::default(),
-            incarnation: own.incarnation(),
-            spawner,
-            integrity,
-            fence,
-        },
-        network: NodeNetwork { connector, identity, names, peers, messages, transfers, incoming },
-        consensus: NodeConsensus {
+    /// Starts the tasks that confirm reads, decide commands and forward them to the leader.
+    async fn start_reads_and_writes(
+        &self,
+        running: &RunningRaft,
+        port: &PeerPort,
+        mode: BootstrapMode,
+    ) -> (NodeConsensus, Arc<ClusterClock>) {
+        let Self { options, metrics, peers, .. } = self;
+        let Services { clock, spawner, fence, .. } = &self.services;
+        let OpenStorage { engine, log, .. } = &self.storage;
+        let RunningRaft { raft, applied, .. } = running;
+        let leadership = leadership::follow(raft);
+        let patience = options.election_max;
+        let node_id = options.node_id;
+        let relearning = watch::Sender::new(mode == BootstrapMode::Relearn);
+        let voter = Voter { log: log.clone(), relearning: relearning.subscribe() };
+        let voter_check = VoterCheck::new(node_id, raft.clone(), peers.clone());
+        // Runs on the consensus thread, where most of its requests arrive from other nodes.
+        let leader_reads = {
+            let (raft, sole_voter) =
+                (raft.clone(), SoleVoter::new(node_id, raft.clone(), peers.clone(), log.clone()));
+            run_consensus(&**spawner, async move {
+                LeaderReads::start(raft, sole_voter, voter_check, patience)
+            })
+            .await
+        };
+        let reads = ReadIndexClient::start(
             node_id,
-            raft,
-            gate,
+            leader_reads.clone(),
+            voter.clone(),
+            leadership.clone(),
+            peers.clone(),
+            patience * 2,
+        );
+        let time = Arc::new(ClusterClock::new(clock.clone()));
+        let proposer = Proposer::start(ProposerContext {
+            node_id,
+            raft: raft.clone(),
+            engine: engine.clone(),
+            clock: time.clone(),
+            leadership: leadership.clone(),
+            applied: applied.clone(),
+            reads: leader_reads.clone(),
+            fence: fence.clone(),
+            metrics: metrics.clone(),
+            entry_bytes_max: options.entry_bytes_max,
+            entries_in_flight_min: options.entries_in_flight_min,
+            entries_in_flight_max: options.entries_in_flight_max,
+            intake_max: options.intake_max,
+            intake_bytes_max: options.intake_bytes_max,
+        });
+        let window =
+            SubmitWindow::new(options.session_window_max, options.session_window_bytes_max);
+        let submitter = Submitter::new(
+            node_id,
+            proposer.clone(),
+            leadership.clone(),
+            peers.clone(),
+            window,
+            metrics.clone(),
+        );
+        let consensus = NodeConsensus {
+            node_id,
+            raft: raft.clone(),
+            gate: port.gate.clone(),
             leadership,
             voter,
             leader_reads,
@@ -336,31 +457,68 @@ pub async fn start(mut options: Options, services: Services) -> Result<Handle, S
             promoting: tokio::sync::Mutex::default(),
             joining: tokio::sync::Mutex::default(),
             relearning,
-        },
-        upkeep: NodeUpkeep {
-            started: clock.monotonic(),
-            started_ms: clock.now_ms(),
-            clock,
-            time,
-            random,
-            metrics,
-            process,
-            plans: MaintenancePlans::default(),
-            member_reports: Mutex::default(),
-            commit_reports: Mutex::default(),
-            last_quorum: Mutex::default(),
-            lag_clock: Mutex::default(),
-            lag_samples: Mutex::default(),
-            recovered: watch::Sender::new(false),
-            named_cluster: watch::Sender::new(false),
-            stop,
-        },
-    });
-    handler.attach(node.clone());
-    bootstrap::start_participating(&node, begin, learned).await?;
-    upkeep::start(&node);
-    integrity::start(&node, env, snapshot_sender);
-    Ok(Handle::new(node))
+        };
+        (consensus, time)
+    }
+
+    fn into_node(
+        self,
+        running: RunningRaft,
+        consensus: NodeConsensus,
+        time: Arc<ClusterClock>,
+        stop: CancellationToken,
+    ) -> RaftNode {
+        let Self { options, services, storage, process, metrics, own, .. } = self;
+        let Self { identity, peers, network, messages, .. } = self;
+        let Services { clock, random, connector, spawner, fence, .. } = services;
+        let OpenStorage { engine, log, log_db, incoming, integrity, .. } = storage;
+        let RunningRaft { applied, catalog, .. } = running;
+        let transfers = network.transfers().clone();
+        let names = CertificateNames::of(&options, connector.is_ca_shared());
+        RaftNode {
+            options,
+            storage: NodeStorage {
+                engine,
+                log,
+                log_db,
+                applied,
+                catalog,
+                files: Mutex::default(),
+                incarnation: own.incarnation(),
+                spawner,
+                integrity,
+                fence,
+            },
+            network: NodeNetwork {
+                connector,
+                identity,
+                names,
+                peers,
+                messages,
+                transfers,
+                incoming,
+            },
+            consensus,
+            upkeep: NodeUpkeep {
+                started: clock.monotonic(),
+                started_ms: clock.now_ms(),
+                clock,
+                time,
+                random,
+                metrics,
+                process,
+                plans: MaintenancePlans::default(),
+                member_reports: Mutex::default(),
+                commit_reports: Mutex::default(),
+                last_quorum: Mutex::default(),
+                lag_clock: Mutex::default(),
+                lag_samples: Mutex::default(),
+                recovered: watch::Sender::new(false),
+                named_cluster: watch::Sender::new(false),
+                stop,
+            },
+        }
+    }
 }
 
 /// Raft ends by itself only when it can no longer vouch for something, also where no store of ours

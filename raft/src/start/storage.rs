@@ -101,7 +101,7 @@ impl OpenStorage {
         })
     }
 
-    fn failed(&self, error: impl std::fmt::Display) -> StartError {
+    pub(super) fn failed(&self, error: impl std::fmt::Display) -> StartError {
         StartError::Data { dir: self.dir.clone(), reason: error.to_string() }
     }
 

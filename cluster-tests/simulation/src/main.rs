@@ -40,6 +40,9 @@ enum SimulationCommand {
         /// Ends with the first failure.
         #[arg(long)]
         fail_fast: bool,
+        /// Lists, for each counter of the summary, the seeds that reached it most often.
+        #[arg(long)]
+        list_seeds: bool,
         #[command(flatten)]
         asked: SimulationArgs,
     },
@@ -127,7 +130,7 @@ fn main() -> ExitCode {
 /// 0: nothing is wrong. 1: a seed failed.
 fn carry_out(command: SimulationCommand) -> Result<ExitCode> {
     match command {
-        SimulationCommand::Run { seeds, from, jobs, resume, fail_fast, asked } => {
+        SimulationCommand::Run { seeds, from, jobs, resume, fail_fast, list_seeds, asked } => {
             let program = std::env::current_exe()?;
             let soak = Soak {
                 program,
@@ -140,6 +143,9 @@ fn carry_out(command: SimulationCommand) -> Result<ExitCode> {
             };
             let summary = soak::run(&soak, &|line| println!("{line}"))?;
             println!("{}", summary.text());
+            if list_seeds {
+                println!("{}", summary.list_seeds());
+            }
             for (seed, problem) in &summary.failed {
                 println!(
                     "seed {seed}: {problem}\n  again: simulation replay {seed} {}",

@@ -70,6 +70,7 @@ pub fn seed(
     aerodb_raft::seed_this_thread(Some(seed));
     let lines = Targets::new()
         .with_target("aerodb_raft", if aloud { LevelFilter::DEBUG } else { LevelFilter::INFO })
+        .with_targets(trace::DEBUG_TARGETS.map(|target| (target, LevelFilter::DEBUG)))
         .with_target("aerodb_engine", LevelFilter::INFO)
         .with_target("turmoil::sim", LevelFilter::INFO)
         .with_targets(log.cloned().unwrap_or_default());
@@ -232,7 +233,7 @@ fn judge(world: &SimWorld, simulated: Duration) -> SeedReport {
         (checker.coverage.indexes_ready, checker.coverage.indexes_failed) = (built, failed);
         wrong.into_iter().take(10).for_each(|wrong| checker.violate(wrong));
     }
-    (checker.coverage.repairs, checker.coverage.scrubs) = trace::count_repairs_and_scrubs();
+    trace::copy_log_counts(&mut checker.coverage);
     checker.coverage.voids = checker.canon.voids;
     let violations = checker.violations().to_vec();
     let (hash, events) = trace::hash();

@@ -25,6 +25,9 @@ const SPINS: Duration = Duration::from_secs(60);
 /// Ticks of a processor's time in a second, as Linux counts it for others to see.
 const TICKS: u64 = 100;
 
+/// Seeds per counter in [`SoakSummary::list_seeds`].
+const LISTED_SEEDS_MAX: usize = 10;
+
 /// Seeds to run.
 #[derive(Clone, Debug)]
 pub struct Soak {
@@ -64,12 +67,26 @@ pub struct SoakSummary {
     pub fresh: u64,
     /// Counts of what was seen, over the seeds that ran now.
     pub seen: BTreeMap<String, u64>,
+    /// For each counter, the passing seeds that reached it and their counts.
+    pub reached_by: BTreeMap<String, BTreeMap<u64, u64>>,
 }
 
 impl SoakSummary {
     /// Every seed ran and none failed.
     pub fn is_clean(&self) -> bool {
         self.failed.is_empty() && self.unknown.is_empty() && !self.interrupted
+    }
+
+    /// One line per counter: how many seeds reached it, and those that did so most often.
+    pub fn list_seeds(&self) -> String {
+        let describe = |(name, seeds): (&String, &BTreeMap<u64, u64>)| {
+            let mut ranked: Vec<(&u64, &u64)> = seeds.iter().collect();
+            ranked.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
+            let top = ranked.iter().take(LISTED_SEEDS_MAX);
+            let top: Vec<String> = top.map(|(seed, count)| format!("{seed} ({count}x)")).collect();
+            format!("{name} in {} seeds: {}", seeds.len(), top.join(", "))
+        };
+        self.reached_by.iter().map(describe).collect::<Vec<_>>().join("\n")
     }
 
     /// In words.
@@ -194,7 +211,12 @@ impl SoakSummary {
         }
         if let Ok(serde_json::Value::Object(seen)) = serde_json::to_value(&report.coverage) {
             for (name, count) in seen {
-                *self.seen.entry(name).or_default() += count.as_u64().unwrap_or(0);
+                let count = count.as_u64().unwrap_or(0);
+                let seeds = self.reached_by.entry(name.clone()).or_default();
+                if count > 0 && report.violations.is_empty() {
+                    seeds.insert(report.seed, count);
+                }
+                *self.seen.entry(name).or_default() += count;
             }
         }
         *self.seen.entry("revisions".to_owned()).or_default() += report.revisions;
@@ -333,6 +355,26 @@ mod tests {
             .is_err()
         );
         assert!(last_words(ExitStatus::from_raw(2 << 8), "error: no folder for files").is_err());
+    }
+
+    #[test]
+    fn seeds_are_listed_by_count() {
+        let mut summary = SoakSummary::default();
+        for (seed, purges, violations) in [(1, 2, 0), (2, 0, 0), (3, 5, 0), (4, 9, 1)] {
+            summary.add(&SeedReport {
+                seed,
+                hash: String::new(),
+                events: 0,
+                nodes: 3,
+                simulated_ms: 0,
+                revisions: 0,
+                coverage: crate::check::SimCoverage { purges, ..Default::default() },
+                violations: vec![String::new(); violations],
+                last: Vec::new(),
+            });
+        }
+        let list = summary.list_seeds();
+        assert!(list.lines().any(|line| line == "purges in 2 seeds: 3 (5x), 1 (2x)"), "{list}");
     }
 
     #[test]

@@ -13,6 +13,8 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::check::SimCoverage;
+
 /// Events kept in words.
 const EVENTS_MAX: usize = 400;
 
@@ -25,10 +27,8 @@ struct Trace {
     aloud: bool,
     /// Log lines of the nodes that none of them may ever write.
     alarms: Vec<String>,
-    /// Repairs that the nodes have logged as finished.
-    repairs: u64,
-    /// Scrubs that the nodes have logged as finished.
-    scrubs: u64,
+    /// The number of log lines that contain each string in [`COUNTED`].
+    counts: [u64; COUNTED.len()],
 }
 
 thread_local! {
@@ -44,8 +44,7 @@ impl Trace {
             last: VecDeque::new(),
             aloud: false,
             alarms: Vec::new(),
-            repairs: 0,
-            scrubs: 0,
+            counts: [0; COUNTED.len()],
         }
     }
 }
@@ -109,9 +108,15 @@ pub fn alarms() -> Vec<String> {
     TRACE.with_borrow(|trace| trace.alarms.clone())
 }
 
-/// The numbers of finished repairs and scrubs.
-pub fn count_repairs_and_scrubs() -> (u64, u64) {
-    TRACE.with_borrow(|trace| (trace.repairs, trace.scrubs))
+/// Copies the counters that come from log lines into `coverage`.
+pub fn copy_log_counts(coverage: &mut SimCoverage) {
+    [
+        coverage.repairs,
+        coverage.scrubs,
+        coverage.stopped_catching_up,
+        coverage.purged_under_stream,
+        coverage.ages_with_unapplied,
+    ] = TRACE.with_borrow(|trace| trace.counts);
 }
 
 impl Trace {
@@ -130,6 +135,19 @@ impl Trace {
 /// Lines by which the product says that it found itself in the wrong.
 const ALARMS: [&str; 2] =
     ["an entry was voided although no earlier entry was rejected", "state_diverged"];
+
+/// Log lines that are counted, in the order of [`copy_log_counts`].
+const COUNTED: [&str; 5] = [
+    "repair_finished",
+    "scrub_finished",
+    "not caught up yet error=raft is shutting down",
+    "the log was purged under an append stream",
+    "the age of a stale read includes unapplied entries",
+];
+
+/// The modules that write counted lines at the debug level.
+pub(crate) const DEBUG_TARGETS: [&str; 3] =
+    ["aerodb_raft::upkeep", "aerodb_raft::network::pipeline", "aerodb_raft::read::fresh_view"];
 
 /// Keeps the nodes' log lines among the last events. They are no part of the hash: words may
 /// change, behaviour not.
@@ -168,8 +186,9 @@ impl<S: Subscriber + for<'a> tracing_subscriber::registry::LookupSpan<'a>> Layer
                 if ALARMS.iter().any(|alarm| line.contains(alarm)) {
                     trace.alarms.push(line.clone());
                 }
-                trace.repairs += u64::from(line.contains("repair_finished"));
-                trace.scrubs += u64::from(line.contains("scrub_finished"));
+                for (count, pattern) in trace.counts.iter_mut().zip(COUNTED) {
+                    *count += u64::from(line.contains(pattern));
+                }
                 trace.keep(line);
             }
         });

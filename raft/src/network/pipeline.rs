@@ -98,6 +98,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
         loop {
             match self.wait().await {
                 PipelineEvent::Request(Some(request)) if self.leads_nowhere(&request) => {
+                    tracing::debug!("the log was purged under an append stream");
                     return Some(Err(errors::broken(
                         "the node needs a snapshot because the log entries that it is missing have \
                          been purged",

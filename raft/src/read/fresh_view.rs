@@ -157,6 +157,7 @@ impl RaftNode {
             let complete_at = if complete {
                 now
             } else {
+                tracing::debug!("the age of a stale read includes unapplied entries");
                 self.upkeep.lag_clock.lock().nothing_beyond_at(applied)
             };
             return Some(age + now.saturating_sub(complete_at));

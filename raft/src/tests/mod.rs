@@ -8,6 +8,7 @@ mod hazards;
 mod levels;
 mod messages;
 mod pause;
+mod proposer;
 mod quorum;
 mod repair;
 mod rules;

@@ -358,6 +358,31 @@ fn purged_in(batch: &WriteBatch) -> Option<u64> {
 mod tests {
     use super::*;
 
+    /// A truncation can reach the disk although its write failed. Only the entries in its range are
+    /// excused, and only until the log is reopened.
+    #[test]
+    fn failed_truncation_may_have_reached_the_disk() {
+        let mut checker = InvariantChecker::new(3);
+        let hold_entry = |checker: &mut InvariantChecker, index| {
+            checker.node(2).held.insert(SimLogId { index, term: 1 });
+            checker.node(2).log.insert(index, 1);
+        };
+        hold_entry(&mut checker, 4);
+        hold_entry(&mut checker, 5);
+        let mut truncation = WriteBatch::new();
+        truncation.delete_range(ENTRY, 5_u64.to_be_bytes(), 6_u64.to_be_bytes());
+        checker.log_failed(2, &truncation);
+        assert_eq!(checker.lost(2, &BTreeMap::new(), None), [SimLogId { index: 4, term: 1 }]);
+
+        let empty = SimStoreContent::new(2);
+        checker.node(2).log.remove(&4);
+        checker.opened_log(2, &empty);
+        assert!(checker.violations().is_empty(), "{:?}", checker.violations());
+        hold_entry(&mut checker, 5);
+        checker.opened_log(2, &empty);
+        assert_eq!(checker.violations().len(), 1);
+    }
+
     #[test]
     fn a_disk_that_is_new_has_lost_nothing() {
         let mut checker = InvariantChecker::new(3);

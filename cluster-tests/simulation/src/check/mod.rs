@@ -89,6 +89,12 @@ pub struct SimCoverage {
     pub states_lost: u64,
     pub repairs: u64,
     pub scrubs: u64,
+    /// Replication stopped on a node that was still catching up.
+    pub stopped_catching_up: u64,
+    /// The next entry for a follower was purged while the stream to it was open.
+    pub purged_under_stream: u64,
+    /// A leader computed the age of a stale read while committed entries were not applied.
+    pub ages_with_unapplied: u64,
     pub voids: u64,
     pub crashes: u64,
     pub fences: u64,

@@ -134,66 +134,46 @@ fn a_seed_replays_in_a_fresh_process() {
     assert_ne!(replay(2, &[]).1, replay(3, &[]).1);
 }
 
-/// A seed that is named for a place that it goes through. They were found before there were
-/// workloads, and have none.
-fn holds(seed: u64) -> SoakSummary {
-    let summary = run(seed, 1, &["--workload=documents"]);
-    assert!(summary.is_clean(), "{}\n{:#?}", summary.text(), (&summary.failed, &summary.unknown));
-    summary
+/// Checks that all `seeds` pass and that at least one still reaches the situation that `counter`
+/// counts. Any change to the product can change the course of a seed.
+fn check_regression(counter: &str, seeds: &[u64]) {
+    let mut reached = 0;
+    for &seed in seeds {
+        let summary = run(seed, 1, &["--workload=documents"]);
+        assert!(
+            summary.is_clean(),
+            "{}\n{:#?}",
+            summary.text(),
+            (&summary.failed, &summary.unknown)
+        );
+        reached += summary.seen[counter];
+    }
+    assert!(
+        reached > 0,
+        "seeds {seeds:?} no longer reach {counter}; find others with \
+         `simulation run --seeds 200 --workload documents --list-seeds`"
+    );
 }
 
-/// Replication of a node ended by itself while the node was still catching up: it asked whether it
-/// had caught up in a loop without a pause, in which simulated time stood still and a real
-/// processor would have been busy to no end.
+/// When replication stops on a node that is catching up, the node must not poll its progress in a
+/// busy loop, which would stop simulated time.
 #[test]
 fn catching_up_does_not_spin_after_replication_ended() {
-    holds(4);
-    holds(6);
+    check_regression("stopped_catching_up", &[4, 6]);
 }
 
-/// Replication of a leader ended by itself while entries of it were under way: its deciding task
-/// waited for their results in a loop without a pause.
-#[test]
-fn deciding_does_not_spin_after_replication_ended() {
-    holds(405);
-}
-
-/// The log was purged under the stream to a follower. A snapshot brought the follower beyond that,
-/// and nothing more was ever sent to it: the stream went on asking for entries that are gone.
+/// When the log is purged under the stream to a follower, replication must resume after the
+/// snapshot instead of requesting the purged entries forever.
 #[test]
 fn replication_goes_on_to_a_follower_behind_a_purge() {
-    holds(242);
+    check_regression("purged_under_stream", &[242]);
 }
 
-/// A leader that had not applied yet what followers showed already said that its data was as young
-/// as its last heartbeat.
+/// Followers may already serve entries that the leader has not applied, so the leader's data can be
+/// older than its last heartbeat.
 #[test]
 fn stale_read_age_counts_what_the_leader_has_not_applied() {
-    holds(54);
-    holds(88);
-}
-
-/// A truncation failed, and the node ended as it must. It had reached the disk all the same:
-/// nothing was lost by that.
-#[test]
-fn failed_truncation_may_have_reached_the_disk() {
-    holds(10813);
-    holds(10993);
-}
-
-/// A number that was given up while it was being decided is acknowledged in the same batch, behind
-/// what that decided.
-#[test]
-fn command_number_given_up_while_it_is_decided_takes_effect() {
-    holds(10109);
-}
-
-/// A client drew, as another request for a key that was used up, the very request that had used it:
-/// a retry.
-#[test]
-fn idempotency_key_with_the_same_request_is_a_retry() {
-    holds(20835);
-    holds(20903);
+    check_regression("ages_with_unapplied", &[54, 88]);
 }
 
 /// Invalid options are refused with a reason and are no success.

@@ -34,3 +34,29 @@ fn two_deciders_are_found_out() {
 fn an_entry_is_bound_to_the_leader_that_decided_it() {
     assert!(canon().commit(SimLogId { index: 3, term: 4 }, batch(3, 2)).is_err());
 }
+
+/// A number that is given up while its command is being decided is acknowledged in the same batch.
+/// Only an acknowledgement in an earlier batch forbids the command.
+#[test]
+fn command_number_given_up_while_it_is_decided_takes_effect() {
+    // A session is named after the `seq` of the batch that opens it.
+    const SESSION: u64 = 3;
+    let mut canon = canon();
+    let mut commit = |index: u64, effects, acks| {
+        let batch = proto::Batch {
+            decided_term: 3,
+            base_seq: index - 1,
+            effects: vec![effects],
+            acks,
+            ..Default::default()
+        };
+        canon.commit(SimLogId { index, term: 3 }, Some(batch.encode_to_vec().into()))
+    };
+    let open = proto::Effect { kind: Some(Kind::NewSession(proto::NewSession { node_id: 1 })) };
+    commit(3, proto::Effects { effects: vec![open], ..Default::default() }, Vec::new()).unwrap();
+    let command = |number| proto::Effects { session: SESSION, number, ..Default::default() };
+    let ranges = vec![proto::NumberRange { first: 1, last: 2 }];
+    commit(4, command(1), vec![proto::SessionAck { session: SESSION, ranges }]).unwrap();
+    let error = commit(5, command(2), Vec::new()).unwrap_err();
+    assert!(error.contains("after its answer has arrived"), "{error}");
+}

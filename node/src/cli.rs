@@ -5,17 +5,17 @@ use std::process::ExitCode;
 
 use clap::{Arg, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::client::Error;
-use crate::commands::{
+use crate::server::{self, ServerArguments, logs, panics, quickstart, supervisor};
+use crate::shared::client::Error;
+use crate::shared::exit::{self, Exit};
+use crate::shared::node_config::LogFormat;
+use crate::shared::output::{self, CommandOutput, OutputFormat};
+use crate::shared::{os, version};
+use crate::tools::commands::{
     admin, api_key, audit, bulk, cert, cluster, collection, dashboard, explain, function, index,
-    logs as node_logs, policy, project, query, quickstart, rate_limit, snapshot, transaction,
-    types, version,
+    logs as node_logs, policy, project, query, rate_limit, snapshot, transaction, types,
 };
-use crate::exit::{self, Exit};
-use crate::logs::{self, LogFormat};
-use crate::output::{self, CommandOutput, OutputFormat};
-use crate::server::ServerArguments;
-use crate::{backup, bench, export, import, migration, os, panics, server, supervisor};
+use crate::tools::{backup, bench, export, import, migration};
 
 /// AeroDB: a replicated document database with auth, REST, storage, functions and realtime
 #[derive(Debug, Parser)]
@@ -127,7 +127,7 @@ enum AerodbCommand {
     #[command(subcommand)]
     Function(function::FunctionCommand),
     /// Compile a WebAssembly component (used internally by nodes)
-    #[command(name = function::COMPILE, hide = true)]
+    #[command(name = server::COMPILE, hide = true)]
     CompileFunction(function::CompileCommand),
     /// Search the request logs, server logs and events of all nodes
     Logs(node_logs::LogsCommand),
@@ -144,7 +144,7 @@ enum AerodbCommand {
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
     /// Verify a backup (used internally by nodes)
-    #[command(name = backup::PROVE, hide = true)]
+    #[command(name = server::PROVE, hide = true)]
     ProveBackup,
     /// Run a load test against a cluster
     Bench(bench::BenchCommand),

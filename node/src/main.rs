@@ -4,26 +4,10 @@
 //! This crate is outside the replicated state machine, so it may use clocks and random numbers.
 #![allow(clippy::disallowed_methods)]
 
-mod backup;
-mod bench;
 mod cli;
-mod client;
-mod commands;
-mod data_folder;
-mod exit;
-mod export;
-mod import;
-mod logs;
-mod migration;
-mod os;
-mod output;
-mod panics;
-mod secret;
 mod server;
-mod similar;
-mod supervisor;
-mod tls;
-mod units;
+mod shared;
+mod tools;
 
 use std::process::ExitCode;
 
@@ -34,6 +18,6 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    tls::install();
+    shared::tls::install();
     cli::main()
 }

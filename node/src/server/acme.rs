@@ -15,12 +15,13 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::args::ConfigLayer;
+use super::ServerConfig;
 use super::run::cannot_listen;
-use super::{ServerConfig, address};
-use crate::client::TrustedCas;
-use crate::exit::UserError;
-use crate::tls::DomainTls;
+use crate::shared::address;
+use crate::shared::client::TrustedCas;
+use crate::shared::exit::UserError;
+use crate::shared::node_config::ConfigLayer;
+use crate::shared::tls::DomainTls;
 
 /// The directory of Let's Encrypt.
 const DIRECTORY_DEFAULT: &str = "https://acme-v02.api.letsencrypt.org/directory";

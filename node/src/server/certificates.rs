@@ -7,9 +7,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use prometheus::{IntGaugeVec, Opts, Registry};
 
-use super::{ServerConfig, address};
-use crate::exit::UserError;
-use crate::tls::{
+use super::ServerConfig;
+use crate::shared::address;
+use crate::shared::exit::UserError;
+use crate::shared::tls::{
     CERTIFICATE_FILE, CertificateDetails, ClientTls, DomainTls, PeerTls, ReloadableValue,
 };
 

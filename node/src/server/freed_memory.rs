@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::os;
+use crate::shared::os;
 
 /// How often the node looks at its memory: while that is far from its bound, and otherwise.
 const LOOK_EVERY: Duration = Duration::from_secs(2);

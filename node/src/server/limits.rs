@@ -7,8 +7,8 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 
 use super::machine_memory;
-use crate::exit::UserError;
-use crate::similar::similar_name;
+use crate::shared::exit::UserError;
+use crate::shared::similar::similar_name;
 
 /// Bounds on what a node takes. Past a bound there is a clear error, and nothing is lost.
 ///

@@ -1,18 +1,22 @@
-//! `aerodb server` and `aerodb dev`: the configuration of a node, and the node itself.
+//! `aerodb server` and `aerodb dev`: the configuration of a node, and the node itself. Also
+//! the commands that run local clusters. This module never imports `tools`.
 
 mod acme;
-pub(crate) mod address;
-mod args;
+mod admin;
 mod certificates;
-pub(crate) mod config;
+mod config;
 mod disk_full;
 mod freed_memory;
 mod limits;
+pub(crate) mod logs;
 mod machine_memory;
-mod peers;
+pub(crate) mod panics;
 mod print;
+pub(crate) mod quickstart;
 mod run;
+mod service_key;
 mod settings;
+pub(crate) mod supervisor;
 mod traces;
 mod validate;
 
@@ -23,16 +27,18 @@ use aerodb_api::telemetry::Telemetry;
 use aerodb_api::telemetry::records::{RecordLimits, RecordLog};
 use clap::Args;
 
-pub(crate) use args::ConfigLayer;
 pub(crate) use config::{NodeMode, ServerConfig};
 pub(crate) use settings::ServerArguments;
 
-use crate::data_folder;
-use crate::logs::{self, LogFormat};
-use crate::output::CommandOutput;
-use crate::panics;
+use crate::shared::data_folder;
+use crate::shared::node_config::{ConfigLayer, LogFormat};
+use crate::shared::output::CommandOutput;
 use run::ShutdownReason;
 
+/// The hidden subcommand that a node runs to compile a component.
+pub(crate) const COMPILE: &str = "compile-function";
+/// The hidden subcommand that a node runs to verify a backup.
+pub(crate) const PROVE: &str = "prove-backup";
 /// How long a node that ends waits for its last records to be written, and for its last traces.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
 

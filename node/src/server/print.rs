@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::ServerConfig;
-use crate::output::CommandOutput;
+use crate::shared::output::CommandOutput;
 
 /// Placeholder for a secret.
 const HIDDEN: &str = "(set, hidden)";
@@ -35,8 +35,8 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::secret::Secret;
     use crate::server::{ConfigLayer, config};
+    use crate::shared::secret::Secret;
 
     #[test]
     fn printed_configuration_is_valid_toml_and_hides_the_service_key() {

@@ -23,18 +23,16 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
+use super::admin::{self, FirstAdmin};
 use super::certificates::{Certificates, ClientCertificate};
 use super::freed_memory::return_freed_memory;
-use super::{NodeMode, ServerConfig, acme};
-use crate::backup;
-use crate::client::LocalNode;
-use crate::commands::admin::{self, FirstAdmin};
-use crate::commands::{dashboard, function, service_key, version};
-use crate::data_folder;
-use crate::exit::{Exit, UserError};
-use crate::output::{CommandOutput, OutputFormat};
-use crate::secret::Secret;
-use crate::tls::TlsConnector;
+use super::{COMPILE, NodeMode, PROVE, ServerConfig, acme, service_key};
+use crate::shared::client::LocalNode;
+use crate::shared::exit::{Exit, UserError};
+use crate::shared::output::{CommandOutput, OutputFormat};
+use crate::shared::secret::Secret;
+use crate::shared::tls::TlsConnector;
+use crate::shared::{dashboard, data_folder, version};
 
 /// Bytes of randomness in a generated service key.
 const KEY_BYTES: usize = 24;
@@ -65,7 +63,7 @@ pub(super) async fn run(
     node_settings: NodeSettings,
     telemetry: Telemetry,
 ) -> anyhow::Result<ShutdownReason> {
-    let lacking = crate::os::lacking_instructions();
+    let lacking = crate::shared::os::lacking_instructions();
     if !lacking.is_empty() {
         return Err(UserError::failed(
             "this CPU does not support instructions that AeroDB requires",
@@ -74,9 +72,9 @@ pub(super) async fn run(
         .remedy("in a virtual machine, select a CPU model that supports them, such as `host`")
         .into());
     }
-    crate::os::use_small_pages();
-    crate::os::keep_freed_memory();
-    crate::os::raise_open_files();
+    crate::shared::os::use_small_pages();
+    crate::shared::os::keep_freed_memory();
+    crate::shared::os::raise_open_files();
     // Ports first: a node that cannot be reached must not touch data.
     let listener = TcpListener::bind(config.http_addr).await.map_err(|error| {
         let what = format!("cannot listen for clients on {}", config.http_addr);
@@ -336,16 +334,13 @@ fn api_options(config: &ServerConfig) -> ApiOptions {
         functions: Some(FunctionOptions {
             dir: config.data_dir.join("functions"),
             // The program that runs, also where its file was replaced by a newer one.
-            compiler: FunctionCompiler::Process(
-                "/proc/self/exe".into(),
-                vec![function::COMPILE.to_owned()],
-            ),
+            compiler: FunctionCompiler::Process("/proc/self/exe".into(), vec![COMPILE.to_owned()]),
             threads: std::thread::available_parallelism()
                 .map_or(1, usize::from)
                 .max(FUNCTION_THREADS_MIN),
             memory_bytes_max: config.limits.function_memory_bytes_max as usize,
         }),
-        backup_prover: Some(("/proc/self/exe".into(), vec![backup::PROVE.to_owned()])),
+        backup_prover: Some(("/proc/self/exe".into(), vec![PROVE.to_owned()])),
         private_networks: config
             .private_networks
             .iter()

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 use super::limits::Limits;
 use super::{ServerConfig, validate};
-use crate::exit::UserError;
+use crate::shared::exit::UserError;
 
 /// Arguments that say what the command prints.
 const NO_SETTINGS: [&str; 2] = ["output", "print_config"];
@@ -259,8 +259,8 @@ mod tests {
 
     use super::*;
     use crate::cli::AerodbCli;
-    use crate::secret::Secret;
     use crate::server::{ConfigLayer, config};
+    use crate::shared::secret::Secret;
 
     const KEY: &str = "aero_sk_this_is_not_to_be_seen";
 

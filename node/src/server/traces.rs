@@ -3,8 +3,8 @@
 use aerodb_api::telemetry::traces::{TraceSender, TraceSettings};
 use reqwest::redirect::Policy;
 
-use crate::client::TrustedCas;
-use crate::commands::version;
+use crate::shared::client::TrustedCas;
+use crate::shared::version;
 
 /// Protocols that a collector may choose from.
 const PROTOCOLS: [&str; 2] = ["h2", "http/1.1"];

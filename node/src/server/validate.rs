@@ -6,11 +6,11 @@ use std::path::Path;
 
 use aerodb_api::{IpNetwork, KEY_BYTES_MAX, is_path_prefix};
 
-use super::address;
 use super::config::{NodeMode, ServerConfig};
 use super::limits::Limits;
-use crate::exit::UserError;
-use crate::{logs, secret};
+use crate::server::logs;
+use crate::shared::exit::UserError;
+use crate::shared::{address, secret};
 
 /// Service keys shorter than this can be guessed: they are taken, with a warning.
 const SERVICE_KEY_CHARS_MIN: usize = 16;

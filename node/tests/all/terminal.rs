@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::texts::files;
 
-/// Ways to write to the terminal without `src/output`.
+/// Ways to write to the terminal without `src/shared/output`.
 const BYPASSES: [&str; 16] = [
     "print!(",
     "println!(",
@@ -39,7 +39,7 @@ fn only_the_output_module_writes_to_the_terminal() {
     files(&source, "rs", &mut paths);
     assert!(paths.len() > 100, "the sources are in {}", source.display());
     let mut found = Vec::new();
-    for path in paths.iter().filter(|path| !path.starts_with(source.join("output"))) {
+    for path in paths.iter().filter(|path| !path.starts_with(source.join("shared/output"))) {
         let mut code = std::fs::read_to_string(path).unwrap();
         for (_, allowed) in EXCEPTIONS.iter().filter(|(file, _)| path.ends_with(file)) {
             code = code.replace(allowed, "");

@@ -1,0 +1,285 @@
+//! The flags by which client commands find a cluster and authenticate.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use super::{ClusterClient, LocalSettings, Options, REFUSED_PATIENCE, TrustedCas};
+use crate::shared::exit::UserError;
+use crate::shared::secret::Secret;
+use crate::shared::units;
+
+/// Where to look without a URL: `aerodb dev`, then the nodes of `aerodb cluster up`.
+const URLS_DEFAULT: [&str; 4] = [
+    "http://127.0.0.1:7400",
+    "http://127.0.0.1:7401",
+    "http://127.0.0.1:7402",
+    "http://127.0.0.1:7403",
+];
+
+/// How long a request may take, unless it is a query: nodes answer all others sooner.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a request of a long piece of work may take: it outlasts an election, and a restart of
+/// the cluster.
+const PATIENT_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a query may run on a node, unless its operator or the query says otherwise
+/// (`query_ms_max` there).
+const QUERY_TIME: Duration = Duration::from_secs(30);
+/// Additional time for a node to reach the required revision and to start the query.
+const QUERY_WAIT: Duration = Duration::from_secs(15);
+
+/// How a client command reaches a cluster.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Connection")]
+pub(crate) struct ConnectArgs {
+    /// URL of a cluster node. Specify several URLs for failover [default: this machine's node, or
+    /// local ports 7400 to 7403]
+    #[arg(long, env = "AERODB_URL", value_name = "URL", value_delimiter = ',')]
+    pub(crate) url: Vec<String>,
+    /// Configuration file of the local node. Provides the node's URL and CA certificate, and also
+    /// the service key unless --url is set [default: /etc/aerodb/aerodb.toml, if readable]
+    #[arg(long, env = "AERODB_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Access token or API key [default: the AERODB_TOKEN or AERODB_SERVICE_KEY environment
+    /// variable, in that order]
+    #[arg(long, value_name = "TOKEN")]
+    token: Option<String>,
+    /// File that contains the token
+    #[arg(long, env = "AERODB_TOKEN_FILE", value_name = "FILE", conflicts_with = "token")]
+    token_file: Option<PathBuf>,
+    /// PEM file with the CA certificate for https:// nodes [default: the system trust store]
+    #[arg(long, env = "AERODB_CA", value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// Timeout for each request, including retries on other nodes [default: 30s, or 45s for
+    /// queries]
+    #[arg(long, env = "AERODB_REQUEST_TIMEOUT", value_name = "TIME", value_parser = units::parse_duration)]
+    request_timeout: Option<Duration>,
+}
+
+impl ConnectArgs {
+    /// The client that these flags describe.
+    pub(crate) fn client(&self) -> Result<ClusterClient, UserError> {
+        ClusterClient::new(self.options(&|name| std::env::var(name).ok())?)
+    }
+
+    /// A client for long work: it waits for a cluster that is away as long as for one that is slow.
+    pub(crate) fn patient_client(&self) -> Result<ClusterClient, UserError> {
+        let options = self.options(&|name| std::env::var(name).ok())?;
+        let timeout = self.request_timeout.unwrap_or(PATIENT_TIMEOUT);
+        ClusterClient::new(Options { timeout, refused_timeout: timeout, ..options })
+    }
+
+    /// Clients for long work that is shared between the nodes: one for each that was named. Without
+    /// names there is one, since what listens on the usual ports may be several clusters.
+    pub(crate) fn patient_clients(&self) -> Result<Vec<ClusterClient>, UserError> {
+        let options = self.options(&|name| std::env::var(name).ok())?;
+        let timeout = self.request_timeout.unwrap_or(PATIENT_TIMEOUT);
+        let options = Options { timeout, refused_timeout: timeout, ..options };
+        let clients = if self.url.is_empty() { 1 } else { options.urls.len() };
+        let rotated = (0..clients).map(|first| {
+            let mut options = options.clone();
+            options.urls.rotate_left(first);
+            ClusterClient::new(options)
+        });
+        rotated.collect()
+    }
+
+    /// A client for queries that may run for `time`, or else as long as nodes let them. It waits
+    /// longer than that: whether a query took too long is the node's to say, which knows what to do
+    /// about it.
+    pub(crate) fn query_client(&self, time: Option<Duration>) -> Result<ClusterClient, UserError> {
+        let options = self.options(&|name| std::env::var(name).ok())?;
+        let timeout =
+            self.request_timeout.unwrap_or(time.unwrap_or(QUERY_TIME).saturating_add(QUERY_WAIT));
+        ClusterClient::new(Options { timeout, attempt_timeout: timeout, ..options })
+    }
+
+    /// The options that result from flags and environment.
+    pub(crate) fn options(
+        &self,
+        env: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Options, UserError> {
+        let given: Vec<&str> =
+            self.url.iter().map(|url| url.trim()).filter(|url| !url.is_empty()).collect();
+        let settings = match &self.config {
+            Some(file) => Some(LocalSettings::read(file)?),
+            None if given.is_empty() => LocalSettings::installed()?,
+            None => None,
+        };
+        let token = self.token(env)?;
+        let found = match settings {
+            Some(settings) if given.is_empty() => self.of_this_machine(&settings, token)?,
+            settings => {
+                let list = if given.is_empty() { &URLS_DEFAULT[..] } else { &given[..] };
+                let urls: Vec<_> =
+                    list.iter().map(|url| base_url(url)).collect::<Result<_, _>>()?;
+                // This machine's CAs are not even looked for without https: it may have none.
+                let speaks_tls = urls.iter().any(|url| url.starts_with("https://"));
+                let named = settings.map(|settings| settings.authorities()).unwrap_or_default();
+                let cas = match speaks_tls && self.ca.is_none() {
+                    true => TrustedCas::of_machine().and(named),
+                    false => TrustedCas::default(),
+                };
+                Options { cas, ..Options::plain(urls, token, TIMEOUT) }
+            }
+        };
+        let named = self.ca.as_deref().map(TrustedCas::in_file).transpose()?;
+        Ok(Options {
+            cas: named.unwrap_or(found.cas),
+            urls: found.urls,
+            addresses: found.addresses,
+            token: found.token,
+            timeout: self.request_timeout.unwrap_or(TIMEOUT),
+            // A longer time for the request also applies to the node that works on it.
+            attempt_timeout: (QUERY_TIME + QUERY_WAIT)
+                .max(self.request_timeout.unwrap_or_default()),
+            refused_timeout: self.request_timeout.unwrap_or(REFUSED_PATIENCE),
+        })
+    }
+
+    /// The node that `settings` describe. Its service key is for that node only; with another key
+    /// the usual ports are looked at, too, as long as nothing but HTTP is spoken.
+    fn of_this_machine(
+        &self,
+        settings: &LocalSettings,
+        token: Option<Secret>,
+    ) -> Result<Options, UserError> {
+        let (node, has_token) = (settings.node()?, token.is_some());
+        let token = token.or_else(|| settings.service_key());
+        let mut options = Options::local(&node, token, TIMEOUT);
+        if self.config.is_none() && !node.is_secure() && (has_token || options.token.is_none()) {
+            let usual = URLS_DEFAULT.iter().filter(|url| **url != node.url);
+            options.urls.extend(usual.map(|url| (*url).to_owned()));
+        }
+        Ok(options)
+    }
+
+    fn token(&self, env: &dyn Fn(&str) -> Option<String>) -> Result<Option<Secret>, UserError> {
+        if let Some(token) = &self.token {
+            return Ok(Some(Secret::new(token)));
+        }
+        if let Some(path) = &self.token_file {
+            return Secret::from_file(path).map(Some);
+        }
+        let from_env = ["AERODB_TOKEN", "AERODB_SERVICE_KEY"].into_iter().filter_map(env);
+        Ok(from_env.map(|token| Secret::new(&token)).find(|token| !token.expose().is_empty()))
+    }
+}
+
+/// Checks a URL and brings it into the form `http://host:port` or `https://host:port`, to which a
+/// path is added.
+fn base_url(text: &str) -> Result<String, UserError> {
+    let wrong = |why: &str| {
+        // Omit any credentials, even if the URL does not parse.
+        let shown = text.rsplit_once('@').map_or(text, |(_, host)| host);
+        UserError::usage(format!("invalid node URL '{shown}'"))
+            .why(why)
+            .remedy("use a URL such as http://127.0.0.1:7401")
+    };
+    let full = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
+    let url = reqwest::Url::parse(&full).map_err(|error| wrong(&error.to_string()))?;
+    if !["http", "https"].contains(&url.scheme()) {
+        return Err(wrong("the scheme must be http or https"));
+    }
+    if url.host_str().is_none_or(str::is_empty) || url.query().is_some() || url.fragment().is_some()
+    {
+        return Err(wrong("the URL must have a host and no query string or fragment"));
+    }
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err(wrong(
+            "the URL must not contain credentials; pass the token with --token or AERODB_TOKEN",
+        ));
+    }
+    Ok(url.as_str().trim_end_matches('/').to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn args() -> ConnectArgs {
+        ConnectArgs {
+            url: Vec::new(),
+            config: None,
+            token: None,
+            token_file: None,
+            ca: None,
+            request_timeout: None,
+        }
+    }
+
+    #[test]
+    fn urls_have_a_default_and_one_form() {
+        let none = |_: &str| None;
+        assert_eq!(args().options(&none).unwrap().urls, URLS_DEFAULT);
+        let given =
+            ConnectArgs { url: vec!["127.0.0.1:1".into(), "https://h:2/".into()], ..args() };
+        assert_eq!(given.options(&none).unwrap().urls, ["http://127.0.0.1:1", "https://h:2"]);
+        for wrong in ["http://", "http://u:p@h:1", "http://h:1?x=1", "ftp://h"] {
+            let given = ConnectArgs { url: vec![wrong.into()], ..args() };
+            assert!(given.options(&none).is_err(), "{wrong}");
+        }
+    }
+
+    /// Another host must never see the key that a configuration has.
+    #[test]
+    fn service_key_of_a_configuration_is_for_its_node_only() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("aerodb.toml");
+        let settings = "http_addr = '0.0.0.0:7411'\nservice_key = 'from-the-configuration'";
+        std::fs::write(&file, settings).unwrap();
+        let options = |url: &[&str], env: &dyn Fn(&str) -> Option<String>| {
+            let url = url.iter().map(|url| (*url).to_owned()).collect();
+            let found = ConnectArgs { url, config: Some(file.clone()), ..args() }.options(env);
+            let Options { urls, token, .. } = found.unwrap();
+            (urls.join(","), token.map(|token| token.expose().to_owned()))
+        };
+        let (own, key) = ("http://127.0.0.1:7411".to_owned(), "from-the-configuration".to_owned());
+        assert_eq!(options(&[], &|_| None), (own.clone(), Some(key)));
+        assert_eq!(options(&["http://db9:7400"], &|_| None), ("http://db9:7400".into(), None));
+        let given = |_: &str| Some("given".to_owned());
+        assert_eq!(options(&[], &given), (own, Some("given".into())));
+    }
+
+    #[test]
+    fn request_timeout_is_longer_than_the_query_timeout_of_a_node() {
+        let seconds = Duration::from_secs;
+        let check = |request_timeout, time, expected: Duration| {
+            let client = ConnectArgs { request_timeout, ..args() }.query_client(time).unwrap();
+            assert_eq!(
+                (client.options.timeout, client.options.attempt_timeout),
+                (expected, expected)
+            );
+        };
+        check(None, None, seconds(45));
+        check(None, Some(seconds(300)), seconds(315));
+        check(Some(seconds(5)), Some(seconds(300)), seconds(5));
+    }
+
+    #[test]
+    fn token_comes_from_flags_or_environment() {
+        let env = |name: &str| match name {
+            "AERODB_TOKEN" => Some("from-token".to_owned()),
+            "AERODB_SERVICE_KEY" => Some("from-key".to_owned()),
+            _ => None,
+        };
+        let token = |args: ConnectArgs, env: &dyn Fn(&str) -> Option<String>| {
+            args.options(env).unwrap().token.map(|token| token.expose().to_owned())
+        };
+        assert_eq!(token(args(), &env).as_deref(), Some("from-token"));
+        assert_eq!(
+            token(args(), &|name| env(name).filter(|t| t == "from-key")).as_deref(),
+            Some("from-key")
+        );
+        assert_eq!(
+            token(ConnectArgs { token: Some("flag".into()), ..args() }, &env).as_deref(),
+            Some("flag")
+        );
+        assert_eq!(token(args(), &|_| None), None);
+        assert!(
+            !format!("{:?}", args().options(&env).unwrap()).contains("from-token"),
+            "never shown"
+        );
+    }
+}

@@ -1,0 +1,274 @@
+//! `aerodb backup create`.
+
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use aerodb_backup_format::{ArchiveReader, ArchiveRecord, ArchiveWriter, Error};
+use aerodb_proto::{BackupHeader, BackupSummary};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use serde_json::{Value, json};
+
+use super::BackupCreateCommand;
+use super::download::{BackupDownload, incoming};
+use super::file::{BackupOutput as FileOutput, BackupTarget, PartialBackup};
+use super::keys;
+use crate::shared::client::{ApiRequest, ClusterClient};
+use crate::shared::exit::UserError;
+use crate::shared::output::CommandOutput;
+use crate::shared::units;
+
+/// How long one node may take to report its id and the leader.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often an interrupted stream is taken up again, and the pause before.
+const ATTEMPTS_MAX: usize = 5;
+const PAUSE: Duration = Duration::from_secs(2);
+/// Niceness of the thread that writes the file: a node on the same machine comes first.
+const NICENESS: i32 = 10;
+
+/// A backup that was written.
+struct WrittenBackup {
+    header: BackupHeader,
+    summary: BackupSummary,
+    output: FileOutput,
+    bytes: u64,
+}
+
+pub(super) async fn run(command: BackupCreateCommand, output: CommandOutput) -> anyhow::Result<()> {
+    // Wrong keys are said before anything is done.
+    keys::recipients(&command.recipient)?;
+    let begun_at = Instant::now();
+    let target = BackupTarget::of(&command.file, &super::files::now())?;
+    let client = command.connect.patient_client()?;
+    let node = choose(&client, target.source_node_id(), output).await;
+    let bar = bar(output);
+    let mut attempts = 1;
+    let done = loop {
+        let error = match attempt(&command, &client, node.as_deref(), &target, &bar).await {
+            Ok(done) => break done,
+            Err(error) => error,
+        };
+        if !error.is::<DownloadInterrupted>() {
+            bar.finish_and_clear();
+            return Err(error);
+        }
+        if attempts == ATTEMPTS_MAX || target.path.is_none() {
+            bar.finish_and_clear();
+            return Err(UserError::failed("the backup was interrupted")
+                .why(error.to_string())
+                .remedy("rerun the command within ten minutes to resume the backup")
+                .into());
+        }
+        attempts += 1;
+        bar.suspend(|| output.hint(format!("the stream was interrupted ({error}); resuming")));
+        tokio::time::sleep(PAUSE).await;
+    };
+    bar.finish_and_clear();
+    let WrittenBackup { header, summary, output: file, bytes } = done;
+    target.publish(file).map_err(|error| cannot_write(&target, &error))?;
+    // With the directory at its end.
+    let written = target.path.as_ref().and_then(|path| std::fs::metadata(path).ok());
+    let bytes = written.map_or(bytes, |file| file.len());
+    note(&client, &header, bytes, output).await;
+    report(&target, &header, &summary, bytes, begun_at.elapsed(), output)?;
+    match (&target.path, command.keep) {
+        (Some(path), Some(keep)) => super::files::keep(path, &header.cluster_id, keep, output),
+        _ => Ok(()),
+    }
+}
+
+/// Tells the cluster of the backup, for the metric of its age. The backup is good without it.
+async fn note(client: &ClusterClient, header: &BackupHeader, bytes: u64, output: CommandOutput) {
+    let note = json!({"id": header.id, "revision": header.revision, "time_ms": header.time_ms, "bytes": bytes});
+    let call = ApiRequest::read_with_body("/admin/backups").raw_json(note.to_string());
+    if let Err(error) = client.send(&call).await {
+        output.hint(format!("cannot record this backup in the cluster: {error}"));
+    }
+}
+
+/// The connection broke, or the node went away: another attempt may go on.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct DownloadInterrupted(String);
+
+async fn attempt(
+    command: &BackupCreateCommand,
+    client: &ClusterClient,
+    node: Option<&str>,
+    target: &BackupTarget,
+    bar: &ProgressBar,
+) -> anyhow::Result<WrittenBackup> {
+    let recipients = keys::recipients(&command.recipient)?;
+    let mut begun = target.begun().filter(|begun| begun.is_for(recipients.as_ref()));
+    let call = ApiRequest::get("/admin/backups/stream")
+        .maybe_query("consistency", command.stale.then_some("stale"));
+    let response = match &begun {
+        None => client.open(&call, node).await?,
+        Some(there) => {
+            let resumed = ApiRequest::get("/admin/backups/stream")
+                .query("resume", &there.header.id)
+                .query("parts", there.entries.len().to_string());
+            match client.open(&resumed, node).await {
+                Ok(response) => response,
+                // The node has it no longer, or is another one.
+                Err(error) if error.problem().is_some() => {
+                    begun = None;
+                    client.open(&call, node).await?
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    };
+    let file = target.open(begun.as_ref().map_or(0, |begun| begun.bytes))?;
+    let (input, fetching) = incoming(response);
+    let (progress, name) = (bar.clone(), target.name());
+    let writing =
+        tokio::task::spawn_blocking(move || receive(input, begun, file, recipients, &progress));
+    let (written, ()) = tokio::join!(writing, fetching);
+    match written? {
+        Ok(done) => Ok(done),
+        Err(Error::Write(error)) => {
+            target.give_up();
+            Err(cannot_write_to(&name, &error).into())
+        }
+        Err(error @ (Error::CutShort { .. } | Error::Read(_) | Error::Stopped(_))) => {
+            Err(DownloadInterrupted(error.to_string()).into())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Writes the stream of a node to the file, part by part; encrypted, if there are recipients.
+fn receive(
+    input: BackupDownload,
+    begun: Option<PartialBackup>,
+    file: FileOutput,
+    recipients: Option<aerodb_backup_format::BackupRecipients>,
+    bar: &ProgressBar,
+) -> Result<WrittenBackup, Error> {
+    // Of this thread only. If it fails, the work is done at the normal priority.
+    let _ = rustix::process::setpriority_process(None, NICENESS);
+    let had = begun.as_ref().map_or(0, |begun| begun.entries.len() as u64);
+    let mut reader = ArchiveReader::open(input)?.skip_parts(had);
+    let header = reader.header().clone();
+    bar.set_length(header.content_bytes);
+    let mut written = 0;
+    let mut writer = match begun {
+        None => ArchiveWriter::begin(file, header.clone(), recipients).map_err(Error::Write)?,
+        Some(begun) => {
+            written = begun
+                .entries
+                .iter()
+                .filter_map(|entry| entry.part.as_ref())
+                .map(|part| part.content_bytes)
+                .sum();
+            ArchiveWriter::resume(file, begun.bytes, begun.entries, recipients)
+        }
+    };
+    bar.set_position(written);
+    while let Some(part) = reader.part()? {
+        written += part.content_bytes;
+        let mut to = writer.part(part).map_err(Error::Write)?;
+        loop {
+            match reader.record()? {
+                ArchiveRecord::Content(bytes) => to.write_all(&bytes).map_err(Error::Write)?,
+                ArchiveRecord::PartEnd(end) => break to.finish(end).map_err(Error::Write)?,
+                ArchiveRecord::Stopped(why) => return Err(Error::Stopped(why)),
+                _ => {}
+            }
+        }
+        bar.set_position(written);
+    }
+    let summary = reader.finish()?;
+    let bytes = writer.bytes();
+    let output = writer.finish(summary.digest.clone()).map_err(Error::Write)?;
+    Ok(WrittenBackup { header, summary, output, bytes })
+}
+
+/// The URL of the node to ask: the one that has the rest of an interrupted backup, otherwise a
+/// follower, since the leader has more to do. Only URLs that the client was given are asked: no
+/// other host may see the key.
+async fn choose(
+    client: &ClusterClient,
+    begun_at: Option<u64>,
+    output: CommandOutput,
+) -> Option<String> {
+    let (mut follower, mut answered) = (None, false);
+    for url in client.urls() {
+        let Ok(answer) = client.probe(url, &ApiRequest::get("/cluster"), PROBE_TIMEOUT).await
+        else {
+            continue;
+        };
+        answered = true;
+        let cluster: Value = answer.json().unwrap_or_default();
+        if begun_at.is_some() && cluster["node"].as_u64() == begun_at {
+            return Some(url.clone());
+        }
+        if cluster["node"] != cluster["leader"] {
+            follower.get_or_insert_with(|| url.clone());
+        }
+        if begun_at.is_none() && follower.is_some() {
+            break;
+        }
+    }
+    if !answered {
+        output.hint(format!("no response yet from {}; retrying", client.urls().join(", ")));
+    }
+    follower
+}
+
+fn cannot_write(target: &BackupTarget, error: &std::io::Error) -> UserError {
+    cannot_write_to(&target.name(), error)
+}
+
+fn cannot_write_to(name: &str, error: &std::io::Error) -> UserError {
+    match error.kind() {
+        std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
+            UserError::failed(format!(
+                "not enough disk space for {name}; the partial backup was removed, and the \
+                 cluster is not affected"
+            ))
+        }
+        _ => UserError::failed(format!("cannot write {name}")).why(error.to_string()),
+    }
+}
+
+/// A bar of bytes.
+pub(super) fn bar(output: CommandOutput) -> ProgressBar {
+    if !output.shows_progress() {
+        return ProgressBar::hidden();
+    }
+    let template = "{bar:30} {percent:>3} %  {bytes} of {total_bytes}  {bytes_per_sec}  {eta} left";
+    let bar = ProgressBar::with_draw_target(Some(0), ProgressDrawTarget::stderr_with_hz(10));
+    // A template that does not parse leaves the plain bar.
+    bar.with_style(
+        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()),
+    )
+}
+
+fn report(
+    target: &BackupTarget,
+    header: &BackupHeader,
+    summary: &BackupSummary,
+    bytes: u64,
+    took: Duration,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    let value = json!({
+        "file": target.path, "id": header.id, "cluster_id": header.cluster_id, "revision": header.revision,
+        "time": super::files::time(header.time_ms), "bytes": bytes, "content_bytes": header.content_bytes,
+        "digest": summary.digest, "seconds": took.as_secs_f64(),
+    });
+    let text = format!(
+        "wrote {} ({}, revision {}) in {}",
+        target.name(),
+        units::bytes(bytes),
+        header.revision,
+        units::millis(took.as_secs_f64() * 1e3)
+    );
+    match target.path {
+        Some(_) => output.result(&value, || text)?,
+        None if output.is_json() => output.note(value),
+        None => output.note(text),
+    }
+    Ok(())
+}

@@ -1,0 +1,289 @@
+//! `aerodb backup restore --into`: restores collections of a backup into a running cluster.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use aerodb_api::collection_files;
+use aerodb_engine::StateView;
+use aerodb_engine::decide::{NUMBER_MAX, read_last_id};
+use aerodb_engine::json::FieldPath;
+use aerodb_proto::Collection;
+use anyhow::anyhow;
+use indicatif::ProgressBar;
+use serde_json::{Value, json};
+use tokio::runtime::Handle;
+
+use super::document_sender::{DocumentSender, check_support};
+use super::reference_order::RestoredCollection;
+use super::replay::RestorePoint;
+use super::state::{StateAssembly, UserFiles};
+use crate::shared::client::{ApiRequest, ClusterClient, segment};
+use crate::shared::exit::UserError;
+use crate::shared::keys::random_key;
+use crate::shared::output::CommandOutput;
+use crate::shared::units;
+use crate::tools::backup::files::time;
+use crate::tools::backup::unpack::UnpackOptions;
+use crate::tools::backup::{RestoreCommand, keys, unpack};
+
+/// Restores the backup into a scratch directory, and writes the documents of the selected
+/// collections to a cluster.
+pub(in crate::tools::backup) async fn restore_collections(
+    mut command: RestoreCommand,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    let (mut names, new_name) = (command.collection.clone(), command.name.clone());
+    names.sort_unstable();
+    names.dedup();
+    if new_name.is_some() && names.len() > 1 {
+        return Err(UserError::usage("--as requires exactly one --collection").into());
+    }
+    command.connect.url = command.into.iter().cloned().collect();
+    let client = command.connect.patient_client()?;
+    check_support(&client).await?;
+    let scratch = command.scratch.clone().unwrap_or_else(std::env::temp_dir);
+    let folder = tempfile::Builder::new().prefix("aerodb-restore-").tempdir_in(&scratch)?;
+    let view = unpacked(command, folder.path().join("state"), output).await?;
+    let mut collections = select_collections(&view, &names, new_name.as_deref())?;
+    let targets: Vec<String> = collections.iter().map(|found| found.name.clone()).collect();
+    let mut created = Vec::new();
+    for collection in &mut collections {
+        let mut definition = CollectionBodies::of(&collection.source)?;
+        definition.rename_self_references(&collection.source.name, &collection.name);
+        if create(&client, &definition, &collection.name).await? {
+            created.push((collection.name.clone(), definition));
+        }
+        prepare_collection(&client, &view, collection, &targets).await?;
+    }
+    let mut sender = DocumentSender::new(&client, &collections);
+    let counts = sender.send_all(&view).await?;
+    // A policy can depend on an index of another collection.
+    for (name, definition) in &created {
+        create_indexes(&client, definition, name).await?;
+    }
+    for (name, definition) in &created {
+        create_quota_and_policies(&client, definition, name).await?;
+    }
+    sender.check_complete()?;
+    let describe = |(name, documents): (&String, &u64)| {
+        let is_new = created.iter().any(|(new, _)| new == name);
+        json!({ "collection": name, "documents": documents, "created": is_new })
+    };
+    let results: Vec<Value> = targets.iter().zip(&counts).map(describe).collect();
+    let documents: u64 = counts.iter().sum();
+    let (revision, time) = (view.revision(), time(view.time_ms()));
+    let mut value = json!({
+        "collections": results, "documents": documents, "revision": revision, "time": time,
+    });
+    if let [only] = results.as_slice() {
+        value["collection"] = only["collection"].clone();
+        value["created"] = only["created"].clone();
+    }
+    Ok(output.result(&value, || {
+        let (documents, names) = (units::plural(documents, "document"), targets.join(", "));
+        format!("restored {documents} into {names} from the backup (revision {revision} at {time})")
+    })?)
+}
+
+fn select_collections(
+    view: &StateView,
+    names: &[String],
+    new_name: Option<&str>,
+) -> Result<Vec<RestoredCollection>, UserError> {
+    let mut collections = Vec::new();
+    for name in names {
+        let Some(source) = view.collection(name) else {
+            let known: Vec<_> = view.collections().iter().map(|known| known.name.clone()).collect();
+            return Err(UserError::usage(format!("collection {name} is not in the backup"))
+                .remedy(format!("specify one of: {}", known.join(", "))));
+        };
+        let name = new_name.unwrap_or(name.as_str()).to_owned();
+        collections.push(RestoredCollection { source, name, references: Vec::new() });
+    }
+    Ok(collections)
+}
+
+/// Reads the collection's current references to `targets`, which may differ from those in the
+/// backup, and restores its ID counter. The counter comes first, so that concurrent inserts do not
+/// get the IDs of documents that are about to be restored.
+async fn prepare_collection(
+    client: &ClusterClient,
+    view: &StateView,
+    collection: &mut RestoredCollection,
+    targets: &[String],
+) -> anyhow::Result<()> {
+    let path = format!("/admin/collections/{}", segment(&collection.name));
+    let current: Value = client.send(&ApiRequest::get(&path)).await?.json()?;
+    for reference in current["references"].as_array().into_iter().flatten() {
+        let target = targets.iter().position(|name| reference["collection"] == name.as_str());
+        if let (Some(field), Some(target)) = (reference["field"].as_str(), target) {
+            collection.references.push((FieldPath::parse(field)?, target));
+        }
+    }
+    let last_id = read_last_id(view, collection.source.id)?;
+    if last_id > 0 && current["ids"] == "integer" {
+        let change = json!({ "next_id": (last_id + 1).min(NUMBER_MAX) });
+        client.send(&ApiRequest::patch(&path).json(&change)?).await?;
+    }
+    Ok(())
+}
+
+/// The state of the backup, made in the folder `state`.
+async fn unpacked(
+    command: RestoreCommand,
+    state: PathBuf,
+    output: CommandOutput,
+) -> anyhow::Result<Arc<StateView>> {
+    let keys = keys::identities(&command.key)?;
+    if let Some(file) = command.file {
+        let work = move || -> anyhow::Result<_> {
+            let header = unpack::open(&file)?.0.header().clone();
+            unpack::check_room(state.parent().unwrap_or(&state), header.content_bytes)?;
+            let options =
+                UnpackOptions { path: &file, keys: keys.as_ref(), state: &state, durable: false };
+            Ok(options.run(&ProgressBar::hidden())?.view()?)
+        };
+        return tokio::task::spawn_blocking(work).await?;
+    }
+    let point = command.at.unwrap_or(RestorePoint::Last);
+    let mut backup = command.target.find(point, keys).await?;
+    backup.check_key()?;
+    let runtime = Handle::current();
+    let work = move || -> anyhow::Result<_> {
+        let bytes = backup.manifest.header.as_ref().map_or(0, |header| header.content_bytes);
+        unpack::check_room(state.parent().unwrap_or(&state), bytes)?;
+        let engine = backup.make_state(&state, &runtime, output, |backup| {
+            let (runtime, bar) = (&runtime, &ProgressBar::hidden());
+            let (files, output) = (UserFiles::LeftOut, Some(output));
+            StateAssembly { backup, point, files, runtime, bar, output }.make(&state)
+        })?;
+        Ok(engine.view()?)
+    };
+    tokio::task::spawn_blocking(work).await?
+}
+
+/// What the requests say that make a collection as the backup has it.
+struct CollectionBodies {
+    /// All but its name and what follows.
+    settings: Value,
+    /// A body for each.
+    indexes: Value,
+    references: Value,
+    /// Set after the documents are written, because they may exceed it.
+    quota_bytes: Value,
+    /// A body for each.
+    policies: Value,
+}
+
+impl CollectionBodies {
+    fn of(collection: &Collection) -> anyhow::Result<Self> {
+        // Documents of the backup may not fit a schema that was still being checked.
+        let in_force = Collection { next_schema: None, ..collection.clone() };
+        let files = collection_files(&in_force);
+        let [mut settings, policies] =
+            files.map_err(|problem| anyhow!(problem.detail().to_owned()))?;
+        let mut take = |member: &str| {
+            settings.as_object_mut().and_then(|all| all.remove(member)).unwrap_or_default()
+        };
+        let (indexes, references) = (take("indexes"), take("references"));
+        let quota_bytes = take("quota_bytes");
+        Ok(Self { settings, indexes, references, quota_bytes, policies })
+    }
+
+    /// Makes the self-references of a collection that is restored under a new name point to it.
+    fn rename_self_references(&mut self, old_name: &str, new_name: &str) {
+        for reference in self.references.as_array_mut().into_iter().flatten() {
+            if reference["collection"] == old_name {
+                reference["collection"] = new_name.into();
+            }
+        }
+    }
+}
+
+/// Creates the collection with its settings, but for what would slow documents down. False: there
+/// is one of that name, which stays as it is.
+async fn create(
+    client: &ClusterClient,
+    definition: &CollectionBodies,
+    name: &str,
+) -> anyhow::Result<bool> {
+    let mut body = definition.settings.clone();
+    body["name"] = name.into();
+    match client.send(&creation("/admin/collections", &body)?).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.problem().is_some_and(|problem| problem.status == 409) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Creates the indexes and references of a new collection.
+async fn create_indexes(
+    client: &ClusterClient,
+    definition: &CollectionBodies,
+    name: &str,
+) -> anyhow::Result<()> {
+    let CollectionBodies { indexes, references, .. } = definition;
+    let path = format!("/admin/collections/{}", segment(name));
+    for index in indexes.as_array().into_iter().flatten() {
+        client.send(&creation(&format!("{path}/indexes"), index)?).await?;
+    }
+    if references.as_array().is_some_and(|all| !all.is_empty()) {
+        client.send(&ApiRequest::patch(&path).json(&json!({ "references": references }))?).await?;
+    }
+    Ok(())
+}
+
+/// Sets the size quota and the policies of a new collection.
+async fn create_quota_and_policies(
+    client: &ClusterClient,
+    definition: &CollectionBodies,
+    name: &str,
+) -> anyhow::Result<()> {
+    let CollectionBodies { quota_bytes, policies, .. } = definition;
+    let path = format!("/admin/collections/{}", segment(name));
+    if !quota_bytes.is_null() {
+        let change = json!({ "quota_bytes": quota_bytes });
+        client.send(&ApiRequest::patch(&path).json(&change)?).await?;
+    }
+    for policy in policies.as_array().into_iter().flatten() {
+        client.send(&creation(&format!("{path}/policies"), policy)?).await?;
+    }
+    Ok(())
+}
+
+/// A request that creates `body` once, however often it is sent.
+fn creation(path: &str, body: &Value) -> serde_json::Result<ApiRequest> {
+    Ok(ApiRequest::post(path).json(body)?.idempotency_key(random_key()))
+}
+
+#[cfg(test)]
+mod tests {
+    use aerodb_proto::{Index, PlaceIndex, Schema};
+
+    use super::*;
+
+    #[test]
+    fn collection_comes_back_with_all_settings_and_its_index_of_places() {
+        let place = PlaceIndex { path: "home".to_owned() };
+        let index = Index { name: "near".to_owned(), place: Some(place), ..Index::default() };
+        let collection = Collection {
+            name: "notes".to_owned(),
+            history_bytes_max: 9,
+            quota_bytes: 7,
+            id_name: "note_id".to_owned(),
+            next_schema: Some(Box::new(Schema { json: "{}".into(), ..Schema::default() })),
+            indexes: vec![index],
+            ..Collection::default()
+        };
+        let found = CollectionBodies::of(&collection).unwrap();
+        assert_eq!(found.settings["history"]["bytes_max"], 9);
+        assert_eq!(found.settings["id_name"], "note_id");
+        assert_eq!(found.quota_bytes, 7);
+        assert!(found.settings.get("quota_bytes").is_none());
+        for elsewhere in ["schema", "indexes", "references"] {
+            assert!(found.settings.get(elsewhere).is_none(), "{elsewhere}");
+        }
+        assert_eq!(found.indexes, json!([{ "name": "near", "place": "home" }]));
+        assert_eq!((found.references, found.policies), (json!([]), json!([])));
+    }
+}

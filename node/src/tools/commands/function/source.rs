@@ -1,0 +1,197 @@
+//! The file of a function as it is deployed: TypeScript and packages are bundled first.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use anyhow::Context;
+use serde::Deserialize;
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
+
+use crate::shared::exit::UserError;
+
+/// Runs in Node, with the esbuild that the project has installed.
+const BUNDLE: &str = concat!(
+    include_str!("imports.cjs"),
+    include_str!("builtins.cjs"),
+    include_str!("unicode.cjs"),
+    include_str!("bundle.cjs")
+);
+/// The exit code of [`BUNDLE`] where esbuild is not installed.
+const NO_ESBUILD: i32 = 3;
+/// Files that stand for their folder, as in `supabase/functions/hello/index.ts`.
+pub(crate) const INDEX: [&str; 4] = ["index.ts", "index.js", "index.tsx", "index.mjs"];
+/// The last statement of every bundle; see `footer` in `bundle.cjs`.
+const BUNDLE_FOOTER: &str = "if (__exported?.default) Deno.serve(__exported.default);";
+
+/// A function's file, or the folder that has it as `index.ts`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SourceFile {
+    pub(super) path: PathBuf,
+    /// Its name without the extension, or its folder's.
+    pub(super) name: String,
+    kind: SourceKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SourceKind {
+    Component,
+    JavaScript,
+    /// Always bundled.
+    TypeScript,
+}
+
+/// A function in the form in which a node takes it.
+pub(crate) struct FunctionArtifact {
+    pub(super) content_type: &'static str,
+    pub(crate) body: Vec<u8>,
+    /// The files that it is made of.
+    pub(super) files: Vec<PathBuf>,
+}
+
+#[derive(Deserialize)]
+struct Bundle {
+    code: String,
+    files: Vec<PathBuf>,
+}
+
+impl SourceFile {
+    pub(crate) fn find(path: &Path) -> anyhow::Result<Self> {
+        let path = match path.is_dir() {
+            true => {
+                INDEX.iter().map(|name| path.join(name)).find(|path| path.is_file()).ok_or_else(
+                    || {
+                        UserError::usage(format!("{} has no index.ts or index.js", path.display()))
+                            .remedy("specify the function's entry file")
+                    },
+                )?
+            }
+            false => path.to_owned(),
+        };
+        let extension =
+            path.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
+        let kind = match extension {
+            "js" | "mjs" => SourceKind::JavaScript,
+            "ts" | "mts" | "tsx" | "jsx" => SourceKind::TypeScript,
+            "wasm" => SourceKind::Component,
+            _ => {
+                return Err(UserError::usage(format!(
+                    "unsupported file type {}: expected .js, .ts or .wasm",
+                    path.display()
+                ))
+                .why("a function must be JavaScript, TypeScript or a WebAssembly component")
+                .into());
+            }
+        };
+        let absolute = std::path::absolute(&path)?;
+        let is_index =
+            path.file_name().is_some_and(|name| INDEX.iter().any(|index| name == *index));
+        let named =
+            if is_index { absolute.parent().and_then(Path::file_name) } else { path.file_stem() };
+        let name = named.map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+        Ok(Self { path, name, kind })
+    }
+
+    /// Reads the file, and bundles it if it has imports.
+    pub(crate) async fn build(&self) -> anyhow::Result<FunctionArtifact> {
+        let cannot_read = || format!("cannot read {}", self.path.display());
+        let body = std::fs::read(&self.path).with_context(cannot_read)?;
+        let is_whole = match self.kind {
+            SourceKind::Component => true,
+            SourceKind::JavaScript => !needs_bundling(&body),
+            SourceKind::TypeScript => false,
+        };
+        let content_type =
+            if self.kind == SourceKind::Component { "application/wasm" } else { "text/javascript" };
+        if is_whole {
+            return Ok(FunctionArtifact { content_type, body, files: vec![self.path.clone()] });
+        }
+        let Bundle { code, files } = bundle(&self.path).await?;
+        Ok(FunctionArtifact { content_type, body: code.into_bytes(), files })
+    }
+}
+
+/// Whether `code` is the output of the bundler.
+pub(crate) fn is_bundle(code: &[u8]) -> bool {
+    code.trim_ascii_end().ends_with(BUNDLE_FOOTER.as_bytes())
+}
+
+/// Whether JavaScript must be bundled before it is deployed. A bundle is never bundled again,
+/// even if a string in it looks like an import.
+pub(crate) fn needs_bundling(code: &[u8]) -> bool {
+    !is_bundle(code) && has_imports(&String::from_utf8_lossy(code))
+}
+
+/// Whether a line imports a module with `import`, `export … from` or `require`.
+fn has_imports(source: &str) -> bool {
+    let is_import = |line: &str| {
+        let line = line.trim_start();
+        let rest = line.strip_prefix("import");
+        rest.is_some_and(|rest| rest.starts_with([' ', '{', '"', '\'', '*']))
+            || ((line.starts_with("export *") || line.starts_with("export {"))
+                && line.contains(" from "))
+            || (line.starts_with("const ") && line.contains(" = require("))
+    };
+    source.lines().any(is_import)
+}
+
+async fn bundle(file: &Path) -> anyhow::Result<Bundle> {
+    let node = Command::new("node")
+        .arg("-")
+        .arg(file)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn();
+    let mut node = node.map_err(|error| {
+        UserError::failed(format!("cannot bundle {}", file.display()))
+            .why(format!("imports and TypeScript require Node.js, which failed to start: {error}"))
+            .remedy("install Node.js, or deploy a file that is already bundled")
+    })?;
+    if let Some(mut stdin) = node.stdin.take() {
+        stdin.write_all(BUNDLE.as_bytes()).await?;
+    }
+    let output = node.wait_with_output().await?;
+    let failed = || UserError::failed(format!("cannot bundle {}", file.display()));
+    match output.status.code() {
+        Some(0) => Ok(serde_json::from_slice(&output.stdout)?),
+        Some(NO_ESBUILD) => Err(failed()
+            .why(
+                "imports and TypeScript require esbuild, which is not installed in the \
+                 function's directory or its parents",
+            )
+            .remedy("npm install --save-dev esbuild")
+            .into()),
+        _ => Err(failed().why(String::from_utf8_lossy(&output.stderr).trim()).into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_source_with_imports_is_bundled() {
+        assert!(has_imports("// A function.\nimport { z } from \"zod\";\n"));
+        assert!(has_imports("  import'./side-effect.js'"));
+        assert!(has_imports("const { z } = require(\"zod\");"));
+        assert!(has_imports("export { default } from './handler.js';"));
+        assert!(BUNDLE.contains(BUNDLE_FOOTER));
+        assert!(!needs_bundling(format!("`\nimport a`;\n{BUNDLE_FOOTER}\r\n").as_bytes()));
+        assert!(!has_imports("const important = await import(\"x\");\nimportant();\n"));
+    }
+
+    #[test]
+    fn a_function_in_a_folder_has_the_name_of_the_folder() {
+        let dir = tempfile::tempdir().unwrap();
+        let hello = dir.path().join("hello");
+        std::fs::create_dir(&hello).unwrap();
+        assert!(SourceFile::find(&hello).unwrap_err().to_string().contains("no index.ts"));
+        std::fs::write(hello.join("index.ts"), "").unwrap();
+        assert_eq!(SourceFile::find(&hello).unwrap().name, "hello");
+        assert_eq!(SourceFile::find(&hello.join("index.ts")).unwrap().name, "hello");
+        assert_eq!(SourceFile::find(Path::new("a/count.wasm")).unwrap().name, "count");
+        assert!(SourceFile::find(Path::new("a/count.py")).is_err());
+    }
+}

@@ -1,0 +1,87 @@
+//! `aerodb project pull | diff | push`: the whole setup of a cluster as files in a folder.
+
+mod file_names;
+mod folder;
+mod pull;
+mod push;
+mod read;
+mod shown;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs};
+use crate::shared::output::CommandOutput;
+use folder::SetupFiles;
+
+const PROJECT: &str = "/admin/project";
+/// How long one request may take: all nodes compile the code of a new function.
+const TIME: Duration = Duration::from_secs(600);
+
+/// Commands for projects.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ProjectCommand {
+    /// Write the cluster's project configuration to a directory
+    Pull {
+        #[command(flatten)]
+        project: ProjectArgs,
+    },
+    /// Show the changes that push would apply. Exits with code 1 if there are differences, and 2 if
+    /// a file is invalid
+    Diff {
+        #[command(flatten)]
+        project: ProjectArgs,
+        #[command(flatten)]
+        choice: push::PushChoiceArgs,
+    },
+    /// Apply the configuration in a directory to the cluster atomically
+    Push {
+        #[command(flatten)]
+        project: ProjectArgs,
+        #[command(flatten)]
+        choice: push::PushChoiceArgs,
+        /// Skip the confirmation prompt for destructive changes
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+/// The project directory and the cluster connection.
+#[derive(Debug, Args)]
+pub(crate) struct ProjectArgs {
+    /// Project directory
+    #[arg(value_name = "DIR", default_value = "aerodb")]
+    folder: PathBuf,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// The setup as a cluster has it.
+#[derive(Deserialize)]
+struct ClusterSetup {
+    files: SetupFiles,
+}
+
+/// Does what was asked.
+pub(crate) async fn run(command: ProjectCommand, output: CommandOutput) -> anyhow::Result<()> {
+    match command {
+        ProjectCommand::Pull { project } => pull::pull(&project, output).await,
+        ProjectCommand::Diff { project, choice } => push::diff(&project, &choice, output).await,
+        ProjectCommand::Push { project, choice, yes } => {
+            push::push(&project, &choice, yes, output).await
+        }
+    }
+}
+
+async fn read_setup(client: &ClusterClient) -> anyhow::Result<SetupFiles> {
+    Ok(client.send(&ApiRequest::get(PROJECT)).await?.json::<ClusterSetup>()?.files)
+}
+
+/// A member that is a text; empty where it is not.
+fn text<'v>(value: &'v Value, name: &str) -> &'v str {
+    value[name].as_str().unwrap_or_default()
+}

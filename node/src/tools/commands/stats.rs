@@ -1,0 +1,66 @@
+//! `aerodb collection stats`: how much a collection holds, and the state of each of its indexes.
+
+use serde_json::Value;
+
+use super::{index, items};
+use crate::shared::client::{ApiRequest, ClusterClient, segment};
+use crate::shared::output::CommandOutput;
+use crate::shared::units;
+
+/// Asks for the figures, and shows them.
+pub(super) async fn run(
+    client: &ClusterClient,
+    collection: &str,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    let path = format!("/admin/collections/{}/stats", segment(collection));
+    let stats: Value = client.send(&ApiRequest::get(path)).await?.json()?;
+    Ok(output.result(&stats, || render(&stats))?)
+}
+
+fn render(stats: &Value) -> String {
+    let (documents, bytes) = (stats["documents"].as_u64(), stats["bytes"].as_u64());
+    let mut text =
+        documents.map(|documents| units::plural(documents, "document")).unwrap_or_default();
+    if let Some(bytes) = bytes {
+        text.push_str(&format!(", {}", units::bytes(bytes)));
+    }
+    if let (Some(documents @ 1..), Some(bytes)) = (documents, bytes) {
+        text.push_str(&format!(" ({} each)", units::bytes(bytes / documents)));
+    }
+    if let Some(revision) = stats["revision"].as_u64() {
+        text.push_str(&format!(", at revision {revision}"));
+    }
+    let indexes = items(&stats["indexes"], "indexes");
+    if indexes.is_empty() {
+        return format!("{text}\n\nno indexes");
+    }
+    format!("{text}\n\n{}", index::render(indexes))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn stats_show_figures_and_indexes() {
+        let indexes = json!([
+            {"name":"by_age","fields":[{"path":"age","order":"desc"}],"unique":false,"state":"ready","entries":1200,
+             "bytes":4096,"uses":7,"created_revision":3},
+            {"name":"new","fields":[{"path":"a","order":"asc"},{"path":"b.c","order":"asc"}],"unique":true,"filter":{"on":true},
+             "state":"building","entries":10,"bytes":0,"uses":0,"built_documents":300,"progress":0.25,"created_revision":4},
+        ]);
+        let stats = json!({"documents":1200,"bytes":120_000,"revision":9,"indexes":indexes});
+        let expected = "\
+1,200 documents, 117.2 KiB (100 B each), at revision 9
+
+NAME    FIELDS    KIND             STATE          ENTRIES    BYTES  USES
+by_age  age.desc                   ready            1,200  4.0 KiB     7
+new     a,b.c     unique, partial  building 25 %       10      0 B     0";
+        assert_eq!(render(&stats), expected);
+        let none = json!({"documents":0,"bytes":0,"revision":1,"indexes":[]});
+        assert_eq!(render(&none), "0 documents, 0 B, at revision 1\n\nno indexes");
+    }
+}

@@ -1,0 +1,360 @@
+//! The state of a cluster as a table.
+
+use std::collections::BTreeMap;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde_json::Value;
+
+use super::items;
+use crate::shared::exit::UserError;
+use crate::shared::output::{Align, TextTable, cell};
+use crate::shared::units;
+
+/// A clock that is further from the majority's counts for nothing.
+const CLOCK_AHEAD_MS_MAX: i64 = 2_000;
+const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
+/// Columns for certificates, and their fields in `/cluster`: for the other nodes, and for clients.
+const CERTIFICATES: [(&str, &str); 2] =
+    [("certificate", "certificate_expires_ms"), ("https", "https_certificate_expires_ms")];
+
+/// The summary and the table of `aerodb cluster status`.
+pub(crate) fn render(cluster: &Value) -> String {
+    let nodes = cluster["nodes"].as_array().map_or(&[][..], Vec::as_slice);
+    // Without TLS there is nothing to renew.
+    let certificates = CERTIFICATES.into_iter();
+    let certificates: Vec<_> =
+        certificates.filter(|(_, field)| nodes.iter().any(|node| node[*field].is_u64())).collect();
+    let columns = [
+        ("id", Align::Right),
+        ("role", Align::Left),
+        ("state", Align::Left),
+        ("http", Align::Left),
+        ("applied", Align::Right),
+        ("lag", Align::Right),
+        ("version", Align::Left),
+        ("last contact", Align::Right),
+    ];
+    let renewed = certificates.iter().map(|(title, _)| (*title, Align::Right));
+    // Nodes of earlier versions do not report scrubs.
+    let has_scrubs = nodes.iter().any(|node| node["integrity"].is_object());
+    let scrub = has_scrubs.then_some(("last scrub", Align::Right));
+    let mut table = TextTable::new(columns.into_iter().chain(renewed).chain(scrub));
+    for node in nodes {
+        let cells = [
+            cell(node.get("id")),
+            cell(node.get("role")),
+            cell(node.get("state")),
+            cell(node.get("http_addr")),
+            number(&node["applied_index"]),
+            lag_entries(&node["lag"]),
+            cell(node.get("version")),
+            last_contact(node),
+        ];
+        let left = certificates.iter().map(|(_, field)| certificate_left(&node[*field]));
+        table.row(
+            cells.into_iter().chain(left).chain(has_scrubs.then(|| describe_last_scrub(node))),
+        );
+    }
+    format!("{}\n{}\n{table}", summary(cluster), notes(cluster, nodes))
+}
+
+/// Tasks for the operator, one per line.
+fn notes(cluster: &Value, nodes: &[Value]) -> String {
+    let mut notes = String::new();
+    if let Some(waits_for) = cluster["upgrade"]["waits_for"].as_array() {
+        let waits_for: Vec<_> = waits_for.iter().map(|id| format!("node {id}")).collect();
+        notes +=
+            &format!("upgrade incomplete: install the newer version on {}\n", waits_for.join(", "));
+    }
+    for node in nodes {
+        for line in describe_data_problems(node).into_iter().chain(describe_repairs(node)) {
+            notes += &format!("{line}\n");
+        }
+        let ahead_ms = node["clock_ahead_ms"].as_i64().unwrap_or(0);
+        if ahead_ms.abs() > CLOCK_AHEAD_MS_MAX {
+            let (by, how) = (
+                units::millis(ahead_ms.abs() as f64),
+                if ahead_ms > 0 { "ahead" } else { "behind" },
+            );
+            notes += &format!("the clock of node {} is {by} {how}; check NTP\n", node["id"]);
+        }
+    }
+    notes
+}
+
+/// The table of `aerodb cluster lag`: what each replica lacks.
+pub(crate) fn render_lag(nodes: &[Value]) -> String {
+    let mut table = TextTable::new([
+        ("id", Align::Right),
+        ("role", Align::Left),
+        ("entries", Align::Right),
+        ("bytes", Align::Right),
+        ("time", Align::Right),
+    ]);
+    for node in nodes {
+        // The figures stand in `lag`, as in /cluster, or in the node itself.
+        let lag = if node["lag"].is_object() { &node["lag"] } else { node };
+        let seconds = lag["seconds"].as_f64();
+        table.row([
+            cell(node.get("id").or(node.get("node"))),
+            cell(node.get("role")),
+            lag_entries(lag),
+            lag["bytes"].as_u64().map(units::bytes).unwrap_or_default(),
+            seconds.map(|seconds| units::millis(seconds * 1e3)).unwrap_or_default(),
+        ]);
+    }
+    table.to_string()
+}
+
+fn summary(cluster: &Value) -> String {
+    let has_leader = !cluster["leader"].is_null();
+    let health = match cluster["quorum"]["ok"].as_bool() {
+        Some(true) if has_leader => "quorum ok",
+        Some(true) => "WRITES UNAVAILABLE",
+        Some(false) => "QUORUM LOST",
+        None => "quorum unknown",
+    };
+    let leader = if has_leader {
+        format!("node {} leads", cluster["leader"])
+    } else {
+        "no leader".to_owned()
+    };
+    format!(
+        "cluster {}: {leader} in term {}, {health} ({}), revision {}",
+        cell(cluster.get("cluster_id")),
+        cell(cluster.get("term")),
+        count_voters(cluster),
+        number(&cluster["revision"]),
+    )
+}
+
+/// Counts the voters by state, such as `1 of 3 healthy, 2 recovering`.
+fn count_voters(cluster: &Value) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for voter in items(cluster, "nodes").iter().filter(|node| node["role"] != "learner") {
+        *counts.entry(node_state(voter)).or_default() += 1;
+    }
+    let voters: usize = counts.values().sum();
+    let healthy = format!("{} of {voters} healthy", counts.remove("healthy").unwrap_or(0));
+    let others = counts.iter().map(|(state, count)| format!("{count} {state}"));
+    std::iter::once(healthy).chain(others).collect::<Vec<_>>().join(", ")
+}
+
+fn node_state(node: &Value) -> &str {
+    node["state"].as_str().unwrap_or("unknown")
+}
+
+/// Implements `--check`: fails unless the cluster has a leader and every node is healthy.
+pub(crate) fn check_health(cluster: &Value) -> Result<(), UserError> {
+    let outage = if cluster["quorum"]["ok"] != true {
+        Some("there is no quorum")
+    } else {
+        cluster["leader"].is_null().then_some("there is no leader")
+    };
+    let mut problems: Vec<String> = outage.iter().map(ToString::to_string).collect();
+    for node in items(cluster, "nodes") {
+        if node_state(node) != "healthy" {
+            problems.push(format!("node {} is {}", node["id"], node_state(node)));
+        }
+        problems.extend(describe_data_problems(node));
+    }
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let error = if outage.is_some() {
+        UserError::unavailable("the cluster is unavailable")
+    } else {
+        UserError::failed("the cluster is degraded")
+    };
+    Err(error.why(problems.join("; ")))
+}
+
+/// Lists what is wrong with a node's data.
+pub(crate) fn describe_data_problems(node: &Value) -> Vec<String> {
+    let (id, mut problems) = (&node["id"], Vec::new());
+    if let Some(damage) = node["integrity"]["damage"].as_str() {
+        problems.push(format!("node {id} has corrupted data: {damage}"));
+    }
+    if node["diverged"] == true {
+        problems.push(format!("the state of node {id} differs from the other replicas"));
+    }
+    if let Some(missing) = node["chunks_missing"].as_u64().filter(|missing| *missing > 0) {
+        problems.push(format!("node {id} is missing {}", units::plural(missing, "file chunk")));
+    }
+    problems
+}
+
+/// Explains a node's recovery, and describes its last repair.
+fn describe_repairs(node: &Value) -> Vec<String> {
+    let (id, integrity, mut lines) = (&node["id"], &node["integrity"], Vec::new());
+    if let Some(reason) = node["recovery"].as_str().filter(|_| node["state"] == "recovering") {
+        lines.push(format!("node {id} is recovering: {reason}"));
+    }
+    if let Some(repair_ms) = integrity["last_repair_ms"].as_u64() {
+        let repairs = units::plural(integrity["repairs"].as_u64().unwrap_or(0), "repair");
+        let (age, what) = (format_age(repair_ms), cell(integrity.get("last_repair")));
+        lines.push(format!("node {id} has had {repairs}, most recently {age}: {what}"));
+    }
+    lines
+}
+
+fn describe_last_scrub(node: &Value) -> String {
+    let integrity = &node["integrity"];
+    if integrity["is_scrubbing"] == true && node["state"] != "unreachable" {
+        return "running".to_owned();
+    }
+    match integrity["last_scrub_ms"].as_u64() {
+        Some(scrub_ms) => format_age(scrub_ms),
+        // A node that is down or starting may not have reported its scrubs.
+        None if matches!(node_state(node), "unreachable" | "recovering") => String::new(),
+        None => "never".to_owned(),
+    }
+}
+
+fn format_age(time_ms: u64) -> String {
+    let age_ms = now_ms().saturating_sub(time_ms);
+    let age = match age_ms / HOUR_MS {
+        0 => units::millis(age_ms as f64),
+        hours @ 1..48 => units::plural(hours, "hour"),
+        _ => units::plural(age_ms / DAY_MS, "day"),
+    };
+    format!("{age} ago")
+}
+
+fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
+fn number(value: &Value) -> String {
+    value.as_u64().map_or_else(|| cell(Some(value)), units::count)
+}
+
+fn lag_entries(lag: &Value) -> String {
+    number(&lag["entries"])
+}
+
+/// How long a certificate is still valid.
+fn certificate_left(expires_ms: &Value) -> String {
+    let Some(expires_ms) = expires_ms.as_u64() else { return String::new() };
+    match expires_ms.checked_sub(now_ms()) {
+        Some(left_ms) => units::plural(left_ms / DAY_MS, "day"),
+        None => "EXPIRED".to_owned(),
+    }
+}
+
+fn last_contact(node: &Value) -> String {
+    let millis = node["last_contact_ms"].as_f64();
+    let seconds = node["last_contact_seconds"].as_f64().map(|seconds| seconds * 1e3);
+    match millis.or(seconds) {
+        Some(millis) => format!("{} ago", units::millis(millis)),
+        None => cell(node.get("last_contact")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::exit::{Exit, code_of};
+
+    #[test]
+    fn cluster_status_reports_the_real_state() {
+        let check = |leader: Option<u64>, ok: bool, states: [&str; 3], text: &str, exit| {
+            let node = |(id, state)| serde_json::json!({"id": id, "state": state});
+            let nodes: Vec<_> = (1..).zip(states).map(node).collect();
+            let cluster = serde_json::json!({"leader":leader,"quorum":{"ok":ok},"nodes":nodes});
+            assert!(summary(&cluster).contains(text), "{}", summary(&cluster));
+            assert_eq!(check_health(&cluster).err().map(|error| code_of(&error.into())), exit);
+        };
+        let (up, degraded, down) = ("healthy", Some(Exit::Failed), Some(Exit::Unavailable));
+        check(Some(1), true, [up; 3], "quorum ok (3 of 3 healthy)", None);
+        check(Some(1), true, [up, up, "lagging"], "ok (2 of 3 healthy, 1 lagging)", degraded);
+        check(None, true, [up; 3], "WRITES UNAVAILABLE (3 of 3 healthy)", down);
+        let recovering = [up, "recovering", "recovering"];
+        check(None, false, recovering, "QUORUM LOST (1 of 3 healthy, 2 recovering)", down);
+        assert!(check_health(&serde_json::json!({})).is_err());
+    }
+
+    #[test]
+    fn cluster_status_is_shown_as_a_table() {
+        let cluster = serde_json::json!({"cluster_id":"c-1","term":4,"leader":2,"revision":1234,
+            "quorum":{"size":3,"healthy":2,"ok":true},
+            "nodes":[
+              {"id":2,"role":"leader","state":"healthy","http_addr":"127.0.0.1:7402","version":"0.1.0","applied_index":1500,
+               "lag":{"entries":0,"bytes":0,"seconds":0.0}},
+              {"id":3,"role":"follower","state":"unreachable","http_addr":"127.0.0.1:7403","version":"0.1.0","applied_index":12,
+               "lag":{"entries":1488,"bytes":90000,"seconds":12.5},"last_contact_ms":12500}]});
+        let expected = "\
+cluster c-1: node 2 leads in term 4, quorum ok (1 of 2 healthy, 1 unreachable), revision 1,234
+
+ID  ROLE      STATE        HTTP            APPLIED    LAG  VERSION  LAST CONTACT
+ 2  leader    healthy      127.0.0.1:7402    1,500      0  0.1.0
+ 3  follower  unreachable  127.0.0.1:7403       12  1,488  0.1.0      12.5 s ago";
+        assert_eq!(render(&cluster), expected);
+        let lag = render_lag(cluster["nodes"].as_array().unwrap());
+        assert_eq!(lag.lines().last().unwrap(), " 3  follower    1,488  87.9 KiB  12.5 s");
+    }
+
+    #[test]
+    fn cluster_status_says_what_has_to_be_done() {
+        let cluster = serde_json::json!({"upgrade":{"feature_level":6,"waits_for":[2,3]},
+            "nodes":[{"id":1,"clock_ahead_ms":-90000},{"id":2,"clock_ahead_ms":900},{"id":3}]});
+        let text = render(&cluster);
+        let notes: Vec<_> = text.lines().skip(1).take(3).collect();
+        let expected = [
+            "upgrade incomplete: install the newer version on node 2, node 3",
+            "the clock of node 1 is 90.0 s behind; check NTP",
+            "",
+        ];
+        assert_eq!(notes, expected, "{text}");
+    }
+
+    #[test]
+    fn cluster_status_has_a_column_for_certificates() {
+        let text =
+            render(&serde_json::json!({"nodes":[{"id":1,"certificate_expires_ms":1},{"id":2}]}));
+        let rows: Vec<_> =
+            text.lines().skip(2).map(|line| line.split_whitespace().last().unwrap()).collect();
+        assert_eq!(rows, ["CERTIFICATE", "EXPIRED", "2"]);
+        let text = render(
+            &serde_json::json!({"nodes":[{"id":1,"certificate_expires_ms":1,"https_certificate_expires_ms":u64::MAX},
+                                         {"id":2,"https_certificate_expires_ms":1}]}),
+        );
+        let rows: Vec<_> = text.lines().skip(2).collect();
+        assert!(rows[0].ends_with("HTTPS"), "{text}");
+        assert!(rows[1].contains("EXPIRED") && rows[1].ends_with("days"), "{text}");
+        assert!(rows[2].ends_with("EXPIRED"), "{text}");
+    }
+
+    #[test]
+    fn cluster_status_leaves_missing_values_blank() {
+        let text = render(&serde_json::json!({"leader":null,"nodes":[{"id":1}]}));
+        assert!(text.starts_with("cluster : no leader"), "{text}");
+    }
+
+    #[test]
+    fn cluster_status_shows_scrubs_repairs_and_damage() {
+        let at_ms = now_ms() - 3 * DAY_MS;
+        let cluster = serde_json::json!({"leader":1,"quorum":{"ok":true},"nodes":[
+            {"id":1,"state":"healthy","integrity":
+                {"repairs":2,"last_repair_ms":at_ms,"last_repair":"log","last_scrub_ms":at_ms}},
+            {"id":2,"state":"healthy","integrity":{"damage":"bad block","is_scrubbing":true}},
+            {"id":3,"state":"healthy","diverged":true,"integrity":{}},
+            {"id":4,"state":"recovering","recovery":"waiting for node 5","integrity":{}}]});
+        let text = render(&cluster);
+        let lines: Vec<_> = text.lines().skip(1).collect();
+        let notes = [
+            "node 1 has had 2 repairs, most recently 3 days ago: log",
+            "node 2 has corrupted data: bad block",
+            "the state of node 3 differs from the other replicas",
+            "node 4 is recovering: waiting for node 5",
+        ];
+        assert_eq!(lines[..4], notes);
+        for (line, end) in lines[5..].iter().zip(["LAST SCRUB", "3 days ago", "running", "never"]) {
+            assert!(line.ends_with(end), "{text}");
+        }
+        let error = check_health(&cluster).unwrap_err().to_string();
+        assert!(error.contains(notes[1]) && error.contains(notes[2]), "{error}");
+        assert!(!error.contains("node 1"), "a completed repair is not a problem: {error}");
+    }
+}

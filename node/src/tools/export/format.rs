@@ -1,0 +1,110 @@
+//! The forms in which documents are written.
+
+use std::collections::BTreeSet;
+use std::io::{self, BufWriter, Write};
+
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use tempfile::NamedTempFile;
+
+use super::csv;
+use super::file::{ExportPaths, ExportTarget};
+use super::progress::ExportCounts;
+use crate::shared::output::data_output;
+
+/// The form of an export.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum ExportFormat {
+    /// One document per line
+    Jsonl,
+    /// A single JSON array
+    Json,
+    /// One column per field; importing the file recreates the same documents
+    Csv,
+}
+
+/// Writes documents to a target.
+pub(super) struct ExportWriter {
+    format: ExportFormat,
+    target: ExportTarget,
+    written: ExportCounts,
+}
+
+impl ExportWriter {
+    /// Goes on behind what is `written`; at the beginning that is nothing.
+    pub(super) fn new(format: ExportFormat, target: ExportTarget, written: ExportCounts) -> Self {
+        Self { format, target, written }
+    }
+
+    /// Output written so far.
+    pub(super) fn written(&self) -> &ExportCounts {
+        &self.written
+    }
+
+    /// Adds a document.
+    pub(super) fn write(&mut self, document: &RawValue) -> anyhow::Result<()> {
+        let bytes = match self.format {
+            ExportFormat::Jsonl => write_line(&mut self.target, document)?,
+            ExportFormat::Json => {
+                let before: &[u8] = if self.written.documents == 0 { b"[\n" } else { b",\n" };
+                self.target.write_all(before)?;
+                self.target.write_all(document.get().as_bytes())?;
+                before.len() + document.get().len()
+            }
+            ExportFormat::Csv => {
+                csv::note_columns(document, &mut self.written.columns)?;
+                write_line(&mut self.target, document)?
+            }
+        };
+        self.written.bytes += bytes as u64;
+        self.written.documents += 1;
+        Ok(())
+    }
+
+    /// Makes what was written so far safe.
+    pub(super) fn settle(&mut self) -> io::Result<()> {
+        self.target.settle()
+    }
+
+    /// Ends the export: with `paths` the file is there afterwards, under its name and on disk.
+    pub(super) fn finish(mut self, paths: Option<&ExportPaths>) -> anyhow::Result<()> {
+        if self.format == ExportFormat::Csv {
+            return self.finish_csv(paths);
+        }
+        if self.format == ExportFormat::Json {
+            self.target.write_all(if self.written.documents == 0 { b"[]\n" } else { b"\n]\n" })?;
+        }
+        self.target.settle()?;
+        paths.map_or(Ok(()), ExportPaths::publish)
+    }
+
+    fn finish_csv(self, paths: Option<&ExportPaths>) -> anyhow::Result<()> {
+        let columns: BTreeSet<String> = self.written.columns;
+        let lines = self.target.into_file()?;
+        let Some(paths) = paths else {
+            return csv::write_rows(lines, columns, &mut BufWriter::new(data_output()));
+        };
+        let mut file = BufWriter::with_capacity(
+            1 << 18,
+            NamedTempFile::with_prefix_in(".aerodb-export-", paths.folder())?,
+        );
+        csv::write_rows(lines, columns, &mut file)?;
+        paths.publish_instead(file.into_inner().map_err(|error| error.into_error())?)
+    }
+}
+
+/// A document on a line of its own, whatever white space a node put into it. Returns the bytes of
+/// the line.
+fn write_line(to: &mut impl Write, document: &RawValue) -> io::Result<usize> {
+    let text = document.get();
+    if text.contains('\n') {
+        // Within JSON a line break is white space only: in texts it is written as \n.
+        to.write_all(text.replace(['\n', '\r'], " ").as_bytes())?;
+    } else {
+        to.write_all(text.as_bytes())?;
+    }
+    to.write_all(b"\n")?;
+    Ok(text.len() + 1)
+}

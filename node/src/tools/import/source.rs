@@ -1,0 +1,142 @@
+//! How the records of an import are read: its beginning shows the form of JSON, a look at all of it
+//! the columns of CSV.
+
+use aerodb_file_formats::{
+    CsvAnalysis, CsvColumns, CsvSource, FileFormatError, FilePosition, JsonArraySource,
+    JsonlSource, RecordSource, TableOptions, TextEncoding, ValueConversion, examine, is_array,
+};
+
+use super::identity::ImportCollection;
+use super::input::{ImportInput, unreadable};
+use super::options::{ImportCommand, ImportFormat, OnError};
+use crate::shared::exit::UserError;
+
+/// How records are read.
+#[derive(Debug)]
+pub(super) struct ParsePlan {
+    form: InputForm,
+    /// Options that decide how records become documents: the same for each run that may go on with
+    /// another.
+    pub(super) manner: String,
+    /// Notes about the file for the user.
+    pub(super) notes: Vec<String>,
+}
+
+#[derive(Debug)]
+enum InputForm {
+    /// JSON objects, one after the other.
+    Objects,
+    /// A JSON array of objects.
+    Array,
+    /// A table.
+    Table(Box<CsvColumns>),
+}
+
+impl ParsePlan {
+    /// Finds out how the records of a file are to be read.
+    pub(super) fn of(
+        input: &ImportInput,
+        command: &ImportCommand,
+        target: &ImportCollection,
+    ) -> Result<Self, UserError> {
+        if input.format == ImportFormat::Csv {
+            return Self::of_table(input, command, target);
+        }
+        command.refuse_table_options()?;
+        let beginning = input.beginning().map_err(|error| unreadable(&command.file, &error))?;
+        // Lines of JSON may be none; an array has brackets at least.
+        if input.format == ImportFormat::Json && beginning.trim_ascii().is_empty() {
+            return Err(UserError::usage("there is nothing to import").why("the file is empty"));
+        }
+        let (form, manner) = if is_array(&beginning) {
+            (InputForm::Array, "array")
+        } else {
+            (InputForm::Objects, "objects")
+        };
+        Ok(Self { form, manner: in_encoding(manner, command), notes: Vec::new() })
+    }
+
+    fn of_table(
+        input: &ImportInput,
+        command: &ImportCommand,
+        target: &ImportCollection,
+    ) -> Result<Self, UserError> {
+        let options = TableOptions {
+            separator: command.separator,
+            skip_lines: command.skip_lines,
+            decimal: command.decimal,
+            dates: command.dates,
+            types: command.types.iter().cloned().collect(),
+            references: target.references.iter().cloned().collect(),
+            schema: target.schema.clone(),
+            texts: command.csv_strings,
+        };
+        let CsvAnalysis { columns, mut notes, undecoded, broken } =
+            examine(&|offset| input.text_from(offset), &options)?;
+        let has_id = command.id_field.is_some() || columns.names().iter().any(|name| name == "id");
+        if let Some(name) =
+            columns.names().iter().find(|name| !has_id && name.eq_ignore_ascii_case("id"))
+        {
+            notes.push(format!(
+                "{name} is imported as a regular field; use --id-field {name} to make it the ID"
+            ));
+        }
+        // Nothing is sent of a file that is in another encoding, or that cannot be read to its end:
+        // the types of its columns may change with the correction.
+        match (undecoded, broken) {
+            (Some((line, why)), _) if command.on_error == OnError::Stop => {
+                Err(UserError::usage(format!("cannot decode the file as text at line {line}"))
+                    .why(why))
+            }
+            (_, Some(broken)) if command.on_error == OnError::Stop => Err(UserError::usage(
+                format!("cannot parse the file at line {}", broken.line),
+            )
+            .why(broken.why)
+            .remedy(
+                "nothing was imported: fix that line and rerun the command, or use --on-error \
+                 skip to import the rows before it",
+            )),
+            _ => {
+                let manner = in_encoding(&columns.manner(), command);
+                Ok(Self { form: InputForm::Table(Box::new(columns)), manner, notes })
+            }
+        }
+    }
+
+    /// The records from a position on.
+    pub(super) fn open(
+        &self,
+        input: &ImportInput,
+        command: &ImportCommand,
+        at: FilePosition,
+    ) -> Result<Box<dyn RecordSource>, UserError> {
+        let at = match &self.form {
+            InputForm::Table(columns) if at.offset == 0 => columns.records().clone(),
+            _ => at,
+        };
+        let text = input.text_from(at.offset).map_err(|error| unreadable(&command.file, &error))?;
+        let id_field = command.id_field.clone();
+        Ok(match &self.form {
+            InputForm::Objects => Box::new(JsonlSource::new(text, at, id_field)),
+            InputForm::Array => Box::new(JsonArraySource::new(text, at, id_field)),
+            InputForm::Table(columns) => {
+                let values = if command.csv_strings {
+                    ValueConversion::Texts
+                } else {
+                    ValueConversion::Inferred
+                };
+                Box::new(CsvSource::new(text, at, Some((**columns).clone()), values, id_field)?)
+            }
+        })
+    }
+}
+
+fn in_encoding(manner: &str, command: &ImportCommand) -> String {
+    format!("{} {manner}", command.encoding.map_or("", TextEncoding::name))
+}
+
+impl From<FileFormatError> for UserError {
+    fn from(unusable: FileFormatError) -> Self {
+        UserError::usage(unusable.what).why(unusable.why)
+    }
+}

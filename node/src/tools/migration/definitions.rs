@@ -1,0 +1,250 @@
+//! Collections, indexes, references and policies of a plan.
+
+use std::time::Duration;
+
+use aerodb_migration::CollectionPlan;
+use serde_json::{Value, json};
+
+use super::cluster::{KnownCollection, is_system};
+use super::result::MoveResult;
+use crate::shared::client::{ApiRequest, ClusterClient, Error, Problem, segment};
+use crate::shared::keys::random_key;
+
+const COLLECTIONS: &str = "/admin/collections";
+/// How often a build is looked at.
+const POLL_EVERY: Duration = Duration::from_millis(300);
+/// The code of a policy whose name is taken.
+const POLICY_EXISTS: &str = "policy_exists";
+
+fn path(collection: &str) -> String {
+    format!("{COLLECTIONS}/{}", segment(collection))
+}
+
+/// Whether a request is refused for what it asks, and others may fare better.
+fn is_refusal(problem: &Problem) -> bool {
+    [400, 404, 409, 413, 422].contains(&problem.status)
+}
+
+/// Creates something. `Err`: it is refused, with this code and reason.
+async fn create(
+    client: &ClusterClient,
+    path: &str,
+    body: &Value,
+) -> Result<Result<Value, (String, String)>, anyhow::Error> {
+    let call = ApiRequest::post(path).json(body)?.idempotency_key(random_key());
+    match client.send(&call).await {
+        Ok(answer) => Ok(Ok(answer.json()?)),
+        Err(Error::Problem(problem)) if is_refusal(&problem) => {
+            Ok(Err((problem.code(), problem.reason())))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Creates a collection, without references and policies: it is closed to users.
+pub(super) async fn create_collection(
+    client: &ClusterClient,
+    planned: &CollectionPlan,
+    result: &mut MoveResult,
+) -> anyhow::Result<Option<KnownCollection>> {
+    let mut body = planned.definition.clone();
+    body.insert("name".to_owned(), planned.name.as_str().into());
+    match create(client, COLLECTIONS, &Value::Object(body)).await? {
+        Ok(description) => Ok(Some(KnownCollection { description, ..KnownCollection::default() })),
+        Err((_, why)) => {
+            result.refuse(format!("collection {}", planned.name), why);
+            Ok(None)
+        }
+    }
+}
+
+/// Begins to build the indexes of a collection. Those that are there stay.
+pub(super) async fn create_indexes(
+    client: &ClusterClient,
+    planned: &CollectionPlan,
+    result: &mut MoveResult,
+) -> anyhow::Result<()> {
+    let known: Value =
+        client.send(&ApiRequest::get(format!("{}/indexes", path(&planned.name)))).await?.json()?;
+    let is_known = |index: &Value| {
+        known["items"].as_array().into_iter().flatten().any(|one| one["name"] == index["name"])
+    };
+    for index in planned.indexes.iter().filter(|index| !is_known(index)) {
+        let created = create(client, &format!("{}/indexes", path(&planned.name)), index).await?;
+        if let Err((_, why)) = created {
+            let name = index["name"].as_str().unwrap_or_default();
+            result.refuse(format!("{}, index {name}", planned.name), why);
+        }
+    }
+    Ok(())
+}
+
+/// Waits until the indexes of a collection are built, and lists those that its documents violate.
+pub(super) async fn wait_for_indexes(
+    client: &ClusterClient,
+    planned: &CollectionPlan,
+    result: &mut MoveResult,
+) -> anyhow::Result<()> {
+    let call = ApiRequest::get(format!("{}/indexes", path(&planned.name)));
+    loop {
+        let known: Value = client.send(&call).await?.json()?;
+        let known = known["items"].as_array().cloned().unwrap_or_default();
+        let is_planned =
+            |index: &&Value| planned.indexes.iter().any(|one| one["name"] == index["name"]);
+        if known.iter().filter(is_planned).any(|index| index["state"] == "building") {
+            tokio::time::sleep(POLL_EVERY).await;
+            continue;
+        }
+        for index in known.iter().filter(is_planned).filter(|index| index["state"] == "failed") {
+            let why = index["failure"].as_str().unwrap_or("the index build failed");
+            let name = index["name"].as_str().unwrap_or_default();
+            let advice = format!("fix the data, run `aerodb index drop {} {name}`", planned.name);
+            result.refuse(
+                format!("{}, index {name}", planned.name),
+                format!("{why}; {advice}, then migrate again"),
+            );
+        }
+        return Ok(());
+    }
+}
+
+/// Sets the references of a collection beside those that it has.
+pub(super) async fn set_references(
+    client: &ClusterClient,
+    planned: &CollectionPlan,
+    result: &mut MoveResult,
+) -> anyhow::Result<()> {
+    let describe = ApiRequest::get(path(&planned.name));
+    let here: Value = client.send(&describe).await?.json()?;
+    let here = here["references"].as_array().cloned().unwrap_or_default();
+    let is_here = |wanted: &&Value| {
+        here.iter().any(|one| one["field"] == wanted["field"] && one["state"] != "failed")
+    };
+    let new: Vec<&Value> = planned.references.iter().filter(|wanted| !is_here(wanted)).collect();
+    if new.is_empty() {
+        return Ok(());
+    }
+    let is_new = |one: &&Value| new.iter().any(|wanted| wanted["field"] == one["field"]);
+    let kept = here.iter().filter(|one| !is_new(one)).map(|one| {
+        json!({ "field": one["field"], "collection": one["collection"], "on_delete": one["on_delete"] })
+    });
+    let all: Vec<Value> = kept.chain(new.iter().map(|one| (*one).clone())).collect();
+    let call = ApiRequest::patch(path(&planned.name))
+        .json(&json!({ "references": all }))?
+        .idempotency_key(random_key());
+    match client.send(&call).await {
+        Ok(_) => {}
+        // One that documents violate is in the description, with its reason.
+        Err(Error::Problem(problem)) if problem.code() == "reference_failed" => {}
+        Err(Error::Problem(problem)) if is_refusal(&problem) => {
+            result.refuse(format!("references of {}", planned.name), problem.reason());
+            return Ok(());
+        }
+        Err(error) => return Err(error.into()),
+    }
+    loop {
+        let now: Value = client.send(&describe).await?.json()?;
+        let now = now["references"].as_array().cloned().unwrap_or_default();
+        if now.iter().any(|one| one["state"] == "building") {
+            tokio::time::sleep(POLL_EVERY).await;
+            continue;
+        }
+        for failed in now.iter().filter(|one| one["state"] == "failed") {
+            let field = failed["field"].as_str().unwrap_or_default();
+            let why = failed["failure"]
+                .as_str()
+                .unwrap_or("a document references a document that does not exist");
+            result.refuse(format!("{}, reference {field}", planned.name), why);
+        }
+        return Ok(());
+    }
+}
+
+/// Opens a collection to users, as its policies say. Restrictive ones come first: if one cannot be
+/// set, the others would open more than they did.
+pub(super) async fn set_policies(
+    client: &ClusterClient,
+    planned: &CollectionPlan,
+    result: &mut MoveResult,
+) -> anyhow::Result<()> {
+    let is_restrictive = |policy: &&Value| policy["kind"] == "restrictive";
+    let (first, rest): (Vec<&Value>, Vec<&Value>) =
+        planned.policies.iter().partition(is_restrictive);
+    let path = format!("{}/policies", path(&planned.name));
+    for (policies, is_first) in [(first, true), (rest, false)] {
+        let mut is_open = true;
+        for policy in policies {
+            let name = policy["name"].as_str().unwrap_or_default();
+            match create(client, &path, policy).await? {
+                Ok(_) => {}
+                // An interrupted move has set it.
+                Err((code, _)) if code == POLICY_EXISTS => {}
+                Err((_, why)) => {
+                    result.refuse(format!("{}, policy {name}", planned.name), why);
+                    is_open = false;
+                }
+            }
+        }
+        if is_first && !is_open {
+            let why = "these policies were not created, because a restrictive policy could not be \
+                 created; users cannot access the collection until that is fixed";
+            result.refuse(format!("other policies of {}", planned.name), why);
+            return Ok(());
+        }
+    }
+    Ok(())
+}
+
+/// Creates the stored queries that are not there yet.
+pub(super) async fn create_queries(
+    client: &ClusterClient,
+    queries: &[(String, Value)],
+    result: &mut MoveResult,
+) -> anyhow::Result<()> {
+    let known: Value = client.send(&ApiRequest::get("/admin/queries")).await?.json()?;
+    let is_known =
+        |name: &str| known["items"].as_array().into_iter().flatten().any(|one| one["name"] == name);
+    for (name, query) in queries.iter().filter(|(name, _)| !is_known(name)) {
+        let call = ApiRequest::put(format!("/admin/queries/{}", segment(name))).json(query)?;
+        match client.send(&call).await {
+            Ok(_) => {}
+            Err(Error::Problem(problem)) if is_refusal(&problem) => {
+                result.refuse(format!("stored query {name}"), problem.reason());
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+/// Says which policies the source has and the cluster, which was moved to before, has not.
+pub(super) async fn remark_policies(
+    client: &ClusterClient,
+    planned: &CollectionPlan,
+    result: &mut MoveResult,
+) -> anyhow::Result<()> {
+    if planned.policies.is_empty() {
+        return Ok(());
+    }
+    let known: Value =
+        client.send(&ApiRequest::get(format!("{}/policies", path(&planned.name)))).await?.json()?;
+    let is_known = |policy: &&Value| {
+        known["items"].as_array().into_iter().flatten().any(|one| one["name"] == policy["name"])
+    };
+    let missing = planned.policies.iter().filter(|policy| !is_known(policy));
+    let missing: Vec<&str> = missing.filter_map(|policy| policy["name"].as_str()).collect();
+    if !missing.is_empty() {
+        result.remark(format!(
+            "{}: these policies were added in the source or dropped in the cluster, and were not \
+             created: {}",
+            planned.name,
+            missing.join(", ")
+        ));
+    }
+    Ok(())
+}
+
+/// Whether a collection has documents that come from the source.
+pub(super) fn has_documents(planned: &CollectionPlan) -> bool {
+    !is_system(&planned.name)
+}

@@ -1,0 +1,561 @@
+//! Documents on their way from the source to a collection, in batches.
+
+use std::cell::Cell;
+
+use aerodb_migration::{SourceDocument, SourceError, SourceProject};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value, json};
+use tokio::sync::mpsc;
+
+use super::compare::is_same_document;
+use super::ledger::EarlierMoves;
+use super::result::{RefusedRecord, one_line};
+use super::taken_ids::{SourceReference, TakenIds};
+use crate::shared::client::{
+    ApiRequest, ClusterClient, DocumentAddress, Error, Problem, ReadSet, transact,
+};
+use crate::shared::keys::random_key;
+
+/// Documents of one request, and their bytes unless one alone has more. With the entry of the
+/// ledger they are as many operations as a transaction takes.
+const BATCH_DOCUMENTS_MAX: usize = 999;
+const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Documents that are compared at once: an answer has all of them.
+const COMPARED_DOCUMENTS_MAX: usize = 250;
+/// How often a comparison is repeated because others write the same documents.
+const CONFLICTS_MAX: u32 = 10;
+/// Statuses that say that something is wrong with what was sent: parts may fare better.
+const REFUSALS_OF_CONTENT: [u16; 5] = [400, 409, 412, 413, 422];
+/// Why a row does not come whose id stands for something else here.
+const ID_TAKEN: &str = "the document's ID is already used by a document created in the cluster";
+
+/// A document with its id.
+#[derive(Clone, Debug)]
+pub(super) struct MovedDocument {
+    pub(super) id: String,
+    pub(super) json: String,
+    pub(super) place: String,
+}
+
+/// What the reading thread brings.
+pub(super) enum ReadDocuments {
+    Batch(Vec<MovedDocument>),
+    /// A record that is no document.
+    Refused(RefusedRecord),
+}
+
+/// What became of documents.
+#[derive(Debug, Default)]
+pub(super) struct BatchOutcome {
+    pub(super) created: u64,
+    /// They have changed at the source, and not here.
+    pub(super) updated: u64,
+    pub(super) unchanged: u64,
+    /// Ids of those that have changed here, and stay.
+    pub(super) kept: Vec<String>,
+    /// Those that were deleted here, and stay so.
+    pub(super) deleted: u64,
+    pub(super) refused: Vec<RefusedRecord>,
+    /// They refer to documents that are not there yet, or to rows whose ids others have here.
+    pub(super) waiting: Vec<MovedDocument>,
+    /// Ids that are there because of a move, and are not written down yet.
+    pub(super) moved: Vec<String>,
+    /// Ids and revisions of those that are as they are at the source, though no move is known to
+    /// have written them.
+    pub(super) same: Vec<(String, u64)>,
+}
+
+impl BatchOutcome {
+    fn add(&mut self, other: Self) {
+        self.created += other.created;
+        self.updated += other.updated;
+        self.unchanged += other.unchanged;
+        self.deleted += other.deleted;
+        self.kept.extend(other.kept);
+        self.refused.extend(other.refused);
+        self.waiting.extend(other.waiting);
+        self.moved.extend(other.moved);
+        self.same.extend(other.same);
+    }
+}
+
+/// Reads a collection into batches, on the thread of the project. A receiver that is gone ends it.
+/// Records that cannot be read end nothing, however many they are: others may follow, and other
+/// collections do.
+pub(super) fn read_documents(
+    project: &mut dyn SourceProject,
+    collection: &str,
+    batches: &mpsc::Sender<ReadDocuments>,
+) -> Result<(), SourceError> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut held: Option<RefusedRecord> = None;
+    for record in project.documents(collection)? {
+        if let Some(refused) = held.take()
+            && batches.blocking_send(ReadDocuments::Refused(refused)).is_err()
+        {
+            return Ok(());
+        }
+        let document = match record {
+            Ok(document) => with_id(document),
+            Err(error) if error.ends_reading => return Err(error),
+            Err(SourceError { place, problem, .. }) => Err(RefusedRecord { place, why: problem }),
+        };
+        let document = match document {
+            Ok(document) => document,
+            Err(refused) => {
+                held = Some(refused);
+                continue;
+            }
+        };
+        let is_full = batch.len() >= BATCH_DOCUMENTS_MAX
+            || (!batch.is_empty() && bytes + document.json.len() > BATCH_BYTES_MAX);
+        if is_full {
+            let full = ReadDocuments::Batch(std::mem::take(&mut batch));
+            if batches.blocking_send(full).is_err() {
+                return Ok(());
+            }
+            bytes = 0;
+        }
+        bytes += document.json.len();
+        batch.push(document);
+    }
+    if !batch.is_empty() {
+        drop(batches.blocking_send(ReadDocuments::Batch(batch)));
+    }
+    if let Some(mut refused) = held {
+        // It may have been the last one, or the source may have ended early.
+        refused.why.push_str("; the rest of the source could not be read");
+        drop(batches.blocking_send(ReadDocuments::Refused(refused)));
+    }
+    Ok(())
+}
+
+/// The document with its id, by which it is written once only.
+fn with_id(document: SourceDocument) -> Result<MovedDocument, RefusedRecord> {
+    #[derive(Deserialize)]
+    struct DocumentId {
+        id: String,
+    }
+    let SourceDocument { json, place } = document;
+    match serde_json::from_str::<DocumentId>(&json) {
+        Ok(DocumentId { id }) => Ok(MovedDocument { id, json, place }),
+        Err(error) => {
+            Err(RefusedRecord { place, why: format!("the document has no string ID: {error}") })
+        }
+    }
+}
+
+/// Sends the documents of one collection.
+pub(super) struct DocumentSender<'a> {
+    pub(super) collection: &'a str,
+    /// Members that the cluster adds to new documents.
+    pub(super) defaults: &'a Map<String, Value>,
+    /// What earlier moves have written.
+    pub(super) earlier: &'a EarlierMoves,
+    /// Fields that hold ids of other documents.
+    pub(super) references: &'a [SourceReference],
+    /// Ids that stand for other documents here than at the source.
+    pub(super) taken: &'a TakenIds,
+    /// The next documents are likely to be new here: the collection was empty, or those before them
+    /// were new. They are then inserted without being compared.
+    pub(super) is_new: Cell<bool>,
+    /// What has changed here since an earlier move is replaced.
+    pub(super) replaces: bool,
+}
+
+/// What is to become of a document.
+#[derive(Debug, PartialEq, Eq)]
+enum Decision {
+    Create,
+    Update,
+    Unchanged,
+    /// The same, and no move is known to have written this revision.
+    Same(u64),
+    Keep,
+    KeepDeleted,
+    /// Another document has the id: one that was made here.
+    Refuse,
+}
+
+impl DocumentSender<'_> {
+    /// Sends a batch. When this returns well, all of it is dealt with.
+    pub(super) async fn send(
+        &self,
+        client: &ClusterClient,
+        batch: Vec<MovedDocument>,
+    ) -> anyhow::Result<BatchOutcome> {
+        let was_moved = |document: &MovedDocument| self.earlier.have_moved(&document.id);
+        let must_wait = |document: &MovedDocument| self.referred(document).is_some();
+        if self.is_new.get() && !batch.iter().any(|one| was_moved(one) || must_wait(one)) {
+            match self.insert(client, &batch).await {
+                Ok(()) => {
+                    let created = batch.len() as u64;
+                    return Ok(BatchOutcome { created, ..BatchOutcome::default() });
+                }
+                Err(error) if error.problem().is_some_and(is_about_content) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let documents = batch.len() as u64;
+        let outcome = self.reconcile(client, batch).await?;
+        self.is_new.set(outcome.created == documents);
+        Ok(outcome)
+    }
+
+    /// Inserts all documents in one request, or none.
+    async fn insert(&self, client: &ClusterClient, batch: &[MovedDocument]) -> Result<(), Error> {
+        let mut body = String::from(r#"{"operations":["#);
+        for document in batch {
+            body.push_str(&self.operation("insert", document));
+            body.push(',');
+        }
+        let ids = batch.iter().map(|document| &document.id);
+        body.push_str(&self.earlier.entry_of(self.collection, ids));
+        body.push_str("]}");
+        let call = ApiRequest::post("/transactions")
+            .raw_json(body)
+            .header("prefer", "return=minimal")
+            .idempotency_key(random_key());
+        self.earlier.note_written(client.send(&call).await?.revision);
+        Ok(())
+    }
+
+    /// A row that a document refers to, and that is not here.
+    fn referred(&self, document: &MovedDocument) -> Option<String> {
+        self.taken.referred(self.collection, self.references, document)
+    }
+
+    /// An operation of a transaction, which writes a document.
+    fn operation(&self, op: &str, document: &MovedDocument) -> String {
+        let (collection, id) = (json!(self.collection), json!(document.id));
+        let json = &document.json;
+        format!(r#"{{"op":"{op}","collection":{collection},"id":{id},"document":{json}}}"#)
+    }
+
+    /// Compares documents with those that are there, and writes what differs. A part that is
+    /// refused is halved, until the documents are found that are to blame.
+    async fn reconcile(
+        &self,
+        client: &ClusterClient,
+        batch: Vec<MovedDocument>,
+    ) -> anyhow::Result<BatchOutcome> {
+        let (mut outcome, mut parts) = (BatchOutcome::default(), vec![batch]);
+        while let Some(mut part) = parts.pop() {
+            if part.len() > COMPARED_DOCUMENTS_MAX {
+                let rest = part.split_off(COMPARED_DOCUMENTS_MAX);
+                parts.extend([rest, part]);
+                continue;
+            }
+            let error = match self.settle(client, &part).await {
+                Ok(settled) => {
+                    outcome.add(settled);
+                    continue;
+                }
+                Err(error) => error,
+            };
+            let problem = error.downcast_ref::<Error>().and_then(Error::problem);
+            let Some(problem) = problem.filter(|problem| is_about_content(problem)) else {
+                return Err(error);
+            };
+            if part.len() > 1 {
+                let rest = part.split_off(part.len() / 2);
+                parts.extend([rest, part]);
+            } else if let Some(document) = part.pop() {
+                match problem.code().as_str() {
+                    "reference_violation" => outcome.waiting.push(document),
+                    _ => outcome.refused.push(RefusedRecord::of(&document, problem.reason())),
+                }
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Writes all that differs of a few documents, provided that nobody changes them meanwhile.
+    async fn settle(
+        &self,
+        client: &ClusterClient,
+        part: &[MovedDocument],
+    ) -> anyhow::Result<BatchOutcome> {
+        let place = |document: &MovedDocument| DocumentAddress {
+            collection: self.collection.to_owned(),
+            id: document.id.clone(),
+        };
+        let places: Vec<DocumentAddress> = part.iter().map(place).collect();
+        let mut settled = BatchOutcome::default();
+        let done = transact(client, &places, CONFLICTS_MAX, async |seen: &ReadSet| {
+            let (mut outcome, mut operations) = self.compare(part, seen)?;
+            if !operations.is_empty() {
+                let moved = std::mem::take(&mut outcome.moved);
+                let entry = self.earlier.entry_of(self.collection, &moved);
+                operations.push(RawValue::from_string(entry)?);
+            }
+            settled = outcome;
+            Ok::<_, anyhow::Error>(operations)
+        })
+        .await?;
+        self.earlier.note_written(done.answer.and_then(|answer| answer.revision));
+        Ok(settled)
+    }
+
+    /// What becomes of documents, and the operations that it takes.
+    fn compare(
+        &self,
+        part: &[MovedDocument],
+        seen: &ReadSet,
+    ) -> anyhow::Result<(BatchOutcome, Vec<Box<RawValue>>)> {
+        let (mut outcome, mut operations) = (BatchOutcome::default(), Vec::new());
+        for (document, found) in part.iter().zip(&seen.documents) {
+            let decision = self.decide(document, found.document.as_deref())?;
+            let is_written = matches!(decision, Decision::Create | Decision::Update);
+            if is_written && self.referred(document).is_some() {
+                if decision == Decision::Create {
+                    self.taken.take(self.collection, &document.id);
+                }
+                outcome.waiting.push(document.clone());
+                continue;
+            }
+            let op = match decision {
+                Decision::Create => {
+                    self.taken.free(self.collection, &document.id);
+                    outcome.created += 1;
+                    "insert"
+                }
+                Decision::Update => {
+                    outcome.updated += 1;
+                    "put"
+                }
+                Decision::Unchanged | Decision::Same(_) => {
+                    self.taken.free(self.collection, &document.id);
+                    outcome.unchanged += 1;
+                    if let Decision::Same(revision) = decision {
+                        outcome.same.push((document.id.clone(), revision));
+                    }
+                    if !self.earlier.have_moved(&document.id) {
+                        outcome.moved.push(document.id.clone());
+                    }
+                    continue;
+                }
+                Decision::Keep => {
+                    outcome.kept.push(document.id.clone());
+                    continue;
+                }
+                Decision::KeepDeleted => {
+                    outcome.deleted += 1;
+                    continue;
+                }
+                Decision::Refuse => {
+                    self.taken.take(self.collection, &document.id);
+                    outcome.refused.push(RefusedRecord::of(document, ID_TAKEN.to_owned()));
+                    continue;
+                }
+            };
+            operations.push(RawValue::from_string(self.operation(op, document))?);
+            outcome.moved.push(document.id.clone());
+        }
+        Ok((outcome, operations))
+    }
+
+    fn decide(
+        &self,
+        document: &MovedDocument,
+        stored: Option<&RawValue>,
+    ) -> anyhow::Result<Decision> {
+        let Some(stored) = stored else {
+            let was_deleted = self.earlier.have_moved(&document.id) && !self.replaces;
+            return Ok(if was_deleted { Decision::KeepDeleted } else { Decision::Create });
+        };
+        let given: Map<String, Value> = serde_json::from_str(&document.json)?;
+        let stored: Map<String, Value> = serde_json::from_str(stored.get())?;
+        let revision = stored.get("_revision").and_then(Value::as_u64).unwrap_or_default();
+        let is_ours = self.earlier.have_left(&document.id, revision);
+        Ok(match is_same_document(&given, &stored, self.defaults) {
+            true if is_ours => Decision::Unchanged,
+            true => Decision::Same(revision),
+            false if !self.earlier.have_brought(&document.id, revision) => Decision::Refuse,
+            false if is_ours || self.replaces => Decision::Update,
+            false => Decision::Keep,
+        })
+    }
+}
+
+fn is_about_content(problem: &Problem) -> bool {
+    REFUSALS_OF_CONTENT.contains(&problem.status)
+}
+
+impl RefusedRecord {
+    fn of(document: &MovedDocument, why: String) -> Self {
+        let place = match document.place.is_empty() {
+            true => format!("document {}", document.id),
+            false => format!("{} (document {})", document.place, document.id),
+        };
+        Self { place, why: one_line(&why) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aerodb_migration::CollectionPlan;
+
+    use super::super::ledger::MOVES;
+    use super::super::test_project::TestProject;
+    use super::*;
+    use crate::shared::client::tests::{FakeNode, ScriptedReply, client};
+
+    #[test]
+    fn records_that_cannot_be_read_are_named_among_the_others() {
+        let check = |documents: &[Result<&'static str, bool>], expected: &str, is_whole: bool| {
+            let (batches, mut read) = mpsc::channel(10);
+            let mut project =
+                TestProject { documents: documents.to_vec(), ..TestProject::default() };
+            assert_eq!(read_documents(&mut project, "c", &batches).is_ok(), is_whole);
+            let found: Vec<String> = std::iter::from_fn(|| read.try_recv().ok())
+                .map(|read| match read {
+                    ReadDocuments::Batch(batch) => batch.len().to_string(),
+                    ReadDocuments::Refused(refused) => refused.why,
+                })
+                .collect();
+            assert_eq!(found.join(", "), expected);
+        };
+        let document = Ok(r#"{"id":"a"}"#);
+        check(&[document, Err(false), document], "bad, 2", true);
+        check(&[document, Err(false)], "1, bad; the rest of the source could not be read", true);
+        check(&[document, Err(true)], "", false);
+    }
+
+    #[test]
+    fn unreadable_records_hide_none_behind_them() {
+        let (batches, mut read) = mpsc::channel(3_000);
+        let mut documents = vec![Err(false); 2_000];
+        documents.push(Ok(r#"{"id":"a"}"#));
+        let mut project = TestProject { documents, ..TestProject::default() };
+        read_documents(&mut project, "c", &batches).unwrap();
+        let found: Vec<_> = std::iter::from_fn(|| read.try_recv().ok()).collect();
+        assert!(matches!(&found[2_000..], [ReadDocuments::Batch(batch)] if batch.len() == 1));
+    }
+
+    #[test]
+    fn changes_here_stay_and_those_of_the_source_come() {
+        let (defaults, earlier) = (Map::new(), EarlierMoves::of(&[7], &["a"], &[("b", 8)]));
+        let taken = TakenIds::default();
+        let check = |id: &str, stored: Option<(u64, u64)>, expected: [Decision; 2]| {
+            let json = json!({ "id": id, "n": 1 }).to_string();
+            let document = MovedDocument { id: id.to_owned(), json, place: String::new() };
+            let stored = stored.map(|(revision, n)| {
+                let stored = json!({ "id": id, "_revision": revision, "n": n });
+                RawValue::from_string(stored.to_string()).unwrap()
+            });
+            let decided = [false, true].map(|replaces| {
+                let sender = DocumentSender {
+                    collection: "c",
+                    defaults: &defaults,
+                    earlier: &earlier,
+                    references: &[],
+                    taken: &taken,
+                    is_new: Cell::new(false),
+                    replaces,
+                };
+                sender.decide(&document, stored.as_deref()).unwrap()
+            });
+            assert_eq!(decided, expected, "{id} {stored:?}");
+        };
+        check("new", None, [Decision::Create, Decision::Create]);
+        check("a", None, [Decision::KeepDeleted, Decision::Create]);
+        check("a", Some((7, 1)), [Decision::Unchanged, Decision::Unchanged]);
+        check("a", Some((9, 1)), [Decision::Same(9), Decision::Same(9)]);
+        check("a", Some((7, 2)), [Decision::Update, Decision::Update]);
+        check("a", Some((9, 2)), [Decision::Keep, Decision::Update]);
+        // A move found it as it was at the source. Another document of that revision was written
+        // here.
+        check("b", Some((8, 2)), [Decision::Update, Decision::Update]);
+        check("a", Some((8, 2)), [Decision::Keep, Decision::Update]);
+        // No move has written it, so it is not the source's row of this id.
+        check("made here", Some((9, 2)), [Decision::Refuse, Decision::Refuse]);
+        check("made here", Some((9, 1)), [Decision::Same(9), Decision::Same(9)]);
+        earlier.note_written(Some(9));
+        check("written by this move", Some((9, 2)), [Decision::Keep, Decision::Update]);
+    }
+
+    /// The app has written the post 101 here, and the source another one with a comment, which has
+    /// a like.
+    #[test]
+    fn rows_stay_out_that_refer_to_a_row_whose_id_is_taken() {
+        let (defaults, earlier, taken) = (Map::new(), EarlierMoves::default(), TakenIds::default());
+        let compare = |collection: &str, field: &str, to: &str, json: Value, stored: Value| {
+            let planned = CollectionPlan {
+                references: vec![json!({ "field": field, "collection": to })],
+                ..CollectionPlan::default()
+            };
+            let sender = DocumentSender {
+                collection,
+                defaults: &defaults,
+                earlier: &earlier,
+                references: &SourceReference::all_of(&planned),
+                taken: &taken,
+                is_new: Cell::new(false),
+                replaces: true,
+            };
+            let id = json["id"].as_str().unwrap().to_owned();
+            let document = MovedDocument { id, json: json.to_string(), place: String::new() };
+            let seen = json!({ "revision": 9, "results": [
+                { "collection": collection, "id": document.id, "document": stored },
+            ]});
+            // As an answer comes: from a text.
+            let seen: ReadSet = serde_json::from_str(&seen.to_string()).unwrap();
+            let (outcome, operations) = sender.compare(&[document], &seen).unwrap();
+            (outcome.created, outcome.refused.len(), outcome.waiting.len(), operations.len())
+        };
+        let here = json!({ "id": "101", "_revision": 9, "title": "here" });
+        let post = json!({ "id": "101", "title": "there" });
+        assert_eq!(compare("posts", "by", "people", post, here), (0, 1, 0, 0));
+        for (id, post, expected) in [("7", "101", (0, 0, 1, 0)), ("8", "100", (1, 0, 0, 1))] {
+            let comment = json!({ "id": id, "post": post });
+            assert_eq!(compare("comments", "post", "posts", comment, Value::Null), expected);
+            let like = json!({ "id": id, "comment": id });
+            assert_eq!(compare("likes", "comment", "comments", like, Value::Null), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn ledger_is_written_with_the_documents() {
+        let (defaults, earlier) = (Map::new(), EarlierMoves::default());
+        let taken = TakenIds::default();
+        let document = |id: &str| MovedDocument {
+            id: id.to_owned(),
+            json: json!({ "id": id }).to_string(),
+            place: String::new(),
+        };
+        let say = |body: Value| ScriptedReply::Say(200, "", body.to_string());
+        let missing = json!({ "collection": "c", "id": "a", "document": null });
+        let seen = json!({ "revision": 7, "results": [missing] });
+        for (is_new, script) in
+            [(true, vec![say(json!({}))]), (false, vec![say(seen), say(json!({}))])]
+        {
+            let node = FakeNode::start(script).await;
+            let sender = DocumentSender {
+                collection: "c",
+                defaults: &defaults,
+                earlier: &earlier,
+                references: &[],
+                taken: &taken,
+                is_new: Cell::new(is_new),
+                replaces: false,
+            };
+            let outcome = sender.send(&client(&[&node.url]), vec![document("a")]).await.unwrap();
+            assert_eq!((outcome.created, outcome.moved.len()), (1, 0), "nothing is left to note");
+            let requests = node.requests.lock().unwrap();
+            let body = requests.last().unwrap().split("\r\n\r\n").nth(1).unwrap();
+            let body: Value = serde_json::from_str(body).unwrap();
+            let written = |at: usize| &body["operations"][at]["collection"];
+            assert_eq!((written(0), written(1)), (&json!("c"), &json!(MOVES)), "{body}");
+            assert_eq!(body["operations"][1]["document"]["has_written"], true);
+        }
+    }
+
+    #[test]
+    fn document_without_a_text_as_id_is_refused_with_its_place() {
+        let document = |json: &str| SourceDocument { json: json.into(), place: "a.sql:3".into() };
+        assert_eq!(with_id(document(r#"{"n":{"id":1},"id":"x"}"#)).unwrap().id, "x");
+        assert_eq!(with_id(document(r#"{"id":1}"#)).unwrap_err().place, "a.sql:3");
+    }
+}

@@ -1,0 +1,484 @@
+//! Buckets and files on their way from the source to the cluster.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aerodb_migration::{BucketPlan, SourceError, SourceFile, SourceProject};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use object_store::ObjectStoreExt;
+use serde_json::Value;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::ledger::{EarlierMoves, MoveLedger};
+use super::reader::{ProjectReader, unreadable};
+use super::result::{MoveResult, RecordCounts, RefusedRecord, one_line};
+use super::storage::{ProjectStorage, StoredFile};
+use super::transfer::{MoveInterrupted, ProjectTransfer, progress};
+use super::users::reason_of;
+use crate::shared::client::{ApiRequest, ClusterClient, Error, Problem, segment};
+
+const BUCKETS: &str = "/storage/v1/bucket";
+/// Where the ledger keeps files.
+const FILES: &str = "_files";
+/// Files under way at once: their writes share entries of the log.
+const IN_FLIGHT_MAX: usize = 24;
+/// Names of files that are in memory at once.
+const LISTED_FILES_MAX: usize = 50_000;
+/// Bytes that are read at once, of the source and of an object store.
+const PIECE_BYTES: usize = 256 << 10;
+const RANGE_BYTES: u64 = 4 << 20;
+/// Attempts to send a file, and the wait before each further one.
+const ATTEMPTS: u32 = 5;
+const RETRY_WAIT: Duration = Duration::from_secs(1);
+/// How long a file may take: this, and a second for so many bytes.
+const UPLOAD_TIME: Duration = Duration::from_secs(120);
+const SLOWEST_BYTES_PER_SECOND: u64 = 64 << 10;
+/// The code of a refusal because there is no such file.
+const NO_FILE: &str = "NoSuchKey";
+/// Bytes of a header that carries the metadata.
+const METADATA_BYTES_MAX: usize = 8 << 10;
+
+/// What became of a file.
+enum FileOutcome {
+    Created,
+    Updated,
+    Unchanged,
+    /// It has changed here.
+    Kept(String),
+    /// It was deleted here, and stays so.
+    Deleted,
+    /// The source has only its name.
+    WithoutContent,
+    Refused(RefusedRecord),
+}
+
+/// A file in the cluster.
+struct KnownFile {
+    bytes: u64,
+    changed_ms: i64,
+    /// Its entity tag, in quotes.
+    etag: String,
+}
+
+/// When each bucket was created in the cluster, by its id. It tells a bucket from a former one of
+/// its name, whose files are no longer of interest.
+pub(super) type BucketTimes = BTreeMap<String, String>;
+
+/// The content of a file, and what is known of it.
+enum FileContent {
+    Local(Box<dyn Read + Send>),
+    Stored(StoredFile),
+}
+
+/// Creates the buckets that are not there. Those that are there keep their settings.
+pub(super) async fn create_buckets(
+    client: &ClusterClient,
+    buckets: &[BucketPlan],
+    result: &mut MoveResult,
+) -> anyhow::Result<BucketTimes> {
+    let mut times = BucketTimes::new();
+    for bucket in buckets {
+        let id = bucket.definition.get("id").and_then(Value::as_str).unwrap_or_default();
+        let find = ApiRequest::get(format!("{BUCKETS}/{}", segment(id)));
+        let mut found = client.send(&find).await;
+        if found.is_err() {
+            let call = ApiRequest::post(BUCKETS).json(&bucket.definition)?;
+            match client.send(&call).await {
+                Ok(_) => found = client.send(&find).await,
+                Err(Error::Problem(problem)) => {
+                    result.refuse(format!("bucket {id}"), reason_of(&problem));
+                    continue;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let described: Value = found?.json()?;
+        let created_at = described["created_at"].as_str().unwrap_or_default();
+        times.insert(id.to_owned(), created_at.to_owned());
+    }
+    Ok(times)
+}
+
+/// Lists some of the files, on the thread of the project.
+fn list_files(
+    project: &mut dyn SourceProject,
+    skipped: usize,
+) -> Result<Vec<Result<SourceFile, SourceError>>, SourceError> {
+    Ok(project.files()?.skip(skipped).take(LISTED_FILES_MAX).collect())
+}
+
+impl ProjectTransfer {
+    /// Brings the files of all buckets.
+    pub(super) async fn move_files(
+        &mut self,
+        buckets: &[BucketPlan],
+        times: &BucketTimes,
+        storage: Option<&ProjectStorage>,
+    ) -> anyhow::Result<()> {
+        let earlier = EarlierMoves::read(self.client(), FILES, 0).await?;
+        let mut ledger = MoveLedger::new(FILES, 0);
+        let known: Option<u64> = buckets.iter().map(|bucket| bucket.files).sum();
+        let bar = progress(self.output, "files", known);
+        let mut counts = RecordCounts { name: "(files)".to_owned(), ..RecordCounts::default() };
+        let (mut kept, mut without_content, mut listed) = (Vec::new(), 0, 0);
+        let moved = 'all: loop {
+            let files = match self.reader.run(move |project| list_files(project, listed)).await? {
+                Ok(files) if files.is_empty() => break Ok(()),
+                Ok(files) => files,
+                Err(error) => break Err(unreadable(error).into()),
+            };
+            listed += files.len();
+            let sender = FileSender {
+                reader: &self.reader,
+                storage,
+                earlier: &earlier,
+                times,
+                replaces: self.replaces,
+            };
+            let outcomes = stream::iter(files).enumerate().map(|(number, file)| {
+                let (client, sender) = (&self.clients[number % self.clients.len()], &sender);
+                async move {
+                    let (key, outcome) = match file {
+                        Ok(file) => (sender.key(&file), sender.send(client, &file).await?),
+                        Err(error) if error.ends_reading => return Err(unreadable(error).into()),
+                        Err(SourceError { place, problem, .. }) => {
+                            let refused = RefusedRecord { place, why: problem };
+                            (String::new(), FileOutcome::Refused(refused))
+                        }
+                    };
+                    Ok::<_, anyhow::Error>((key, outcome))
+                }
+            });
+            let mut outcomes = pin!(outcomes.buffer_unordered(IN_FLIGHT_MAX));
+            loop {
+                let outcome = tokio::select! {
+                    outcome = outcomes.next() => outcome,
+                    () = self.stop.cancelled() => break 'all Err(MoveInterrupted.into()),
+                };
+                let (key, outcome) = match outcome {
+                    None => break,
+                    Some(Err(error)) => break 'all Err(error),
+                    Some(Ok(settled)) => settled,
+                };
+                if outcome.is_there() && !earlier.have_moved(&key) {
+                    ledger.note_document(&key);
+                }
+                match outcome {
+                    FileOutcome::Created => counts.created += 1,
+                    FileOutcome::Updated => counts.updated += 1,
+                    FileOutcome::Unchanged => counts.unchanged += 1,
+                    FileOutcome::Deleted => counts.deleted += 1,
+                    FileOutcome::Kept(name) => {
+                        counts.kept += 1;
+                        if kept.len() < 10 {
+                            kept.push(name);
+                        }
+                    }
+                    FileOutcome::WithoutContent => without_content += 1,
+                    FileOutcome::Refused(refused) => {
+                        counts.refused += 1;
+                        self.result.add_refused(refused);
+                    }
+                }
+                counts.source += 1;
+                bar.set_position(counts.source);
+                if let Err(error) = ledger.save_sometimes(&self.clients[0]).await {
+                    break 'all Err(error);
+                }
+            }
+        };
+        bar.finish_and_clear();
+        let saved = ledger.save(&self.clients[0]).await;
+        if without_content > 0 {
+            counts.refused += without_content;
+            let why = "the source contains only file names: migrate again with --storage and the URL of \
+                 the project's S3 endpoint";
+            self.result.refuse(format!("{without_content} files"), why);
+        }
+        self.result.remark_kept(&counts, &kept);
+        self.result.records.push(counts);
+        moved?;
+        saved
+    }
+}
+
+impl FileOutcome {
+    /// Whether the cluster has the file as a move has brought it.
+    fn is_there(&self) -> bool {
+        matches!(self, Self::Created | Self::Updated | Self::Unchanged)
+    }
+}
+
+struct FileSender<'a> {
+    reader: &'a ProjectReader,
+    storage: Option<&'a ProjectStorage>,
+    /// What earlier moves have brought.
+    earlier: &'a EarlierMoves,
+    times: &'a BucketTimes,
+    replaces: bool,
+}
+
+impl FileSender<'_> {
+    /// What the ledger calls a file.
+    fn key(&self, file: &SourceFile) -> String {
+        let created_at = self.times.get(&file.bucket).map(String::as_str).unwrap_or_default();
+        format!("{created_at} {}/{}", file.bucket, file.name)
+    }
+
+    async fn send(&self, client: &ClusterClient, file: &SourceFile) -> anyhow::Result<FileOutcome> {
+        let place = format!("{}/{}", file.bucket, file.name);
+        let refused = |why: &str| {
+            Ok(FileOutcome::Refused(RefusedRecord { place: place.clone(), why: one_line(why) }))
+        };
+        if metadata(file)?.is_some_and(|text| text.len() > METADATA_BYTES_MAX) {
+            return refused("the file's metadata exceeds the 6 KiB limit; reduce it and retry");
+        }
+        let mut attempt = 0;
+        loop {
+            attempt += 1;
+            // Each time: an attempt whose answer was lost may have stored the file.
+            let known = match known_file(client, file).await {
+                Ok(known) => known,
+                Err(Error::Problem(problem)) => return refused(&reason_of(&problem)),
+                Err(error) => return Err(error.into()),
+            };
+            if known.is_none() && !self.replaces && self.earlier.have_moved(&self.key(file)) {
+                return Ok(FileOutcome::Deleted);
+            }
+            let content = match self.open(file, known.is_none() || self.replaces).await? {
+                Ok(Some(content)) => content,
+                Ok(None) => return Ok(FileOutcome::WithoutContent),
+                Err(why) => return refused(&why),
+            };
+            if let Some(known) = &known
+                && !self.replaces
+                && let Some(outcome) = stays(known, file, &content, &place)
+            {
+                return Ok(outcome);
+            }
+            let call = upload_call(file, &content, known.as_ref())?;
+            let bytes = content_bytes(file, &content);
+            let time = UPLOAD_TIME + Duration::from_secs(bytes / SLOWEST_BYTES_PER_SECOND);
+            match client.upload(&call.timeout(time), body(content)).await {
+                Ok(_) if known.is_some() => return Ok(FileOutcome::Updated),
+                Ok(_) => return Ok(FileOutcome::Created),
+                // Somebody was quicker: what is there now decides.
+                Err(Error::Problem(problem)) if attempt < ATTEMPTS && has_changed(&problem) => {}
+                Err(Error::Problem(problem)) => return refused(&reason_of(&problem)),
+                // A file that breaks off while it is read looks like a broken connection.
+                Err(error) if attempt >= ATTEMPTS => return refused(&error.to_string()),
+                Err(_) => tokio::time::sleep(RETRY_WAIT * attempt).await,
+            }
+        }
+    }
+
+    /// Opens the content; `is_needed`: it is sure to be sent. `Err` is why that is impossible.
+    async fn open(
+        &self,
+        file: &SourceFile,
+        is_needed: bool,
+    ) -> anyhow::Result<Result<Option<FileContent>, String>> {
+        let wanted = file.clone();
+        match self.reader.run(move |project| project.open_file(&wanted)).await? {
+            Ok(Some(content)) => return Ok(Ok(Some(FileContent::Local(content)))),
+            Ok(None) => {}
+            Err(error) => return Ok(Err(error.to_string())),
+        }
+        let Some(storage) = self.storage else { return Ok(Ok(None)) };
+        Ok(storage.find(file, is_needed).await.map(|found| Some(FileContent::Stored(found))))
+    }
+}
+
+/// Looks for a file in the cluster.
+async fn known_file(client: &ClusterClient, file: &SourceFile) -> Result<Option<KnownFile>, Error> {
+    match client.send(&ApiRequest::get(object_path("object/info", file))).await {
+        Ok(answer) => {
+            let info: Value = answer.json()?;
+            let changed_ms = info["last_modified"].as_str().and_then(time_ms).unwrap_or_default();
+            let etag = info["etag"].as_str().unwrap_or_default().to_owned();
+            let bytes = info["size"].as_u64().unwrap_or_default();
+            Ok(Some(KnownFile { bytes, changed_ms, etag }))
+        }
+        Err(Error::Problem(problem)) if problem.code() == NO_FILE => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether a file was refused because another one has come, changed or gone since it was looked
+/// for.
+fn has_changed(problem: &Problem) -> bool {
+    ["PreconditionFailed", NO_FILE].contains(&problem.code().as_str())
+}
+
+/// Whether a file that is there stays: the newer one of two does.
+fn stays(
+    known: &KnownFile,
+    file: &SourceFile,
+    content: &FileContent,
+    place: &str,
+) -> Option<FileOutcome> {
+    let (bytes, changed_ms) = match content {
+        FileContent::Stored(found) => {
+            (Some(found.meta.size), Some(found.meta.last_modified.timestamp_millis()))
+        }
+        FileContent::Local(_) => (file.bytes, file.created_at.as_deref().and_then(time_ms)),
+    };
+    let is_newer_there = changed_ms.is_some_and(|there| there > known.changed_ms);
+    match bytes.is_none_or(|bytes| bytes == known.bytes) {
+        _ if is_newer_there => None,
+        true => Some(FileOutcome::Unchanged),
+        false => Some(FileOutcome::Kept(place.to_owned())),
+    }
+}
+
+fn content_bytes(file: &SourceFile, content: &FileContent) -> u64 {
+    match content {
+        FileContent::Stored(found) => found.meta.size,
+        FileContent::Local(_) => file.bytes.unwrap_or_default(),
+    }
+}
+
+/// The request that stores a file in the place of the known one, without its content.
+fn upload_call(
+    file: &SourceFile,
+    content: &FileContent,
+    known: Option<&KnownFile>,
+) -> anyhow::Result<ApiRequest> {
+    let call = ApiRequest::post(object_path("object", file)).header("x-upsert", "true");
+    let mut call = match known {
+        Some(known) => call.header("if-match", known.etag.as_str()),
+        None => call.header("if-none-match", "*"),
+    };
+    let kind = file.content_type.as_deref().unwrap_or("application/octet-stream");
+    let metadata = metadata(file)?;
+    let headers = [
+        ("content-type", Some(kind)),
+        ("cache-control", file.cache_control.as_deref()),
+        ("x-owner", file.owner.as_deref()),
+        ("x-metadata", metadata.as_deref()),
+    ];
+    for (name, value) in headers {
+        let is_sendable = |value: &&str| {
+            !value.is_empty() && value.bytes().all(|byte| (b' '..=b'~').contains(&byte))
+        };
+        if let Some(value) = value.filter(is_sendable) {
+            call = call.header(name, value);
+        }
+    }
+    if let FileContent::Stored(found) = content {
+        call = call.header("content-length", found.meta.size.to_string());
+    }
+    Ok(call)
+}
+
+/// What the app has written about a file, as a header carries it.
+fn metadata(file: &SourceFile) -> serde_json::Result<Option<String>> {
+    match file.metadata.is_empty() {
+        true => Ok(None),
+        false => Ok(Some(STANDARD.encode(serde_json::to_vec(&file.metadata)?))),
+    }
+}
+
+fn object_path(route: &str, file: &SourceFile) -> String {
+    let name: Vec<String> = file.name.split('/').map(segment).collect();
+    format!("/storage/v1/{route}/{}/{}", segment(&file.bucket), name.join("/"))
+}
+
+/// The content as it is sent: read piece by piece, while the pieces before are on their way.
+fn body(content: FileContent) -> reqwest::Body {
+    match content {
+        FileContent::Local(mut file) => {
+            let (pieces, read) = mpsc::channel::<std::io::Result<Bytes>>(4);
+            tokio::task::spawn_blocking(move || {
+                loop {
+                    let mut piece = vec![0; PIECE_BYTES];
+                    let piece = match file.read(&mut piece) {
+                        Ok(0) => return,
+                        Ok(bytes) => {
+                            piece.truncate(bytes);
+                            Ok(Bytes::from(piece))
+                        }
+                        Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
+                        Err(error) => Err(error),
+                    };
+                    let is_broken = piece.is_err();
+                    if pieces.blocking_send(piece).is_err() || is_broken {
+                        return;
+                    }
+                }
+            });
+            reqwest::Body::wrap_stream(ReceiverStream::new(read))
+        }
+        FileContent::Stored(StoredFile { store, meta, first }) => {
+            let (size, path) = (meta.size, meta.location);
+            let starts = (first.len() as u64..size).step_by(RANGE_BYTES as usize);
+            let parts = stream::iter(starts).then(move |start| {
+                let (store, path) = (Arc::clone(&store), path.clone());
+                async move { store.get_range(&path, start..size.min(start + RANGE_BYTES)).await }
+            });
+            let parts = stream::iter((!first.is_empty()).then_some(Ok(first))).chain(parts);
+            reqwest::Body::wrap_stream(parts.map_err(std::io::Error::other))
+        }
+    }
+}
+
+fn time_ms(text: &str) -> Option<i64> {
+    Some(text.parse::<jiff::Timestamp>().ok()?.as_millisecond())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn newer_one_of_two_files_stays() {
+        let changed_ms = time_ms("2026-02-01T00:00:00Z").unwrap();
+        let known = KnownFile { bytes: 5, changed_ms, etag: String::new() };
+        let check = |bytes, created_at: &str, expected: &str| {
+            let created_at = Some(created_at.to_owned());
+            let file = SourceFile { bytes: Some(bytes), created_at, ..SourceFile::default() };
+            let content = FileContent::Local(Box::new(std::io::empty()));
+            let found = match stays(&known, &file, &content, "a/b") {
+                None => "replaced",
+                Some(FileOutcome::Unchanged) => "unchanged",
+                Some(_) => "kept",
+            };
+            assert_eq!(found, expected, "{bytes} {:?}", file.created_at);
+        };
+        check(5, "2026-01-01T00:00:00Z", "unchanged");
+        check(6, "2026-01-01T00:00:00Z", "kept");
+        check(6, "2026-03-01T00:00:00Z", "replaced");
+    }
+
+    /// Between the look and the upload somebody may write a file of this name.
+    #[test]
+    fn upload_takes_the_place_of_the_known_file_only() {
+        let content = FileContent::Local(Box::new(std::io::empty()));
+        let known = KnownFile { bytes: 5, changed_ms: 0, etag: "\"a\"".into() };
+        for (known, condition) in
+            [(Some(&known), r#"("if-match", "\"a\"")"#), (None, r#"("if-none-match", "*")"#)]
+        {
+            let call = upload_call(&SourceFile::default(), &content, known).unwrap();
+            let call = format!("{call:?}");
+            assert!(call.contains(condition), "{call}");
+        }
+    }
+
+    #[test]
+    fn file_names_are_encoded_part_by_part() {
+        let file = SourceFile {
+            bucket: "photos".into(),
+            name: "ada/é 1?.png".into(),
+            ..SourceFile::default()
+        };
+        let expected = "/storage/v1/object/photos/ada/%C3%A9%201%3F.png";
+        assert_eq!(object_path("object", &file), expected);
+    }
+}

@@ -1,0 +1,548 @@
+//! `aerodb move`: a whole project of another product becomes one of this cluster.
+//!
+//! `source` finds out what the project is, and `reader` reads it on a thread of its own. The report
+//! (`report`, `cluster`) comes before anything is written. Then the project comes in an order in
+//! which users never see half of it: collections that are closed to them, users, documents,
+//! indexes, references, files, functions, and policies last.
+//!
+//! Every record has its id from the source, so a move can be repeated at any time. What a document
+//! was when it was moved is told by its revision (`ledger`).
+
+mod cluster;
+mod compare;
+mod definitions;
+mod documents;
+mod files;
+mod functions;
+mod ledger;
+mod new_numbers;
+mod options;
+mod reader;
+mod report;
+mod result;
+mod source;
+mod storage;
+mod taken_ids;
+#[cfg(test)]
+mod test_project;
+mod transfer;
+mod users;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_migration::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+use serde_json::{Value, json};
+
+use crate::shared::client::{ApiRequest, ClusterClient, Error};
+use crate::shared::exit::UserError;
+use crate::shared::keys::random_key;
+use crate::shared::output::CommandOutput;
+use crate::tools::commands::function::deploy_client;
+use crate::tools::import::stop_on_signal;
+use cluster::{KnownCollections, PlanConflict};
+use functions::ProjectFunction;
+use ledger::{EarlierMoves, MOVES, MoveLedger, SettledParts};
+pub(crate) use options::MoveCommand;
+use reader::{ProjectReader, unreadable};
+use report::MoveReport;
+use result::{MoveResult, USER_COUNTS};
+use source::{ProjectSource, SourceOptions};
+use storage::ProjectStorage;
+use taken_ids::{SourceReference, TakenIds};
+use transfer::{MoveInterrupted, ProjectTransfer};
+
+/// The guide for what comes after a move.
+const GUIDE: &str = "docs/guides/migration.md, \"Connect the app\"";
+
+/// Moves a project, after a report.
+pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::Result<()> {
+    let source = ProjectSource::find(&command.sources)?;
+    if command.confirm_emails && !matches!(source, ProjectSource::PocketBase(_)) {
+        let error = UserError::usage("--confirm-emails applies only to PocketBase projects");
+        return Err(error.remedy("remove the option").into());
+    }
+    let storage = command.storage.as_deref().map(ProjectStorage::parse).transpose()?;
+    let functions = match command.is_whole() || command.functions.is_some() {
+        true => functions::find_functions(command.functions.as_deref(), &source.folders())?,
+        false => Vec::new(),
+    };
+    output.hint("reading the project …");
+    let lacks_files = source.lacks_file_content() && storage.is_none();
+    let options = SourceOptions {
+        exposed_schemas: command.expose_schema.clone(),
+        confirms_emails: command.confirm_emails,
+    };
+    let reader = ProjectReader::open(source, options).await?;
+    let mut plan = reader.run(|project| project.plan()).await?.map_err(unreadable)?;
+    command.select(&mut plan)?;
+    if lacks_files && plan.buckets.iter().any(|bucket| bucket.files != Some(0)) {
+        plan.notes.push(PlanNote {
+            kind: NoteKind::Missing,
+            subject: "files".to_owned(),
+            place: String::new(),
+            text: "the source contains only file names".to_owned(),
+            advice: "add --storage with the URL of the project's S3 endpoint".to_owned(),
+        });
+    }
+    if command.is_whole() && !plan.file_policies.is_empty() {
+        // Files are documents of the cluster: who may do what with them is said as of any other.
+        plan.collections.push(CollectionPlan {
+            name: "_objects".to_owned(),
+            source: "storage.objects".to_owned(),
+            policies: std::mem::take(&mut plan.file_policies),
+            notes: std::mem::take(&mut plan.file_notes),
+            ..CollectionPlan::default()
+        });
+    }
+    plan.notes.append(&mut plan.file_notes);
+    let looked = look(&command, &plan).await;
+    // Without a cluster the report is worth reading, too.
+    let (known, unreachable) = match looked {
+        Ok(known) => (known, None),
+        Err(error) if !command.yes => (KnownCollections::new(), Some(error)),
+        Err(error) => return Err(error),
+    };
+    let conflicts = cluster::conflicts(&plan, &known, command.merge);
+    let report = MoveReport {
+        plan: &plan,
+        conflicts: &conflicts,
+        functions: functions.iter().map(|function| function.name.as_str()).collect(),
+    };
+    if !output.is_json() {
+        output.line(report.text())?;
+    }
+    if let Some(error) = &unreachable {
+        output.hint(format!("\nCould not check the cluster for existing data: {error:#}"));
+    }
+    let blocks = conflicts.iter().any(|conflict| conflict.blocks);
+    let may_ask = !command.report && !blocks && !output.is_json() && unreachable.is_none();
+    let goes_on = command.yes || (may_ask && output.confirm("\nMigrate the project?")?);
+    if !goes_on {
+        let next = (!blocks).then(next_command);
+        if output.is_json() {
+            output.json(&json!({ "report": report, "next": next, "result": null }))?;
+        }
+        output.hint(match &next {
+            Some(next) => format!("\nNothing was written. To migrate the project: {next}"),
+            None => {
+                "\nNothing was written. Resolve the conflicts with existing data first.".to_owned()
+            }
+        });
+        return Ok(());
+    }
+    if blocks {
+        return Err(blocked(&conflicts).into());
+    }
+    let transfer = ProjectTransfer {
+        reader,
+        clients: command.connect.patient_clients()?,
+        replaces: command.replace,
+        stop: stop_on_signal(output),
+        output,
+        result: MoveResult::default(),
+        waiting: Vec::new(),
+        waiting_bytes: 0,
+        taken: TakenIds::default(),
+    };
+    let mut project = ProjectMove { command: &command, plan: &plan, known, transfer };
+    let done = project.run(&functions, storage.as_ref()).await;
+    let mut result = project.transfer.result;
+    let error = match done {
+        Ok(()) => None,
+        Err(error) if error.is::<MoveInterrupted>() => {
+            result.is_interrupted = true;
+            None
+        }
+        Err(error) => Some(error),
+    };
+    if output.is_json() {
+        output.json(&json!({ "report": report, "next": null, "result": result }))?;
+    } else {
+        output.line(format!("\n{}", result.text()))?;
+    }
+    finish(&result, error, &command, output)
+}
+
+/// What the cluster has of the plan. It is asked for a moment only: it may not be there yet.
+async fn look(command: &MoveCommand, plan: &ProjectPlan) -> anyhow::Result<KnownCollections> {
+    let client = command.connect.client()?;
+    cluster::known_collections(&client, plan).await
+}
+
+fn blocked(conflicts: &[PlanConflict]) -> UserError {
+    let blocking: Vec<&PlanConflict> = conflicts.iter().filter(|one| one.blocks).collect();
+    let names: Vec<&str> = blocking.iter().map(|one| one.name.as_str()).collect();
+    let advice: Vec<&str> = blocking.iter().map(|one| one.advice.as_str()).collect();
+    UserError::failed(format!("the cluster has conflicting data in {}", names.join(", ")))
+        .why("nothing was written")
+        .remedy(advice.join("\n       "))
+}
+
+/// The command that goes on without a question, as it was written but for its secrets.
+fn next_command() -> String {
+    let arguments = std::env::args_os().skip(1);
+    command_text(arguments.map(|argument| argument.to_string_lossy().into_owned()))
+}
+
+fn command_text(arguments: impl Iterator<Item = String>) -> String {
+    let mut is_token = false;
+    let shown = arguments.filter(|argument| argument != "--report").map(|argument| {
+        let shown = match is_token {
+            true => "TOKEN".to_owned(),
+            false => without_secrets(&argument),
+        };
+        is_token = argument == "--token";
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:=@,%+".contains(&byte);
+        match !shown.is_empty() && shown.bytes().all(is_plain) {
+            true => shown,
+            false => format!("'{}'", shown.replace('\'', r"'\''")),
+        }
+    });
+    format!("aerodb {} --yes", shown.collect::<Vec<_>>().join(" "))
+}
+
+/// An argument without its token or password: the output may be kept in a log.
+fn without_secrets(argument: &str) -> String {
+    if argument.starts_with("--token=") {
+        return "--token=TOKEN".to_owned();
+    }
+    let Some((scheme, rest)) = argument.split_once("://") else { return argument.to_owned() };
+    let hidden = || {
+        let (user, host) = rest.rsplit_once('@')?;
+        let (name, _) = user.split_once(':')?;
+        Some(format!("{name}:PASSWORD@{host}"))
+    };
+    let rest = hidden().unwrap_or_else(|| rest.to_owned());
+    let parameters = rest.split('&').map(|part| match part.split_once("password=") {
+        Some((before, _)) => format!("{before}password=PASSWORD"),
+        None => part.to_owned(),
+    });
+    format!("{scheme}://{}", parameters.collect::<Vec<_>>().join("&"))
+}
+
+/// The end of a move: what to do next, or why it is not done.
+fn finish(
+    result: &MoveResult,
+    error: Option<anyhow::Error>,
+    command: &MoveCommand,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    let again = "run the same command again to resume";
+    if let Some(error) = error {
+        output.hint(format!("\nThe migration is incomplete: {again}."));
+        return Err(error);
+    }
+    if result.is_interrupted {
+        return Err(UserError::failed("the migration was interrupted").remedy(again).into());
+    }
+    let url = command.connect.client()?.urls().first().cloned().unwrap_or_default();
+    if let Some(next) = next_steps(result, &url) {
+        output.hint(next);
+    }
+    if result.refused_count > 0 {
+        let count = crate::shared::units::plural(result.refused_count, "item");
+        return Err(UserError::failed(format!(
+            "{count} could not be migrated; everything else was migrated"
+        ))
+        .remedy("fix the listed problems, then run the same command again")
+        .into());
+    }
+    Ok(())
+}
+
+/// What to do next, if anything of the project is here. What did not come may not matter to the
+/// app.
+fn next_steps(result: &MoveResult, url: &str) -> Option<String> {
+    let what = match (result.has_moved(), result.refused_count) {
+        (false, 1..) => return None,
+        (true, 1..) => "The migrated data is ready",
+        (_, 0) => "Migration complete",
+    };
+    Some(format!(
+        "
+{what}. Next:
+  aerodb api-key create app --kind publishable     create a key for the app
+  createClient(\"{url}\", KEY)     connect the app
+  For the remaining steps, see {GUIDE}
+Run the same command again to copy later changes from the source."
+    ))
+}
+
+/// What relates the documents of a project, one step after the other.
+#[derive(Clone, Copy)]
+enum RelationStep {
+    Create,
+    Wait,
+    Refer,
+}
+
+/// A move after its report.
+struct ProjectMove<'a> {
+    command: &'a MoveCommand,
+    plan: &'a ProjectPlan,
+    known: KnownCollections,
+    transfer: ProjectTransfer,
+}
+
+impl ProjectMove<'_> {
+    async fn run(
+        &mut self,
+        functions: &[ProjectFunction],
+        storage: Option<&ProjectStorage>,
+    ) -> anyhow::Result<()> {
+        create_ledger(self.transfer.client()).await?;
+        let plan = self.plan;
+        let missing = self.create_collections().await?;
+        let is_there = |planned: &&CollectionPlan| !missing.contains(&planned.name);
+        let collections: Vec<&CollectionPlan> = plan.collections.iter().filter(is_there).collect();
+        if self.command.is_whole() {
+            self.transfer.move_users(plan.users).await?;
+        }
+        let settled = self.move_documents(&collections).await?;
+        let is_new = |one: &&&CollectionPlan| !settled[&one.name].all;
+        let new: Vec<&CollectionPlan> = collections.iter().filter(is_new).copied().collect();
+        let unrelated = self.relate(&new).await?;
+        let ProjectTransfer { clients, result, .. } = &mut self.transfer;
+        let times = files::create_buckets(&clients[0], &plan.buckets, result).await?;
+        if !plan.buckets.is_empty() {
+            self.transfer.move_files(&plan.buckets, &times, storage).await?;
+        }
+        let deploying = deploy_client(&self.command.connect)?;
+        let (replaces, output) = (self.command.replace, self.transfer.output);
+        let result = &mut self.transfer.result;
+        functions::deploy_functions(functions, &deploying, replaces, output, result).await?;
+        self.set_policies(&collections, &settled, &unrelated).await?;
+        if self.command.is_whole() {
+            let ProjectTransfer { clients, result, .. } = &mut self.transfer;
+            definitions::create_queries(&clients[0], &plan.queries, result).await?;
+        }
+        self.count(&collections).await
+    }
+
+    fn check_stop(&self) -> anyhow::Result<()> {
+        match self.transfer.stop.is_cancelled() {
+            true => Err(MoveInterrupted.into()),
+            false => Ok(()),
+        }
+    }
+
+    /// Creates the collections that are not there. Returns the names of those that cannot be.
+    async fn create_collections(&mut self) -> anyhow::Result<BTreeSet<String>> {
+        let (plan, mut missing) = (self.plan, BTreeSet::new());
+        for planned in &plan.collections {
+            if cluster::is_system(&planned.name) || self.known.contains_key(&planned.name) {
+                continue;
+            }
+            self.check_stop()?;
+            let ProjectTransfer { clients, result, .. } = &mut self.transfer;
+            match definitions::create_collection(&clients[0], planned, result).await? {
+                Some(created) => {
+                    self.known.insert(planned.name.clone(), created);
+                }
+                None => {
+                    missing.insert(planned.name.clone());
+                }
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Brings all documents. Returns what earlier moves have set of each collection, which stays
+    /// unless the user wants it replaced.
+    async fn move_documents(
+        &mut self,
+        collections: &[&CollectionPlan],
+    ) -> anyhow::Result<BTreeMap<String, SettledParts>> {
+        self.find_taken_ids(collections).await?;
+        let (mut settled, mut begins) = (BTreeMap::new(), BTreeMap::new());
+        for planned in collections {
+            let (revision, is_empty) = match self.known.get(&planned.name) {
+                Some(known) => (known.created_revision(), known.documents == 0),
+                None => (0, true),
+            };
+            let parts = match definitions::has_documents(planned) {
+                true => {
+                    let moved = self.transfer.move_documents(planned, revision, is_empty).await?;
+                    let (parts, greatest) = moved;
+                    if !parts.all && new_numbers::are_counted(planned) {
+                        let client = self.transfer.client();
+                        if let Some(next) = new_numbers::begin(client, planned, greatest).await? {
+                            let names: &mut Vec<&str> = begins.entry(next).or_default();
+                            names.push(&planned.name);
+                        }
+                    }
+                    parts
+                }
+                false => {
+                    let client = self.transfer.client();
+                    EarlierMoves::read(client, &planned.name, revision).await?.settled
+                }
+            };
+            let parts = if self.command.replace { SettledParts::default() } else { parts };
+            settled.insert(planned.name.clone(), parts);
+        }
+        for (next, names) in begins {
+            self.transfer.result.remark(format!(
+                "{}: IDs of new documents start at {next}, so that they do not collide with \
+                 source IDs in later migrations",
+                names.join(", ")
+            ));
+        }
+        self.transfer.move_waiting().await?;
+        Ok(settled)
+    }
+
+    /// Looks which ids stand for documents that were made here, of all that others refer to.
+    async fn find_taken_ids(&self, collections: &[&CollectionPlan]) -> anyhow::Result<()> {
+        let references: Vec<SourceReference> =
+            collections.iter().flat_map(|planned| SourceReference::all_of(planned)).collect();
+        let referred: BTreeSet<&str> = references.iter().map(SourceReference::collection).collect();
+        for name in referred {
+            self.check_stop()?;
+            self.transfer.taken.find(self.transfer.client(), name).await?;
+        }
+        Ok(())
+    }
+
+    /// Builds indexes, all at once, and then sets references. Returns the names of collections that
+    /// lack some of them.
+    async fn relate(
+        &mut self,
+        collections: &[&CollectionPlan],
+    ) -> anyhow::Result<BTreeSet<String>> {
+        let mut unrelated = BTreeSet::new();
+        if collections.is_empty() {
+            return Ok(unrelated);
+        }
+        self.transfer.output.hint("building indexes and references …");
+        for step in [RelationStep::Create, RelationStep::Wait, RelationStep::Refer] {
+            for planned in collections.iter().filter(|planned| definitions::has_documents(planned))
+            {
+                let ProjectTransfer { clients, result, stop, .. } = &mut self.transfer;
+                let refused = result.refused_count;
+                let client = &clients[0];
+                let related = async {
+                    match step {
+                        RelationStep::Create => {
+                            definitions::create_indexes(client, planned, result).await
+                        }
+                        RelationStep::Wait => {
+                            definitions::wait_for_indexes(client, planned, result).await
+                        }
+                        RelationStep::Refer => {
+                            definitions::set_references(client, planned, result).await
+                        }
+                    }
+                };
+                // Builds may take minutes, and go on in the cluster.
+                tokio::select! {
+                    related = related => related?,
+                    () = stop.cancelled() => return Err(MoveInterrupted.into()),
+                }
+                if result.refused_count > refused {
+                    unrelated.insert(planned.name.clone());
+                }
+            }
+        }
+        Ok(unrelated)
+    }
+
+    /// Opens the collections to users, now that all is there, unless an earlier move has done so:
+    /// policies that were dropped since must not come back. `unrelated` ones are looked at again by
+    /// the next move.
+    async fn set_policies(
+        &mut self,
+        collections: &[&CollectionPlan],
+        settled: &BTreeMap<String, SettledParts>,
+        unrelated: &BTreeSet<String>,
+    ) -> anyhow::Result<()> {
+        for planned in collections {
+            self.check_stop()?;
+            let ProjectTransfer { clients, result, .. } = &mut self.transfer;
+            let former = settled[&planned.name];
+            let refused = result.refused_count;
+            match former.policies {
+                true => definitions::remark_policies(&clients[0], planned, result).await?,
+                false => definitions::set_policies(&clients[0], planned, result).await?,
+            }
+            let policies = result.refused_count == refused;
+            let all = former.all || (policies && !unrelated.contains(&planned.name));
+            let now = SettledParts { policies, all };
+            if now != former {
+                let revision = self.known.get(&planned.name).map(|known| known.created_revision());
+                let mut ledger = MoveLedger::new(&planned.name, revision.unwrap_or_default());
+                ledger.settle(&clients[0], now).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts the documents in the cluster, and compares all counts with those of the source.
+    async fn count(&mut self, collections: &[&CollectionPlan]) -> anyhow::Result<()> {
+        let mut found = BTreeMap::new();
+        for planned in collections.iter().filter(|planned| definitions::has_documents(planned)) {
+            let documents = cluster::documents(self.transfer.client(), &planned.name).await?;
+            found.insert(planned.name.as_str(), documents);
+        }
+        for counts in &mut self.transfer.result.records {
+            counts.cluster = found.get(counts.name.as_str()).copied();
+        }
+        let planned = collections.iter().map(|planned| (planned.name.as_str(), planned.documents));
+        for (name, expected) in planned.chain([(USER_COUNTS, self.plan.users)]) {
+            self.transfer.result.compare_counts(name, expected);
+        }
+        Ok(())
+    }
+}
+
+/// Creates the collection that remembers moves.
+async fn create_ledger(client: &ClusterClient) -> anyhow::Result<()> {
+    let call = ApiRequest::post("/admin/collections")
+        .json(&json!({ "name": MOVES }))?
+        .idempotency_key(random_key());
+    match client.send(&call).await {
+        Ok(answer) => answer.json::<Value>().map(drop).map_err(Into::into),
+        Err(Error::Problem(problem)) if problem.code() == "collection_exists" => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn next_steps_follow_whatever_has_come() {
+        let check = |created: u64, refused_count: u64, expected: bool| {
+            let counts = result::RecordCounts { created, ..result::RecordCounts::default() };
+            let result =
+                MoveResult { records: vec![counts], refused_count, ..MoveResult::default() };
+            assert_eq!(next_steps(&result, "http://node").is_some(), expected);
+        };
+        check(0, 0, true);
+        check(7, 0, true);
+        check(7, 3, true);
+        check(0, 3, false);
+    }
+
+    #[test]
+    fn next_command_has_no_secrets() {
+        let check = |arguments: &[&str], expected: &str| {
+            let arguments = arguments.iter().map(|argument| (*argument).to_owned());
+            assert_eq!(command_text(arguments), format!("aerodb move {expected} --yes"));
+        };
+        check(&["move", "dump.sql", "--report"], "dump.sql");
+        check(&["move", "it's"], r"'it'\''s'");
+        check(
+            &["move", "a", "--token", "s3cret", "b", "--token=s3cret"],
+            "a --token TOKEN b --token=TOKEN",
+        );
+        let address = "postgres://ada:PASSWORD@db:5432/app";
+        check(&["move", "postgres://ada:s3:cr@t@db:5432/app"], address);
+        check(&["move", "postgres://db/app"], "postgres://db/app");
+        check(
+            &["move", "postgres://db/app?user=ada&password=s3cret&sslmode=require"],
+            "'postgres://db/app?user=ada&password=PASSWORD&sslmode=require'",
+        );
+    }
+}

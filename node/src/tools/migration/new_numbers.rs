@@ -1,0 +1,116 @@
+//! Numbers of documents that are made here: far behind those of the source, so that the app can be
+//! tried between two moves, and both sides never give one number to different documents.
+
+use aerodb_migration::CollectionPlan;
+use serde_json::{Value, json};
+
+use super::documents::MovedDocument;
+use crate::shared::client::{ApiRequest, ClusterClient, segment};
+use crate::shared::keys::random_key;
+
+/// Digits of a counted id.
+const DIGITS: usize = 16;
+/// The source may come to have so many times its greatest number until the last move.
+const GROWTH: u64 = 10;
+/// The least and the greatest number behind which documents are made here. JavaScript has no number
+/// above 2^53 exactly.
+const BEGIN_MIN: u64 = 1_000_000;
+const BEGIN_MAX: u64 = 1_000_000_000_000_000;
+
+/// Whether the cluster counts the ids of a collection.
+pub(super) fn are_counted(planned: &CollectionPlan) -> bool {
+    planned.definition.get("ids").is_some_and(|ids| ids == "integer")
+}
+
+/// The greatest number among the ids of documents.
+pub(super) fn greatest(documents: &[MovedDocument]) -> u64 {
+    let number = |document: &MovedDocument| {
+        let is_number = document.id.len() == DIGITS;
+        is_number.then(|| document.id.parse::<u64>().ok()).flatten()
+    };
+    documents.iter().filter_map(number).max().unwrap_or_default()
+}
+
+/// A power of ten far behind the source's greatest number, if there is room.
+fn begin_behind(greatest: u64) -> Option<u64> {
+    let wanted = greatest.saturating_mul(GROWTH);
+    let powers = std::iter::successors(Some(BEGIN_MIN), |power| Some(power * 10));
+    powers.take_while(|power| *power <= BEGIN_MAX).find(|power| *power >= wanted)
+}
+
+/// Has the cluster count on behind a number that the source does not reach soon. `greatest` is its
+/// greatest one. Returns the number of the next new document if this changes it.
+pub(super) async fn begin(
+    client: &ClusterClient,
+    planned: &CollectionPlan,
+    greatest: u64,
+) -> anyhow::Result<Option<u64>> {
+    let Some(begin) = begin_behind(greatest) else { return Ok(None) };
+    let (name, id) = (&planned.name, format!("{begin:0DIGITS$}"));
+    let call = ApiRequest::get(format!("/api/{}", segment(name)))
+        .query("order", "id.desc")
+        .query("limit", "1");
+    let last: Value = client.send(&call).await?.json()?;
+    if last["items"][0]["id"].as_str() >= Some(&*id) {
+        return Ok(None);
+    }
+    let next = begin + 1;
+    let call = ApiRequest::patch(format!("/admin/collections/{}", segment(name)))
+        .json(&json!({ "next_id": next }))?
+        .idempotency_key(random_key());
+    client.send(&call).await?;
+    Ok(Some(next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::client::tests::{FakeNode, ScriptedReply, client};
+
+    #[test]
+    fn new_numbers_are_far_behind_those_of_the_source() {
+        for (greatest, expected) in [
+            (0, Some(1_000_000)),
+            (100_000, Some(1_000_000)),
+            (100_001, Some(10_000_000)),
+            (100_000_000_000_000, Some(BEGIN_MAX)),
+            (100_000_000_000_001, None),
+            (u64::MAX, None),
+        ] {
+            assert_eq!(begin_behind(greatest), expected, "{greatest}");
+        }
+    }
+
+    /// Whenever a move is killed, the schema binds as before: nothing else is changed.
+    #[tokio::test]
+    async fn counting_goes_on_behind_the_source_by_one_change() {
+        let planned = CollectionPlan {
+            name: "posts".into(),
+            definition: json!({ "ids": "integer", "schema": { "required": ["title"] } })
+                .as_object()
+                .cloned()
+                .unwrap(),
+            ..CollectionPlan::default()
+        };
+        let last = json!({ "id": "0000000000000101", "_revision": 7, "title": "A" });
+        let later = json!({ "id": "0000000001000001", "_revision": 9, "title": "B" });
+        for (items, expected) in
+            [(json!([last]), Some(1_000_001)), (json!([]), Some(1_000_001)), (json!([later]), None)]
+        {
+            let answer = json!({ "items": items }).to_string();
+            let node = FakeNode::start(vec![ScriptedReply::Say(200, "", answer)]).await;
+            let next = begin(&client(&[&node.url]), &planned, 101).await.unwrap();
+            assert_eq!(next, expected, "{items}");
+            let sent = node.requests.lock().unwrap();
+            let changes: Vec<Value> = sent
+                .iter()
+                .filter_map(|request| request.split_once("\r\n\r\n"))
+                .filter(|(head, _)| !head.starts_with("GET "))
+                .map(|(_, body)| serde_json::from_str(body).unwrap())
+                .collect();
+            let wanted: Vec<Value> =
+                expected.iter().map(|next| json!({ "next_id": next })).collect();
+            assert_eq!(changes, wanted, "{items}");
+        }
+    }
+}

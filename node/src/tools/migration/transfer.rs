@@ -1,0 +1,366 @@
+//! Documents and users, streamed from the project's thread to the nodes: several batches at once,
+//! in bounded memory.
+
+use std::cell::Cell;
+use std::pin::pin;
+
+use aerodb_migration::CollectionPlan;
+use futures::StreamExt;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use serde_json::{Map, Value};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+
+use super::documents::{
+    BatchOutcome, DocumentSender, MovedDocument, ReadDocuments, read_documents,
+};
+use super::ledger::{EarlierMoves, MoveLedger, SettledParts};
+use super::new_numbers;
+use super::reader::{ProjectReader, unreadable};
+use super::result::{MoveResult, RecordCounts, RefusedRecord, USER_COUNTS};
+use super::taken_ids::{SourceReference, TakenIds};
+use super::users::{read_users, send_users};
+use crate::shared::client::ClusterClient;
+use crate::shared::output::{CommandOutput, set_progress_message};
+
+/// Requests under way at once.
+const IN_FLIGHT_MAX: usize = 8;
+/// Batches that are read ahead.
+const READ_AHEAD_MAX: usize = 4;
+/// Bytes of documents of a move that wait for those that they refer to.
+const WAITING_BYTES_MAX: usize = 256 << 20;
+/// Documents that are tried again together.
+const RETRIED_DOCUMENTS_MAX: usize = 1_000;
+/// Ids of a collection's documents that have changed here, to be named.
+const NAMED_MAX: usize = 10;
+/// Where the ledger keeps users.
+const USERS: &str = "_users";
+
+/// What a move works with.
+pub(super) struct ProjectTransfer {
+    pub(super) reader: ProjectReader,
+    /// One for each node, if the user has named several.
+    pub(super) clients: Vec<ClusterClient>,
+    /// What has changed here is replaced.
+    pub(super) replaces: bool,
+    pub(super) stop: CancellationToken,
+    pub(super) output: CommandOutput,
+    pub(super) result: MoveResult,
+    pub(super) waiting: Vec<WaitingDocuments>,
+    pub(super) waiting_bytes: usize,
+    /// Ids that stand for other documents here than at the source.
+    pub(super) taken: TakenIds,
+}
+
+/// Documents of a collection that refer to others that are not there yet.
+pub(super) struct WaitingDocuments {
+    collection: String,
+    /// The place of its counts in the result.
+    counts: usize,
+    defaults: Map<String, Value>,
+    earlier: EarlierMoves,
+    /// Fields that hold ids of other documents.
+    references: Vec<SourceReference>,
+    ledger: MoveLedger,
+    documents: Vec<MovedDocument>,
+}
+
+/// The user has stopped the move.
+#[derive(Debug, thiserror::Error)]
+#[error("the migration was interrupted")]
+pub(super) struct MoveInterrupted;
+
+/// What has become of a stream of records so far.
+#[derive(Default)]
+struct StreamTotals {
+    counts: RecordCounts,
+    /// Some of those that have changed here.
+    kept: Vec<String>,
+    waiting: Vec<MovedDocument>,
+    /// Bytes of all documents of the move that wait.
+    waiting_bytes: usize,
+}
+
+impl ProjectTransfer {
+    pub(super) fn client(&self) -> &ClusterClient {
+        &self.clients[0]
+    }
+
+    /// Brings the documents of a collection. Returns what earlier moves have set of it, and the
+    /// greatest number among the ids of the source.
+    pub(super) async fn move_documents(
+        &mut self,
+        planned: &CollectionPlan,
+        created_revision: u64,
+        is_empty: bool,
+    ) -> anyhow::Result<(SettledParts, u64)> {
+        let name = planned.name.clone();
+        let earlier = EarlierMoves::read(self.client(), &name, created_revision).await?;
+        let mut ledger = MoveLedger::new(&name, created_revision);
+        if earlier.are_none() {
+            ledger.begin(self.client()).await?;
+        }
+        let defaults = planned
+            .definition
+            .get("defaults")
+            .and_then(Value::as_object)
+            .cloned()
+            .unwrap_or_default();
+        let references = SourceReference::all_of(planned);
+        let greatest = Cell::new(0_u64);
+        let sender = DocumentSender {
+            collection: &name,
+            defaults: &defaults,
+            earlier: &earlier,
+            references: &references,
+            taken: &self.taken,
+            is_new: Cell::new(is_empty && earlier.are_none()),
+            replaces: self.replaces,
+        };
+        let (batches, read) = mpsc::channel(READ_AHEAD_MAX);
+        let collection = name.clone();
+        let reading =
+            self.reader.run(move |project| read_documents(project, &collection, &batches));
+        let bar = progress(self.output, &name, planned.documents);
+        let waiting_bytes = self.waiting_bytes;
+        let mut totals = StreamTotals { waiting_bytes, ..StreamTotals::default() };
+        let moved = {
+            let send = |(number, read): (usize, ReadDocuments)| {
+                let (client, sender) = (&self.clients[number % self.clients.len()], &sender);
+                if let ReadDocuments::Batch(batch) = &read {
+                    greatest.set(greatest.get().max(new_numbers::greatest(batch)));
+                }
+                async move {
+                    match read {
+                        ReadDocuments::Batch(batch) => sender.send(client, batch).await,
+                        ReadDocuments::Refused(refused) => Ok(refusal(refused)),
+                    }
+                }
+            };
+            // What is under way when the user stops it comes to its end, and is remembered.
+            let read = ReceiverStream::new(read).take_until(self.stop.cancelled());
+            let outcomes = read.enumerate().map(send).buffer_unordered(IN_FLIGHT_MAX);
+            let mut outcomes = pin!(outcomes);
+            loop {
+                match outcomes.next().await {
+                    None if self.stop.is_cancelled() => break Err(MoveInterrupted.into()),
+                    None => break Ok(()),
+                    Some(Err(error)) => break Err(error),
+                    Some(Ok(outcome)) => {
+                        note(&mut ledger, &outcome);
+                        totals.add(outcome, &mut self.result);
+                        bar.set_position(totals.counts.source);
+                    }
+                }
+                if let Err(error) = ledger.save_sometimes(&self.clients[0]).await {
+                    break Err(error);
+                }
+            }
+        };
+        bar.finish_and_clear();
+        // What was written is remembered also when the rest was not.
+        let saved = ledger.save(&self.clients[0]).await;
+        totals.counts.name.clone_from(&name);
+        self.result.remark_kept(&totals.counts, &totals.kept);
+        self.result.records.push(totals.counts);
+        moved?;
+        saved?;
+        reading.await?.map_err(unreadable)?;
+        let settled = earlier.settled;
+        self.waiting_bytes = totals.waiting_bytes;
+        if !totals.waiting.is_empty() {
+            self.waiting.push(WaitingDocuments {
+                collection: name,
+                counts: self.result.records.len() - 1,
+                defaults,
+                earlier,
+                references,
+                ledger,
+                documents: totals.waiting,
+            });
+        }
+        Ok((settled, greatest.get()))
+    }
+
+    /// Brings documents that had to wait for others, as long as any of them can come.
+    pub(super) async fn move_waiting(&mut self) -> anyhow::Result<()> {
+        let mut groups = std::mem::take(&mut self.waiting);
+        let count = |groups: &[WaitingDocuments]| -> usize {
+            groups.iter().map(|group| group.documents.len()).sum()
+        };
+        let mut left = count(&groups);
+        while left > 0 {
+            for group in &mut groups {
+                self.retry(group).await?;
+            }
+            let now = count(&groups);
+            if now == left {
+                break;
+            }
+            left = now;
+        }
+        for group in groups {
+            let counts = &mut self.result.records[group.counts];
+            counts.refused += group.documents.len() as u64;
+            for document in group.documents {
+                let place = match document.place.is_empty() {
+                    true => format!("{} {}", group.collection, document.id),
+                    false => format!("{} ({} {})", document.place, group.collection, document.id),
+                };
+                let why = match self.taken.referred(&group.collection, &group.references, &document)
+                {
+                    Some(row) => {
+                        format!(
+                            "the document references {row} in the source, which was not \
+                             migrated"
+                        )
+                    }
+                    None => "the referenced document does not exist".to_owned(),
+                };
+                self.result.refuse(place, why);
+            }
+        }
+        Ok(())
+    }
+
+    async fn retry(&mut self, group: &mut WaitingDocuments) -> anyhow::Result<()> {
+        let mut documents = std::mem::take(&mut group.documents);
+        while !documents.is_empty() {
+            if self.stop.is_cancelled() {
+                return Err(MoveInterrupted.into());
+            }
+            let rest = documents.split_off(documents.len().min(RETRIED_DOCUMENTS_MAX));
+            let sender = DocumentSender {
+                collection: &group.collection,
+                defaults: &group.defaults,
+                earlier: &group.earlier,
+                references: &group.references,
+                taken: &self.taken,
+                is_new: Cell::new(false),
+                replaces: self.replaces,
+            };
+            let outcome = sender.send(&self.clients[0], documents).await?;
+            note(&mut group.ledger, &outcome);
+            group.ledger.save_sometimes(&self.clients[0]).await?;
+            let mut totals = StreamTotals::default();
+            totals.add(outcome, &mut self.result);
+            let counts = &mut self.result.records[group.counts];
+            counts.created += totals.counts.created;
+            counts.updated += totals.counts.updated;
+            counts.unchanged += totals.counts.unchanged;
+            counts.kept += totals.counts.kept;
+            counts.deleted += totals.counts.deleted;
+            counts.refused += totals.counts.refused;
+            group.documents.append(&mut totals.waiting);
+            documents = rest;
+        }
+        group.ledger.save(&self.clients[0]).await
+    }
+
+    /// Brings the users.
+    pub(super) async fn move_users(&mut self, users: Option<u64>) -> anyhow::Result<()> {
+        let earlier = EarlierMoves::read(self.client(), USERS, 0).await?;
+        let mut ledger = MoveLedger::new(USERS, 0);
+        let (batches, mut read) = mpsc::channel(READ_AHEAD_MAX);
+        let reading = self.reader.run(move |project| read_users(project, &batches));
+        let bar = progress(self.output, "users", users);
+        let mut totals = StreamTotals::default();
+        let moved = loop {
+            let batch = tokio::select! {
+                batch = read.recv() => batch,
+                () = self.stop.cancelled() => break Err(MoveInterrupted.into()),
+            };
+            let sent = match batch {
+                None => break Ok(()),
+                Some(Err(refused)) => Ok((refusal(refused), Vec::new())),
+                Some(Ok(batch)) => {
+                    send_users(&self.clients[0], &batch, &earlier, self.replaces).await
+                }
+            };
+            match sent {
+                Err(error) => break Err(error),
+                Ok((outcome, remarks)) => {
+                    note(&mut ledger, &outcome);
+                    totals.add(outcome, &mut self.result);
+                    remarks.into_iter().for_each(|remark| self.result.remark(remark));
+                    bar.set_position(totals.counts.source);
+                }
+            }
+            // With each batch: a user who is deleted here must not come back after a killed move.
+            if let Err(error) = ledger.save(&self.clients[0]).await {
+                break Err(error);
+            }
+        };
+        bar.finish_and_clear();
+        let saved = ledger.save(&self.clients[0]).await;
+        totals.counts.name = USER_COUNTS.to_owned();
+        self.result.remark_kept(&totals.counts, &totals.kept);
+        self.result.records.push(totals.counts);
+        moved?;
+        saved?;
+        reading.await?.map_err(unreadable)?;
+        Ok(())
+    }
+}
+
+impl StreamTotals {
+    fn add(&mut self, outcome: BatchOutcome, result: &mut MoveResult) {
+        let counts = &mut self.counts;
+        let (kept, refused) = (outcome.kept.len() as u64, outcome.refused.len() as u64);
+        counts.created += outcome.created;
+        counts.updated += outcome.updated;
+        counts.unchanged += outcome.unchanged;
+        counts.deleted += outcome.deleted;
+        counts.kept += kept;
+        counts.refused += refused;
+        counts.source += outcome.created
+            + outcome.updated
+            + outcome.unchanged
+            + outcome.deleted
+            + kept
+            + refused
+            + outcome.waiting.len() as u64;
+        let room = NAMED_MAX.saturating_sub(self.kept.len());
+        self.kept.extend(outcome.kept.into_iter().take(room));
+        for document in outcome.waiting {
+            let bytes = self.waiting_bytes + document.json.len();
+            if bytes > WAITING_BYTES_MAX {
+                self.counts.refused += 1;
+                let why = "the referenced document does not exist yet: migrate again";
+                result.refuse(format!("document {}", document.id), why);
+            } else {
+                self.waiting_bytes = bytes;
+                self.waiting.push(document);
+            }
+        }
+        outcome.refused.into_iter().for_each(|refused| result.add_refused(refused));
+    }
+}
+
+fn note(ledger: &mut MoveLedger, outcome: &BatchOutcome) {
+    outcome.moved.iter().for_each(|id| ledger.note_document(id));
+    outcome.same.iter().for_each(|(id, revision)| ledger.note_same(id, *revision));
+}
+
+fn refusal(refused: RefusedRecord) -> BatchOutcome {
+    BatchOutcome { refused: vec![refused], ..BatchOutcome::default() }
+}
+
+/// A bar over the records of a sort; a count, if their number is not known.
+pub(super) fn progress(output: CommandOutput, name: &str, records: Option<u64>) -> ProgressBar {
+    if !output.shows_progress() {
+        return ProgressBar::hidden();
+    }
+    let template = match records {
+        Some(_) => "{msg:20} {bar:30} {percent:>3} %  {human_pos}  {per_sec}  {eta} left",
+        None => "{msg:20} {spinner} {human_pos}  {per_sec}",
+    };
+    let bar = ProgressBar::with_draw_target(records, ProgressDrawTarget::stderr_with_hz(10));
+    // A template that does not parse leaves the plain bar.
+    let style =
+        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
+    let bar = bar.with_style(style);
+    set_progress_message(&bar, name);
+    bar
+}

@@ -247,7 +247,7 @@ mod tests {
         assert_eq!(check(r#"{"_id":"a","id":7,"n":1}"#, Some("id")), r#"7 {"id":"7","n":1}"#);
         assert_eq!(
             check(r#"{"id":"x","at":{"$date":0}}"#, None),
-            r#"x {"id":"x","at":"1970-01-01T00:00:00Z"}"#
+            r#"x {"id":"x","at":"1970-01-01T00:00:00.000Z"}"#
         );
     }
 

@@ -4,6 +4,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use jiff::Timestamp;
 use serde_json::value::RawValue;
 
 use super::document::{ObjectMembers, quoted};
@@ -113,23 +114,14 @@ fn number(text: &str) -> String {
     }
 }
 
-/// A time: RFC 3339, or milliseconds since 1970.
+/// Converts a date given in RFC 3339 or as milliseconds since 1970. The result is in UTC with
+/// exactly three fractional digits, the precision of BSON, so that dates sort chronologically as
+/// strings. A string that is not a timestamp is kept.
 fn date(value: &RawValue) -> Option<String> {
+    let format_date = |time: Timestamp| quoted(&format!("{time:.3}"));
     if let Ok(text) = serde_json::from_str::<String>(value.get()) {
-        // Older programs write +0200.
-        let zone = text
-            .len()
-            .checked_sub(5)
-            .filter(|at| text.is_char_boundary(*at))
-            .map(|at| text.split_at(at));
-        return Some(match zone {
-            Some((time, zone))
-                if zone.starts_with(['+', '-']) && !zone.contains(':') && time.contains('T') =>
-            {
-                quoted(&format!("{time}{}:{}", &zone[..3], &zone[3..]))
-            }
-            _ => quoted(&text),
-        });
+        // The parser also accepts offsets such as +0200, which older tools write.
+        return Some(text.parse::<Timestamp>().map_or_else(|_| quoted(&text), format_date));
     }
     let millis = match serde_json::from_str::<ObjectMembers>(value.get()) {
         Ok(ObjectMembers(members)) => {
@@ -138,7 +130,7 @@ fn date(value: &RawValue) -> Option<String> {
         }
         Err(_) => value.get().parse::<i64>().ok()?,
     };
-    Some(quoted(&jiff::Timestamp::from_millisecond(millis).ok()?.to_string()))
+    Timestamp::from_millisecond(millis).ok().map(format_date)
 }
 
 /// Base64, or a UUID as it is usually written.
@@ -175,10 +167,11 @@ mod tests {
             (r#"{"$numberDouble":"NaN"}"#, r#""NaN""#),
             (r#"{"$numberDecimal":"3.10"}"#, "3.10"),
             (r#"{"$numberDecimal":"1234567890.1234567890"}"#, r#""1234567890.1234567890""#),
-            (r#"{"$date":"2024-05-01T10:00:00Z"}"#, r#""2024-05-01T10:00:00Z""#),
-            (r#"{"$date":"2024-05-01T10:00:00.5+0200"}"#, r#""2024-05-01T10:00:00.5+02:00""#),
+            (r#"{"$date":"2024-05-01T10:00:00Z"}"#, r#""2024-05-01T10:00:00.000Z""#),
+            (r#"{"$date":"2024-05-01T10:00:00.5+0200"}"#, r#""2024-05-01T08:00:00.500Z""#),
+            (r#"{"$date":"yesterday"}"#, r#""yesterday""#),
             (r#"{"$date":{"$numberLong":"1714557600123"}}"#, r#""2024-05-01T10:00:00.123Z""#),
-            (r#"{"$date":-1000}"#, r#""1969-12-31T23:59:59Z""#),
+            (r#"{"$date":-1000}"#, r#""1969-12-31T23:59:59.000Z""#),
             (r#"{"$date":true}"#, "! true is not a valid $date value"),
             (r#"{"$binary":{"base64":"AQI=","subType":"00"}}"#, r#""AQI=""#),
             (

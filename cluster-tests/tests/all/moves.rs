@@ -3,6 +3,7 @@
 
 mod dump;
 mod integrity;
+mod mongoexport;
 mod target;
 
 use std::path::Path;

@@ -4,6 +4,7 @@
 mod dump;
 mod integrity;
 mod mongoexport;
+mod postgres;
 mod target;
 
 use std::path::Path;

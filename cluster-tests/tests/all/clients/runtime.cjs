@@ -146,7 +146,7 @@ async function writesAsPeopleDo() {
 
 /** A file as `aerodb function deploy` bundles it; nothing where esbuild is not installed. */
 function bundled(code) {
-  const commands = join(__dirname, "../../../../node/src/commands/function")
+  const commands = join(__dirname, "../../../../node/src/tools/commands/function")
   const folder = mkdtempSync(join(tmpdir(), "function-"))
   const file = join(folder, "index.ts")
   writeFileSync(file, code)

@@ -21,12 +21,18 @@ async fn check_report(dump: &[u8], code: i32, expected: &str) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("dump");
     std::fs::write(&path, dump).unwrap();
+    check_source_report(&path, code, expected).await;
+}
+
+/// Does the same for a path or a connection string.
+pub(super) async fn check_source_report(source: &Path, code: i32, expected: &str) {
+    let directory = tempfile::tempdir().unwrap();
     // A report needs no cluster. The port is reserved, and never listening.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let output = Command::new(binary().unwrap())
         .arg("move")
-        .arg(&path)
+        .arg(source)
         .arg("--report")
         .env("AERODB_URL", format!("http://{}", socket.local_addr().unwrap()))
         .env("AERODB_STATE_DIR", directory.path().join("state"))

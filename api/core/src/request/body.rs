@@ -3,9 +3,12 @@
 use aerodb_engine::json::count_values;
 use aerodb_telemetry::stages::RequestStage;
 use axum::body::{Body, HttpBody};
+use axum::extract::{FromRequest, Request};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
+use http::request::Parts;
 use http::{HeaderMap, header};
+use serde::de::DeserializeOwned;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::state::ApiState;
@@ -25,6 +28,38 @@ const PARSED_VALUE_BYTES: usize = 32;
 pub struct BufferedBody {
     /// The whole body.
     pub bytes: Bytes,
+}
+
+/// An extractor for a body of at most `BYTES_MAX` bytes. It reads the body before the handler runs,
+/// so a handler that must check something first calls [`read_body`] instead.
+#[derive(Debug)]
+pub struct BoundedBody<const BYTES_MAX: usize> {
+    /// The whole body.
+    pub bytes: Bytes,
+}
+
+impl<const BYTES_MAX: usize> FromRequest<ApiState> for BoundedBody<BYTES_MAX> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &ApiState) -> Result<Self, Problem> {
+        let (parts, body) = request.into_parts();
+        Ok(Self { bytes: read_body(state, &parts.headers, body, BYTES_MAX).await?.bytes })
+    }
+}
+
+/// A [`BoundedBody`] parsed as JSON, regardless of its `Content-Type`.
+#[derive(Debug)]
+pub struct JsonBody<T, const BYTES_MAX: usize>(pub T);
+
+impl<T: DeserializeOwned, const BYTES_MAX: usize> FromRequest<ApiState> for JsonBody<T, BYTES_MAX> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &ApiState) -> Result<Self, Problem> {
+        let (parts, body) = request.into_parts();
+        let body = read_body(state, &parts.headers, body, BYTES_MAX).await?;
+        let parsed = serde_json::from_slice(&body.bytes);
+        parsed.map(Self).map_err(|error| Problem::new(Code::InvalidParameter, error.to_string()))
+    }
 }
 
 /// Reads a request body, limited by both the route's `bytes_max` and the node's `body_bytes_max`.
@@ -50,6 +85,15 @@ pub async fn read_body(
             .await?;
     }
     Ok(BufferedBody { bytes })
+}
+
+/// Reads a body with the limit for requests that carry no documents, `request_body_bytes_max`.
+pub async fn read_default_body(
+    state: &ApiState,
+    parts: &Parts,
+    body: Body,
+) -> Result<BufferedBody, Problem> {
+    read_body(state, &parts.headers, body, state.options().request_body_bytes_max).await
 }
 
 /// Returns the declared length of the body, if known.

@@ -121,6 +121,14 @@ pub fn body_form(headers: &HeaderMap) -> Result<BodyFormat, Problem> {
     }
 }
 
+/// Rejects a request whose body is not declared as JSON. A missing `Content-Type` means JSON.
+pub fn require_json(headers: &HeaderMap) -> Result<(), Problem> {
+    if body_form(headers)? == BodyFormat::Json {
+        return Ok(());
+    }
+    Err(Problem::new(Code::UnsupportedMediaType, "Content-Type must be application/json"))
+}
+
 #[cfg(test)]
 mod tests {
     use http::HeaderValue;

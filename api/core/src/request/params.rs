@@ -1,5 +1,8 @@
 //! Strict query string parsing. Unknown, duplicate and undecodable parameters are errors.
 
+use axum::extract::FromRequestParts;
+use http::request::Parts;
+
 use aerodb_api_http::error::{Code, Problem};
 
 /// More than any route needs. It bounds the quadratic duplicate check.
@@ -8,6 +11,26 @@ const PARAMS_MAX: usize = 64;
 /// The query parameters that the handler has not consumed yet.
 #[derive(Debug, Default)]
 pub struct QueryParams(Vec<(String, String)>);
+
+impl<S: Send + Sync> FromRequestParts<S> for QueryParams {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        Self::parse(parts.uri.query())
+    }
+}
+
+/// An extractor that rejects all query parameters.
+#[derive(Debug)]
+pub struct NoQuery;
+
+impl<S: Send + Sync> FromRequestParts<S> for NoQuery {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        QueryParams::parse(parts.uri.query())?.finish().map(|()| Self)
+    }
+}
 
 /// Parses all parameters in order, allowing duplicate names.
 pub fn pairs(query: Option<&str>) -> Result<Vec<(String, String)>, Problem> {

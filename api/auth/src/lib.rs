@@ -14,7 +14,7 @@ mod model;
 mod project;
 mod routes;
 
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::middleware::from_fn;
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
@@ -27,8 +27,8 @@ use utoipa_axum::routes;
 
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::outbox::JobHandler;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::serialized;
@@ -177,11 +177,9 @@ struct TokenSecretRotation {
 async fn rotate_secret(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
+    body: BoundedBody<ROTATION_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, ROTATION_BYTES_MAX).await?;
     let text = if body.bytes.is_empty() { b"{}" } else { &body.bytes[..] };
     let wanted: TokenSecretRotation = serde_json::from_slice(text).map_err(|error| {
         Problem::new(Code::InvalidParameter, format!(r#"such as {{"revoke":true}}: {error}"#))

@@ -11,7 +11,7 @@ use aerodb_engine::json::Value;
 use aerodb_engine::prepare::SystemCollection;
 use aerodb_engine::view::ListQuery;
 use aerodb_raft::ReadConsistency;
-use axum::extract::{FromRequestParts, Request};
+use axum::extract::{FromRequest, FromRequestParts, Request};
 use bytes::Bytes;
 use http::header;
 use http::request::Parts;
@@ -143,7 +143,19 @@ pub(crate) fn user_of(caller: &Caller, view: &StateView) -> Result<SessionUser, 
     }
 }
 
-/// The body of a request: JSON, whatever its type is called. One that is empty has no members.
+/// An extractor for the JSON body and the query parameters. See [`read_body`].
+pub(crate) struct AuthBody<T>(pub(crate) T, pub(crate) QueryParams);
+
+impl<T: DeserializeOwned + Send> FromRequest<ApiState> for AuthBody<T> {
+    type Rejection = AuthFailure;
+
+    async fn from_request(request: Request, state: &ApiState) -> Result<Self, AuthFailure> {
+        let (body, params) = read_body(state, request).await?;
+        Ok(Self(body, params))
+    }
+}
+
+/// Parses the body as JSON, regardless of its `Content-Type`. An empty body is an empty object.
 pub(crate) async fn read_body<T: DeserializeOwned>(
     state: &ApiState,
     request: Request,

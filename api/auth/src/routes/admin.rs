@@ -1,15 +1,14 @@
 //! `admin/users`: creates, lists, updates and deletes users.
 
-use axum::extract::{Path, Request, State};
+use axum::extract::Path;
 use axum::response::Response;
 use http::StatusCode;
 use serde::Deserialize;
 
 use crate::flows::admin::{UserAttributes, unknown};
-use crate::flows::service::{AuthService, find_account, read_body};
+use crate::flows::service::{AuthBody, AuthService, find_account};
 use crate::model::error::{AuthError, AuthFailure};
 use aerodb_api_core::request::params::{QueryParams, number as number_of};
-use aerodb_api_core::state::ApiState;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
@@ -30,11 +29,9 @@ pub(crate) struct DeletionOptions {
     responses((status = 200, description = "The user", body = Object), ProblemResponses)
 )]
 pub(crate) async fn create(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    AuthBody(wanted, _): AuthBody<UserAttributes>,
 ) -> Result<Response, AuthFailure> {
-    let (wanted, _): (UserAttributes, _) = read_body(&state, request).await?;
     Ok(serialized(StatusCode::OK, &service.create_user(wanted).await?)?)
 }
 
@@ -49,8 +46,10 @@ pub(crate) async fn create(
     ),
     responses((status = 200, description = "A page of `users`. `X-Total-Count` contains the total", body = Object), ProblemResponses)
 )]
-pub(crate) async fn list(service: AuthService, request: Request) -> Result<Response, AuthFailure> {
-    let mut params = QueryParams::parse(request.uri().query())?;
+pub(crate) async fn list(
+    service: AuthService,
+    mut params: QueryParams,
+) -> Result<Response, AuthFailure> {
     let mut number = |name: &str, default: u64, max: u64| match params.take(name).as_deref() {
         None | Some("") => Ok(default),
         Some(text) => number_of(text, 1, max)
@@ -84,12 +83,10 @@ pub(crate) async fn get(
     responses((status = 200, description = "The user", body = Object), ProblemResponses)
 )]
 pub(crate) async fn put(
-    State(state): State<ApiState>,
     service: AuthService,
     Path(id): Path<String>,
-    request: Request,
+    AuthBody(wanted, _): AuthBody<UserAttributes>,
 ) -> Result<Response, AuthFailure> {
-    let (wanted, _): (UserAttributes, _) = read_body(&state, request).await?;
     Ok(serialized(StatusCode::OK, &service.change_user(&id, wanted).await?)?)
 }
 
@@ -100,11 +97,9 @@ pub(crate) async fn put(
     responses((status = 200, description = "The deleted user", body = Object), ProblemResponses)
 )]
 pub(crate) async fn delete(
-    State(state): State<ApiState>,
     service: AuthService,
     Path(id): Path<String>,
-    request: Request,
+    AuthBody(how, _): AuthBody<DeletionOptions>,
 ) -> Result<Response, AuthFailure> {
-    let (how, _): (DeletionOptions, _) = read_body(&state, request).await?;
     Ok(serialized(StatusCode::OK, &service.delete_user(&id, how.should_soft_delete).await?)?)
 }

@@ -3,7 +3,7 @@
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::{Map, Value};
@@ -14,8 +14,8 @@ use crate::model::settings::{
 use crate::model::smtp::{with_known_password, without_password};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::serialized;
@@ -31,9 +31,8 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 pub(crate) async fn show(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     shown(&view)
 }
@@ -49,11 +48,9 @@ pub(crate) async fn show(
 pub(crate) async fn change(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
+    body: BoundedBody<BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let refused = |message: String| Problem::new(Code::InvalidParameter, message);
     let mut patch: Map<String, Value> = serde_json::from_slice(&body.bytes)
         .map_err(|error| refused(format!("invalid settings: expected a JSON object: {error}")))?;

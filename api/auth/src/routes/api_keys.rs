@@ -7,7 +7,7 @@ use aerodb_engine::view::{ListQuery, api_key_id};
 use aerodb_engine::{StateView, rfc3339};
 use aerodb_proto::precondition::Kind as Condition;
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -18,8 +18,8 @@ use utoipa::ToSchema;
 
 use aerodb_api_core::audit::{with_audit_entry, with_audit_entry_by};
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::serialized;
@@ -154,11 +154,9 @@ impl ApiKeyType {
 pub(crate) async fn create(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
+    body: BoundedBody<BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let new: NewApiKey = serde_json::from_slice(&body.bytes).map_err(|error| {
         let advice = r#"such as {"name":"web","kind":"publishable"}"#;
         Problem::new(
@@ -230,9 +228,8 @@ pub async fn add_service_key(state: &ApiState, id: &str) -> Result<(), Problem> 
 pub(crate) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let all = [stored(&view, &SERVICE_KEYS)?, stored(&view, &CLIENT_KEYS)?].into_iter().flatten();
     let shown = |key: ApiKeyDocument| ApiKeyInfo {

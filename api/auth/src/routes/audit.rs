@@ -6,7 +6,7 @@ use aerodb_engine::order::SortOrder;
 use aerodb_engine::prepare::SystemCollection;
 use aerodb_engine::view::ListQuery;
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 
@@ -39,9 +39,8 @@ const PAGE_MAX: u64 = 1_000;
 pub(crate) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    mut params: QueryParams,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let mut conditions = Vec::new();
     for name in ["action", "actor", "target"] {
         if let Some(value) = params.take(name) {

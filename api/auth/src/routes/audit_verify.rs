@@ -6,7 +6,7 @@ use aerodb_engine::order::SortOrder;
 use aerodb_engine::view::{ListQuery, QueryError};
 use aerodb_engine::{StateView, json};
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::Serialize;
@@ -56,9 +56,8 @@ pub(crate) struct AuditVerification {
 pub(crate) async fn verify(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    mut params: QueryParams,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let after = params.take_number("after", 1, u64::MAX)?;
     params.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;

@@ -1,7 +1,7 @@
 //! `/admin/mails`: mails that are kept instead of sent, for development. The mail server is then
 //! called `keep:`.
 
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 
 use super::audit::newest;
@@ -24,7 +24,7 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 pub(crate) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    params: QueryParams,
 ) -> Result<Response, Problem> {
-    newest(&state, &caller, &MAILS, Vec::new(), QueryParams::parse(request.uri().query())?).await
+    newest(&state, &caller, &MAILS, Vec::new(), params).await
 }

@@ -1,6 +1,6 @@
 //! `factors`: enrolls, challenges, verifies and removes MFA factors.
 
-use axum::extract::{Path, Request, State};
+use axum::extract::Path;
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::json;
@@ -9,9 +9,8 @@ use uuid::Uuid;
 use crate::flows::factors::{CHALLENGE_MS, FactorEnrollment, FactorProof, TOTP, unknown};
 use crate::flows::key_factors::is_key;
 use crate::flows::rate_limits::ProofTarget;
-use crate::flows::service::{AuthService, read_body};
+use crate::flows::service::{AuthBody, AuthService};
 use crate::model::error::AuthFailure;
-use aerodb_api_core::state::ApiState;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
@@ -22,11 +21,9 @@ use aerodb_api_http::response::shapes::ProblemResponses;
     responses((status = 200, description = "The factor. A TOTP factor includes its secret as a string, a URI and a QR code", body = Object), ProblemResponses)
 )]
 pub(crate) async fn enroll(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    AuthBody(new, _): AuthBody<FactorEnrollment>,
 ) -> Result<Response, AuthFailure> {
-    let (new, _): (FactorEnrollment, _) = read_body(&state, request).await?;
     Ok(serialized(StatusCode::OK, &service.enroll(new).await?)?)
 }
 
@@ -66,12 +63,10 @@ pub(crate) async fn challenge(
     responses((status = 200, description = "The session, with new tokens", body = Object), ProblemResponses)
 )]
 pub(crate) async fn verify(
-    State(state): State<ApiState>,
     service: AuthService,
     Path(id): Path<String>,
-    request: Request,
+    AuthBody(proof, _): AuthBody<FactorProof>,
 ) -> Result<Response, AuthFailure> {
-    let (proof, _): (FactorProof, _) = read_body(&state, request).await?;
     let (account, _) = service.signed_in(&*service.fresh().await?)?;
     let target = ProofTarget::Code(&account.id);
     let session = service.limit_proofs(target, service.show_factor(&id, &proof)).await?;

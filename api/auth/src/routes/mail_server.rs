@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -15,8 +15,8 @@ use crate::model::mail_templates::MailTemplate;
 use crate::model::settings::{AuthSecrets, AuthSettings};
 use crate::model::smtp::{check_server, with_known_password};
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::serialized;
@@ -55,11 +55,9 @@ pub(crate) struct TrialMailResult {
 pub(crate) async fn send_trial(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
+    body: BoundedBody<BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let refused = |message: String| Problem::new(Code::InvalidParameter, message);
     let wanted: TrialMail = serde_json::from_slice(&body.bytes)
         .map_err(|error| refused(format!(r#"such as {{"to":"you@app.example"}}: {error}"#)))?;

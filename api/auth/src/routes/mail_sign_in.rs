@@ -1,13 +1,11 @@
 //! `otp`, `magiclink`, `recover` and `resend`: requests for authentication emails.
 
-use axum::extract::{Request, State};
 use axum::response::Response;
 
 use crate::flows::mail_sign_in::MailRequest;
-use crate::flows::service::{AuthService, read_body};
+use crate::flows::service::{AuthBody, AuthService};
 use crate::model::error::{AuthError, AuthFailure, no_phone};
 use crate::model::one_time_tokens::TokenPurpose;
-use aerodb_api_core::state::ApiState;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
 /// Sends a sign-in email with a magic link and a one-time code.
@@ -17,11 +15,9 @@ use aerodb_api_http::response::shapes::ProblemResponses;
     responses((status = 200, description = "`{}`, whether or not the user exists", body = Object), ProblemResponses)
 )]
 pub(crate) async fn otp(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    AuthBody(asked, params): AuthBody<MailRequest>,
 ) -> Result<Response, AuthFailure> {
-    let (asked, params): (MailRequest, _) = read_body(&state, request).await?;
     service.mail(asked, params, TokenPurpose::Magiclink).await
 }
 
@@ -32,11 +28,10 @@ pub(crate) async fn otp(
     responses((status = 200, description = "`{}`, whether or not the user exists", body = Object), ProblemResponses)
 )]
 pub(crate) async fn magic_link(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    body: AuthBody<MailRequest>,
 ) -> Result<Response, AuthFailure> {
-    otp(State(state), service, request).await
+    otp(service, body).await
 }
 
 /// Sends a password reset email.
@@ -46,11 +41,9 @@ pub(crate) async fn magic_link(
     responses((status = 200, description = "`{}`, whether or not the user exists", body = Object), ProblemResponses)
 )]
 pub(crate) async fn recover(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    AuthBody(asked, params): AuthBody<MailRequest>,
 ) -> Result<Response, AuthFailure> {
-    let (asked, params): (MailRequest, _) = read_body(&state, request).await?;
     service
         .mail(MailRequest { create_user: Some(false), ..asked }, params, TokenPurpose::Recovery)
         .await
@@ -63,11 +56,9 @@ pub(crate) async fn recover(
     responses((status = 200, description = "`{}`, whether or not the user exists", body = Object), ProblemResponses)
 )]
 pub(crate) async fn resend(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    AuthBody(asked, params): AuthBody<MailRequest>,
 ) -> Result<Response, AuthFailure> {
-    let (asked, params): (MailRequest, _) = read_body(&state, request).await?;
     let purpose = match asked.r#type.as_deref() {
         Some("signup") => TokenPurpose::Signup,
         Some("email_change") => TokenPurpose::EmailChange,

@@ -39,9 +39,9 @@ const ATTEMPTS: usize = 8;
 )]
 pub(crate) async fn authorize(
     service: AuthService,
-    request: Request,
+    params: QueryParams,
 ) -> Result<Response, AuthFailure> {
-    service.depart(QueryParams::parse(request.uri().query())?, None).await
+    service.depart(params, None).await
 }
 
 /// Starts an OAuth flow that links a provider identity to the current user.
@@ -118,9 +118,9 @@ pub(crate) async fn unlink(
 )]
 pub(crate) async fn callback(
     service: AuthService,
-    request: Request,
+    params: QueryParams,
 ) -> Result<Response, AuthFailure> {
-    service.come_back(QueryParams::parse(request.uri().query())?, false).await
+    service.come_back(params, false).await
 }
 
 /// Handles an OAuth callback submitted as a form by a provider or by the confirmation page.

@@ -1,14 +1,12 @@
 //! `invite` and `admin/generate_link`: links that operators issue.
 
-use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
 
 use crate::flows::operator_links::LinkRequest;
-use crate::flows::service::{AuthService, read_body};
+use crate::flows::service::{AuthBody, AuthService};
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::one_time_tokens::TokenPurpose;
-use aerodb_api_core::state::ApiState;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
@@ -18,11 +16,9 @@ use aerodb_api_http::response::shapes::ProblemResponses;
     responses((status = 200, description = "The user", body = Object), ProblemResponses)
 )]
 pub(crate) async fn invite(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    AuthBody(link, mut params): AuthBody<LinkRequest>,
 ) -> Result<Response, AuthFailure> {
-    let (link, mut params): (LinkRequest, _) = read_body(&state, request).await?;
     let redirect = params.take("redirect_to").or(link.redirect_to.clone());
     let (account, _, _) =
         service.link(link, TokenPurpose::Invite, redirect.as_deref(), true).await?;
@@ -35,11 +31,9 @@ pub(crate) async fn invite(
     responses((status = 200, description = "The user, with `action_link`, `email_otp` and `hashed_token`", body = Object), ProblemResponses)
 )]
 pub(crate) async fn generate_link(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    AuthBody(link, mut params): AuthBody<LinkRequest>,
 ) -> Result<Response, AuthFailure> {
-    let (link, mut params): (LinkRequest, _) = read_body(&state, request).await?;
     let kind = link.r#type.clone().unwrap_or_default();
     let purpose = match (kind.as_str(), TokenPurpose::named(&kind)) {
         ("email_change_current", _) => TokenPurpose::EmailChangeCurrent,

@@ -2,7 +2,7 @@
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
-use axum::extract::{Path, Request, State};
+use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use serde::Deserialize;
@@ -14,12 +14,11 @@ use crate::flows::passkeys::{
     ATTEMPTS, AnsweredChallenge, is_overtaken, secrets_of, unknown_passkey,
 };
 use crate::flows::rate_limits::ProofTarget;
-use crate::flows::service::{AuthService, contended, find_account, read_body};
+use crate::flows::service::{AuthBody, AuthService, contended, find_account};
 use crate::model::account::SECRETS;
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::factors::StoredPasskey;
 use crate::model::settings::AuthSettings;
-use aerodb_api_core::state::ApiState;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
@@ -54,11 +53,9 @@ pub(crate) async fn begin_registration(service: AuthService) -> Result<Response,
     responses((status = 200, description = "The passkey", body = Object), ProblemResponses)
 )]
 pub(crate) async fn register(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    AuthBody(answer, _): AuthBody<AnsweredChallenge>,
 ) -> Result<Response, AuthFailure> {
-    let (answer, _): (AnsweredChallenge, _) = read_body(&state, request).await?;
     Ok(serialized(StatusCode::OK, &service.add_passkey(&answer).await?)?)
 }
 
@@ -82,11 +79,9 @@ pub(crate) async fn begin_sign_in(service: AuthService) -> Result<Response, Auth
     responses((status = 200, description = "A session", body = Object), ProblemResponses)
 )]
 pub(crate) async fn sign_in(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    AuthBody(answer, _): AuthBody<AnsweredChallenge>,
 ) -> Result<Response, AuthFailure> {
-    let (answer, _): (AnsweredChallenge, _) = read_body(&state, request).await?;
     let session = service.limit_proofs(ProofTarget::Link, service.with_passkey(&answer)).await?;
     Ok(serialized(StatusCode::OK, &session)?)
 }
@@ -111,12 +106,10 @@ pub(crate) async fn list(service: AuthService) -> Result<Response, AuthFailure> 
     responses((status = 200, description = "The passkey", body = Object), ProblemResponses)
 )]
 pub(crate) async fn rename(
-    State(state): State<ApiState>,
     service: AuthService,
     Path(id): Path<String>,
-    request: Request,
+    AuthBody(change, _): AuthBody<PasskeyChange>,
 ) -> Result<Response, AuthFailure> {
-    let (change, _): (PasskeyChange, _) = read_body(&state, request).await?;
     let name = change.friendly_name.trim();
     if !(1..=NAME_LETTERS_MAX).contains(&name.chars().count()) {
         let message = format!("friendly_name: expected 1 to {NAME_LETTERS_MAX} characters");

@@ -1,13 +1,11 @@
 //! `signup` and `token`: creates and refreshes sessions.
 
-use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
 
-use crate::flows::service::{AuthService, read_body};
+use crate::flows::service::{AuthBody, AuthService};
 use crate::flows::sign_in::{SignInCredentials, SignUpRequest};
 use crate::model::error::{AuthError, AuthFailure};
-use aerodb_api_core::state::ApiState;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
@@ -18,11 +16,9 @@ use aerodb_api_http::response::shapes::ProblemResponses;
     responses((status = 200, description = "A session, or the user if a confirmation email was sent", body = Object), ProblemResponses)
 )]
 pub(crate) async fn sign_up(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    AuthBody(wanted, mut params): AuthBody<SignUpRequest>,
 ) -> Result<Response, AuthFailure> {
-    let (wanted, mut params): (SignUpRequest, _) = read_body(&state, request).await?;
     let redirect = params.take("redirect_to");
     Ok(serialized(StatusCode::OK, &service.sign_up(wanted, redirect.as_deref()).await?)?)
 }
@@ -35,11 +31,9 @@ pub(crate) async fn sign_up(
     responses((status = 200, description = "A session", body = Object), ProblemResponses)
 )]
 pub(crate) async fn token(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    AuthBody(grant, mut params): AuthBody<SignInCredentials>,
 ) -> Result<Response, AuthFailure> {
-    let (grant, mut params): (SignInCredentials, _) = read_body(&state, request).await?;
     let session = match params.take("grant_type").as_deref() {
         Some("password") => service.with_password(grant).await?,
         Some("refresh_token") => service.refresh(&grant.refresh_token.unwrap_or_default()).await?,

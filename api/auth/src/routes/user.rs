@@ -1,11 +1,11 @@
 //! `user` and `logout`: the caller's own account and sessions.
 
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 
-use crate::flows::service::{AuthService, UserCache, read_body, user_of};
+use crate::flows::service::{AuthBody, AuthService, UserCache, user_of};
 use crate::flows::user::{LogoutScope, UserChange};
 use crate::model::error::{AuthError, AuthFailure, format_answer, version};
 use aerodb_api_core::caller::RouteAccess;
@@ -52,11 +52,9 @@ pub async fn get_at_once(
     responses((status = 200, description = "The user", body = Object), ProblemResponses)
 )]
 pub(crate) async fn put(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    AuthBody(change, mut params): AuthBody<UserChange>,
 ) -> Result<Response, AuthFailure> {
-    let (change, mut params): (UserChange, _) = read_body(&state, request).await?;
     let redirect = params.take("redirect_to");
     Ok(serialized(StatusCode::OK, &service.change_self(change, redirect.as_deref()).await?)?)
 }

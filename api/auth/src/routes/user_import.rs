@@ -1,7 +1,6 @@
 //! `admin/users/import`: imports users in bulk.
 
 use aerodb_engine::json::has_more_items;
-use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::json;
@@ -9,9 +8,8 @@ use serde_json::json;
 use crate::flows::service::AuthService;
 use crate::flows::user_import::UserImport;
 use crate::model::error::{AuthError, AuthFailure};
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
-use aerodb_api_core::state::ApiState;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
@@ -29,13 +27,10 @@ const IMPORT_BYTES_MAX: usize = 8 << 20;
     )
 )]
 pub(crate) async fn import(
-    State(state): State<ApiState>,
     service: AuthService,
-    request: Request,
+    _: NoQuery,
+    body: BoundedBody<IMPORT_BYTES_MAX>,
 ) -> Result<Response, AuthFailure> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, IMPORT_BYTES_MAX).await?;
     let text = if body.bytes.trim_ascii().is_empty() { b"{}" } else { &body.bytes[..] };
     let too_many =
         || AuthError::invalid(format!("users: expected at most {USERS_MAX} per request"));

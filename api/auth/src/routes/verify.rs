@@ -95,9 +95,10 @@ pub(crate) async fn verify(
 )]
 pub(crate) async fn follow(
     service: AuthService,
+    params: QueryParams,
     request: Request,
 ) -> Result<Response, AuthFailure> {
-    let link = LinkParams::of(QueryParams::parse(request.uri().query())?);
+    let link = LinkParams::of(params);
     let found = service
         .limit_proofs(ProofTarget::Link, async {
             service.find_link(&link).await?.ok_or_else(|| expired().into())

@@ -27,7 +27,7 @@ use super::run::{INSIDE, run};
 use super::webhook_requests;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::outbox::{self, JobOutcome, OutboxJob};
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::serialized;
@@ -275,9 +275,8 @@ pub(crate) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
     Path(name): Path<String>,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let jobs = failed(&view)?.into_iter().filter(|job| job.data["function"] == *name);
     let text = |job: &OutboxJob, name: &str| job.data[name].as_str().unwrap_or_default().to_owned();

@@ -25,7 +25,7 @@ use super::triggers::{self, Trigger, TriggerInfo};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::{NoQuery, QueryParams};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -172,9 +172,8 @@ fn shown(
 pub(crate) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let (answers, unanswered) = ask_everywhere(&state, FunctionQuery::Totals).await?;
     let mut sums: BTreeMap<String, CallTotals> = BTreeMap::new();
@@ -405,9 +404,8 @@ pub(crate) async fn source(
     State(state): State<ApiState>,
     caller: Caller,
     Path(name): Path<String>,
-    request: Request,
+    mut params: QueryParams,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let version = params.take_number("version", 1, u64::MAX)?;
     params.finish()?;
     let view = state.read(&caller, ReadConsistency::Linearizable).await?.0;

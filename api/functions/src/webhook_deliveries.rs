@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use serde::Serialize;
@@ -67,9 +67,8 @@ pub(crate) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
     Path(name): Path<String>,
-    request: Request,
+    mut params: QueryParams,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let limit = params.take_number("limit", 1, ITEMS_MAX)?.unwrap_or(ITEMS);
     params.finish()?;
     find(&state, &caller, &name).await?;

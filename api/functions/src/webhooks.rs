@@ -18,7 +18,7 @@ use super::record::check_name;
 use super::triggers::{self, Trigger, TriggerInfo};
 use aerodb_api_core::audit::{redact_url, with_audit_entry};
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::serialized;
@@ -127,9 +127,8 @@ fn shown(
 pub(crate) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let (places, now) = (triggers::TriggerPositions::of(&view)?, (&*view, state.now_ms()));
     let items = stored(&view)?.into_iter().map(|webhook| shown(webhook, &places, now, false));

@@ -2,7 +2,7 @@
 
 use aerodb_engine::prepare::{SystemWrite, check_collection_name};
 use aerodb_engine::view::ListQuery;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 use serde::Deserialize;
@@ -21,8 +21,8 @@ use aerodb_api_core::access::SystemDocuments;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::TableSchema;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::{ListPage, ProblemResponses};
@@ -59,8 +59,7 @@ pub(crate) struct NewStoredQuery {
     get, path = "/admin/queries", tag = "admin", operation_id = "listQueries",
     responses((status = 200, body = ListPage), ProblemResponses)
 )]
-async fn list(State(state): State<ApiState>, request: Request) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
+async fn list(State(state): State<ApiState>, _: NoQuery) -> Result<Response, Problem> {
     let queries = SystemDocuments::fresh(&state, &QUERIES).await?;
     let revision = queries.revision();
     let found = queries.list(ListQuery::of(QUERIES_MAX)).await?.items;
@@ -79,10 +78,8 @@ async fn put(
     State(state): State<ApiState>,
     caller: Caller,
     Path(name): Path<String>,
-    request: Request,
+    body: BoundedBody<QUERY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    let body = body::read_body(&state, &parts.headers, body, QUERY_BYTES_MAX).await?;
     let NewStoredQuery { query, defaults } = serde_json::from_slice(&body.bytes)
         .map_err(|error| Problem::new(Code::InvalidJson, error.to_string()))?;
     let stored = StoredQuery { query, defaults: defaults.into_iter().collect() };

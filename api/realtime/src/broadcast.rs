@@ -115,10 +115,10 @@ pub(super) async fn event(
     Extension(hub): Extension<ChannelHub>,
     caller: Caller,
     Path((topic, event)): Path<(String, String)>,
+    mut params: QueryParams,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    let mut params = QueryParams::parse(parts.uri.query())?;
     let private = params.take_bool("private")?.unwrap_or(false);
     let persists =
         params.take_bool("persist")?.unwrap_or(false) || params.take("persist[ttl]").is_some();

@@ -92,10 +92,10 @@ pub(crate) async fn send(
     State(state): State<ApiState>,
     Extension(hub): Extension<ChannelHub>,
     Path((connection, event)): Path<(String, String)>,
+    mut params: QueryParams,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    let mut params = QueryParams::parse(parts.uri.query())?;
     let topic = params.take("topic");
     params.finish()?;
     let body = body::read_body(&state, &parts.headers, body, PAYLOAD_BYTES_MAX).await?;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use aerodb_engine::view::ListQuery;
 use aerodb_engine::{filter::Filter, json as values, order::SortOrder};
 use axum::Extension;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::hub::{ChannelHub, ChannelId, MESSAGES, OperatorQuery};
 use aerodb_api_core::access::SystemDocuments;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::{NoQuery, QueryParams};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -37,9 +37,8 @@ const ITEMS_MAX: u64 = 1_000;
 )]
 pub(super) async fn channels(
     Extension(hub): Extension<ChannelHub>,
-    request: Request,
+    mut params: QueryParams,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let (part, limit) =
         (params.take("topic").unwrap_or_default(), params.take_number("limit", 1, ITEMS_MAX)?);
     params.finish()?;
@@ -80,9 +79,8 @@ pub(super) async fn channels(
 pub(super) async fn channel(
     Extension(hub): Extension<ChannelHub>,
     Path(topic): Path<String>,
-    request: Request,
+    mut params: QueryParams,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let private = params.take_bool("private")?.unwrap_or(false);
     params.finish()?;
     let id = ChannelId { topic, private };
@@ -98,9 +96,8 @@ pub(super) async fn channel(
 )]
 pub(super) async fn stats(
     Extension(hub): Extension<ChannelHub>,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (nodes, unanswered) = hub.query_nodes(OperatorQuery::Stats).await;
     let mut total: BTreeMap<&str, u64> = BTreeMap::new();
     for (name, value) in nodes.values().filter_map(Value::as_object).flatten() {
@@ -124,9 +121,8 @@ pub(super) async fn stats(
 pub(super) async fn events(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    mut params: QueryParams,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let named = ["topic", "event"].into_iter().filter_map(|name| {
         let value = params.take(name)?;
         Some((name.to_owned(), values::Value::from(value)))

@@ -4,7 +4,7 @@ use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::view::ListQuery;
 use axum::Extension;
 use axum::body::Body;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -15,8 +15,8 @@ use crate::hub::{ChannelHub, TOPICS, TOPICS_MAX};
 use aerodb_api_core::access::SystemDocuments;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::{ListPage, ProblemResponses};
@@ -51,11 +51,7 @@ impl TopicSettings {
     get, path = "/admin/realtime/topics", tag = "admin", operation_id = "listTopics",
     responses((status = 200, body = ListPage), ProblemResponses)
 )]
-pub(crate) async fn list(
-    State(state): State<ApiState>,
-    request: Request,
-) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
+pub(crate) async fn list(State(state): State<ApiState>, _: NoQuery) -> Result<Response, Problem> {
     let found =
         SystemDocuments::fresh(&state, &TOPICS).await?.list(ListQuery::of(TOPICS_MAX)).await?;
     let body = page(&found.items, None, None, found.revision);
@@ -74,10 +70,8 @@ pub(crate) async fn put(
     Extension(hub): Extension<ChannelHub>,
     caller: Caller,
     Path(topic): Path<String>,
-    request: Request,
+    body: BoundedBody<BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let settings: TopicSettings = serde_json::from_slice(&body.bytes)
         .map_err(|error| Problem::new(Code::InvalidJson, error.to_string()))?;
     settings.check()?;

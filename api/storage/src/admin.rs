@@ -1,6 +1,6 @@
 //! `/admin/storage`: what files use, quotas, and whether every node has them.
 
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -14,8 +14,8 @@ use super::bucket::{BUCKETS, Bucket};
 use super::files::{find_document, list_documents, parse, problem};
 use super::usage::{DEFAULTS, USAGE, UsageDocument};
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics::of_cluster;
@@ -80,9 +80,8 @@ pub(super) struct NodeFiles {
 pub(super) async fn show(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let revision = view.revision();
     let reading = state.blocking(move |expired| {
@@ -155,11 +154,9 @@ pub(super) struct StorageQuota {
 pub(super) async fn set_quota(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
+    body: BoundedBody<BODY_BYTES_MAX>,
 ) -> Result<StatusCode, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let quota: StorageQuota = serde_json::from_slice(&body.bytes).map_err(|error| {
         let detail =
             format!(r#"a quota is an object such as {{"quota_bytes":1073741824}}: {error}"#);

@@ -9,7 +9,7 @@ use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_engine::rfc3339;
 use aerodb_engine::view::ListQuery;
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -93,9 +93,8 @@ fn is_revoked(view: &StateView, signed: &SignedUrlToken) -> StorageResult<bool> 
 pub(super) async fn revoke_all(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    mut params: QueryParams,
 ) -> StorageResult<StatusCode, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let [bucket, name] = ["bucket", "name"].map(|name| params.take(name));
     params.finish()?;
     let bucket = bucket.ok_or_else(|| {

@@ -10,7 +10,7 @@ use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_engine::view::ListQuery;
 use aerodb_engine::{json, rfc3339};
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 use serde::Serialize;
@@ -135,9 +135,8 @@ pub(super) fn url_filter(
 pub(super) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    mut params: QueryParams,
 ) -> StorageResult<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let [bucket, name] = ["bucket", "name"].map(|name| params.take(name));
     let limit = params.take_number("limit", 1, PAGE_MAX)?.unwrap_or(PAGE);
     let query = ListQuery {

@@ -24,7 +24,7 @@ use aerodb_api_blobs::{FORMER_STORES, OBJECT_STORES, ObjectStoreSettings, Remote
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::{NoQuery, QueryParams};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics;
@@ -111,9 +111,8 @@ async fn is_in_snapshots(
 pub(super) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let (revision, buckets) = (view.revision(), count_buckets(&state, &view).await?);
     let stores =

@@ -31,7 +31,7 @@ use aerodb_api_core::audit::{redact_url, with_audit_entry};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::outbox::JobOutcome;
 use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::{NoQuery, QueryParams};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -122,9 +122,8 @@ pub(crate) struct NewSilence {
 async fn list(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let now_ms = state.now_ms();
     let may_change = caller.who(&view)?.is_developer();

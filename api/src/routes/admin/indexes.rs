@@ -19,8 +19,8 @@ use super::settle::wait_until_done;
 use aerodb_api_core::audit::write_with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::described::{FreshnessParams, IdempotencyParam};
-use aerodb_api_core::request::negotiate::{BodyFormat, body_form};
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::negotiate::require_json;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::request::path::{CollectionPath, IndexPath};
 use aerodb_api_core::request::{body, idempotency};
 use aerodb_api_core::state::ApiState;
@@ -278,19 +278,12 @@ pub(super) async fn create(
     State(state): State<ApiState>,
     caller: Caller,
     CollectionPath(collection): CollectionPath,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(
-            Code::UnsupportedMediaType,
-            "Content-Type must be application/json",
-        ));
-    }
-    let body =
-        body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
-            .await?;
+    require_json(&parts.headers)?;
+    let body = body::read_default_body(&state, &parts, body).await?;
     let index = prepare::index(&body.bytes, state.limits())?;
     if index.text.is_some() || index.place.is_some() || index.vector.is_some() {
         super::check_known(&state, proto::FEATURE_LEVEL_7, "A search index").await?;
@@ -339,13 +332,11 @@ pub(super) async fn rebuild(
     State(state): State<ApiState>,
     caller: Caller,
     path: IndexPath,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body =
-        body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
-            .await?;
+    let body = body::read_default_body(&state, &parts, body).await?;
     if !matches!(body.bytes.trim_ascii(), b"" | b"{}") {
         let detail = "a rebuild accepts no options: to change the definition, create a new index";
         return Err(Problem::new(Code::InvalidParameter, detail));
@@ -479,13 +470,11 @@ pub(super) async fn drop_index(
     State(state): State<ApiState>,
     caller: Caller,
     path: IndexPath,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body =
-        body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
-            .await?;
+    let body = body::read_default_body(&state, &parts, body).await?;
     let key = idempotency::build_scoped_key(
         &parts.headers,
         &parts.method,

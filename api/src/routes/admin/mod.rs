@@ -36,8 +36,8 @@ use utoipa_axum::routes;
 use aerodb_api_core::audit::write_with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::described::{FreshnessParams, IdempotencyParam};
-use aerodb_api_core::request::negotiate::{BodyFormat, body_form};
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::negotiate::require_json;
+use aerodb_api_core::request::params::{NoQuery, QueryParams};
 use aerodb_api_core::request::path::CollectionPath;
 use aerodb_api_core::request::{body, idempotency};
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
@@ -108,19 +108,12 @@ pub(crate) struct StateDigest {
 async fn create(
     State(state): State<ApiState>,
     caller: Caller,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(
-            Code::UnsupportedMediaType,
-            "Content-Type must be application/json",
-        ));
-    }
-    let body =
-        body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
-            .await?;
+    require_json(&parts.headers)?;
+    let body = body::read_default_body(&state, &parts, body).await?;
     let new = new_collection(&body.bytes, &state)?;
     if new.defaults.is_some() {
         check_known(&state, proto::FEATURE_LEVEL_6, "Defaults").await?;
@@ -278,13 +271,11 @@ async fn drop_collection(
     State(state): State<ApiState>,
     caller: Caller,
     CollectionPath(name): CollectionPath,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body =
-        body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
-            .await?;
+    let body = body::read_default_body(&state, &parts, body).await?;
     let key = idempotency::build_scoped_key(
         &parts.headers,
         &parts.method,
@@ -309,9 +300,8 @@ async fn drop_collection(
 async fn digest(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let view = state.local()?;
     caller.confirm(&view)?;
     let digest = state.blocking(move |_| view.digest()).await?;

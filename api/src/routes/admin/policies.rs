@@ -25,8 +25,8 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::{self, BufferedBody};
 use aerodb_api_core::request::described::{FreshnessParams, IdempotencyParam};
 use aerodb_api_core::request::idempotency;
-use aerodb_api_core::request::negotiate::{BodyFormat, body_form};
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::negotiate::require_json;
+use aerodb_api_core::request::params::{NoQuery, QueryParams};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -311,13 +311,11 @@ pub(super) async fn delete(
     State(state): State<ApiState>,
     caller: Caller,
     Path((name, policy)): Path<(String, String)>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body =
-        body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
-            .await?;
+    let body = body::read_default_body(&state, &parts, body).await?;
     let revision =
         change(&state, &caller, &parts, &body, &name, Change::Drop(policy), None).await?;
     let mut answer = Response::new(axum::body::Body::empty());
@@ -341,14 +339,8 @@ pub(super) fn policies(view: &StateView, name: &str) -> Result<Vec<proto::Policy
 async fn read(state: &ApiState, request: Request) -> Result<(Parts, BufferedBody), Problem> {
     let (parts, body) = request.into_parts();
     QueryParams::parse(parts.uri.query())?.finish()?;
-    if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(
-            Code::UnsupportedMediaType,
-            "Content-Type must be application/json",
-        ));
-    }
-    let body = body::read_body(state, &parts.headers, body, state.options().request_body_bytes_max)
-        .await?;
+    require_json(&parts.headers)?;
+    let body = body::read_default_body(state, &parts, body).await?;
     Ok((parts, body))
 }
 

@@ -1,10 +1,9 @@
 //! `GET /admin/policies/templates`: policies to begin with.
 
-use axum::extract::Request;
 use axum::response::Response;
 use http::StatusCode;
 
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response;
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -18,8 +17,7 @@ const TEMPLATES: &str = include_str!("policy_templates.json");
     get, path = "/admin/policies/templates", tag = "admin", operation_id = "listPolicyTemplates",
     responses((status = 200, description = "`items`: `name`, `title`, `description`, `policies`, `defaults`", body = Object), ProblemResponses)
 )]
-pub(super) async fn list(request: Request) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
+pub(super) async fn list(_: NoQuery) -> Result<Response, Problem> {
     Ok(response::json(StatusCode::OK, TEMPLATES))
 }
 

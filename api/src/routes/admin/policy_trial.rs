@@ -28,7 +28,7 @@ use super::settings::raw;
 use aerodb_api_core::access::assumed_identity;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -183,13 +183,11 @@ impl TrialItem {
 pub(super) async fn test(
     State(state): State<ApiState>,
     caller: Caller,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body =
-        body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
-            .await?;
+    let body = body::read_default_body(&state, &parts, body).await?;
     let wanted: NewTrial = serde_json::from_slice(&body.bytes).map_err(|error| {
         let shape = r#"such as {"collection":"notes","caller":{"sub":"ann"},"operation":"select","id":"a"}"#;
         Problem::new(Code::InvalidParameter, format!("expected a JSON object {shape}: {error}"))

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use serde::Serialize;
@@ -19,8 +19,8 @@ use aerodb_api_core::project::{
     PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of, read_file,
 };
 use aerodb_api_core::rate_limits::{RATE_LIMITS, RULES_MAX, RateLimitRule, read_rules};
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -45,9 +45,8 @@ pub(crate) struct RateLimitRules {
 pub(super) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let list = RateLimitRules { rules: read_rules(&view)?, revision: view.revision() };
     Ok(ReadRevision::revision(list.revision).add_to(serialized(StatusCode::OK, &list)?))
@@ -66,11 +65,9 @@ pub(super) async fn put(
     State(state): State<ApiState>,
     caller: Caller,
     Path(name): Path<String>,
-    request: Request,
+    _: NoQuery,
+    body: BoundedBody<BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let rule: RateLimitRule = serde_json::from_slice(&body.bytes)
         .map_err(|error| Problem::new(Code::InvalidParameter, shape(&error)))?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
@@ -98,9 +95,8 @@ pub(super) async fn delete(
     State(state): State<ApiState>,
     caller: Caller,
     Path(name): Path<String>,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     if !read_rules(&view)?.contains_key(&name) {
         return Err(Problem::new(Code::NotFound, format!("rate limit rule {name:?} not found")));

@@ -1,6 +1,6 @@
 //! The revision that the cluster had at a time, for reads of the past.
 
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use jiff::Timestamp;
@@ -34,9 +34,8 @@ pub(crate) struct RevisionLookup {
 pub(super) async fn find(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    mut params: QueryParams,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let at = params.take("at").and_then(|at| at.parse::<Timestamp>().ok());
     params.finish()?;
     let at = at.ok_or_else(|| {

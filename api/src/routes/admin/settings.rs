@@ -27,8 +27,8 @@ use super::settle::wait_until_done;
 use aerodb_api_core::audit::write_with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::described::IdempotencyParam;
-use aerodb_api_core::request::negotiate::{BodyFormat, body_form};
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::negotiate::require_json;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::request::path::CollectionPath;
 use aerodb_api_core::request::{body, idempotency};
 use aerodb_api_core::state::ApiState;
@@ -247,19 +247,12 @@ pub(super) async fn change(
     State(state): State<ApiState>,
     caller: Caller,
     CollectionPath(name): CollectionPath,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(
-            Code::UnsupportedMediaType,
-            "Content-Type must be application/json",
-        ));
-    }
-    let body =
-        body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
-            .await?;
+    require_json(&parts.headers)?;
+    let body = body::read_default_body(&state, &parts, body).await?;
     let (settings, next_id) = settings(&name, &body.bytes, &state)?;
     if settings.defaults.is_some() {
         super::check_known(&state, proto::FEATURE_LEVEL_6, "Defaults").await?;

@@ -3,7 +3,7 @@
 use aerodb_engine::{levels, prepare};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use proto::command::Op;
@@ -14,8 +14,8 @@ use utoipa::ToSchema;
 
 use aerodb_api_core::audit::record_action;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -78,11 +78,9 @@ pub(crate) struct RestoredBackupDocuments {
 pub(super) async fn restore(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
+    body: BoundedBody<BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let documents = prepare_documents(&state, &body.bytes)?;
     // An older leader does not know the command, and would not say that an upgrade is needed.
     let level = state.read(&caller, ReadConsistency::Linearizable).await?.0.feature_level();

@@ -17,7 +17,7 @@ use crate::backups::{
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::{NoQuery, QueryParams};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -234,9 +234,8 @@ fn list_warnings(plan: &BackupPlan, jobs: &[BackupJob]) -> Vec<String> {
 pub(super) async fn read(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     answer(&state, &caller).await
 }
 
@@ -285,10 +284,10 @@ async fn answer(state: &ApiState, caller: &Caller) -> Result<Response, Problem> 
 pub(super) async fn put(
     State(state): State<ApiState>,
     caller: Caller,
+    mut params: QueryParams,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    let mut params = QueryParams::parse(parts.uri.query())?;
     let is_trial = params.take_bool("dry_run")?.unwrap_or(false);
     params.finish()?;
     let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
@@ -348,9 +347,8 @@ pub(super) async fn put(
 pub(super) async fn delete(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let write = BackupPlan::delete()?;
     let write =
         with_audit_entry(write, &caller, "backup_schedule_deleted", "backups", Value::Null)?;
@@ -369,9 +367,8 @@ pub(super) async fn delete(
 pub(super) async fn begin(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     if BackupPlan::read(&view)?.is_none() {
         let detail = "no backup destination is configured; set a backup schedule first";

@@ -1,7 +1,7 @@
 //! Records of the cluster's backups, and the release of a restored cluster.
 
 use aerodb_proto as proto;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use proto::command::Op;
@@ -11,8 +11,8 @@ use utoipa::ToSchema;
 
 use aerodb_api_core::audit::record_action;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -55,9 +55,8 @@ pub(crate) struct BackupStatus {
 pub(super) async fn read(
     State(state): State<ApiState>,
     _caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     answer(&state)
 }
 
@@ -80,11 +79,9 @@ fn answer(state: &ApiState) -> Result<Response, Problem> {
 pub(super) async fn note(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
+    body: BoundedBody<NOTE_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, NOTE_BYTES_MAX).await?;
     let note: BackupRecord = serde_json::from_slice(&body.bytes).map_err(|error| {
         Problem::new(Code::InvalidParameter, format!("invalid backup record: {error}"))
     })?;
@@ -104,9 +101,8 @@ pub(super) async fn note(
 pub(super) async fn release(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     state.write(&caller, None, Op::Release(true)).await?;
     record_action(&state, &caller, "cluster_released", "cluster", Value::Null).await;
     answer(&state)

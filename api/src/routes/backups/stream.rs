@@ -42,9 +42,9 @@ pub(super) async fn stream(
     State(state): State<ApiState>,
     caller: Caller,
     Extension(kept): Extension<Arc<BackupRegistry>>,
+    mut params: QueryParams,
     request: Request,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let mode = FreshnessMode::take(&mut params, request.headers())?;
     let resume = params.take("resume");
     let parts = params.take_number("parts", 0, u64::MAX)?.unwrap_or(0);

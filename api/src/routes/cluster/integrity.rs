@@ -3,7 +3,7 @@
 use aerodb_engine::levels;
 use aerodb_proto as proto;
 use aerodb_raft::MessageError;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::Serialize;
@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 use super::unknown;
 use aerodb_api_core::audit::record_action;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::request::path::NodePath;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -80,9 +80,8 @@ pub(super) async fn scrub(
     State(state): State<ApiState>,
     caller: Caller,
     NodePath(node): NodePath,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     if node != state.node_id() && state.messages().others().contains(&node) {
         let level = state.handle().feature_level();
         levels::check(level, proto::FEATURE_LEVEL_8, "A scrub of another node")

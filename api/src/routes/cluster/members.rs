@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aerodb_raft::{MaintenanceKind, PauseError, RemoveError};
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::Serialize;
@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 use super::{not_promoted, unknown};
 use aerodb_api_core::audit::record_action;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::request::path::NodePath;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -58,9 +58,8 @@ pub(super) async fn remove(
     State(state): State<ApiState>,
     caller: Caller,
     NodePath(node): NodePath,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let removed = of_cluster(state.handle().remove_node(node, REMOVE_TIMEOUT)).await;
     let removed = removed.map_err(|error| match error {
         RemoveError::UnknownNode(_) => unknown(node),
@@ -84,9 +83,9 @@ pub(super) async fn drain(
     state: State<ApiState>,
     caller: Caller,
     node: NodePath,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    plan(state, caller, node, request, MaintenanceKind::Drain).await
+    plan(state, caller, node, MaintenanceKind::Drain).await
 }
 
 /// Drains a node and restarts it with the currently installed binary.
@@ -99,9 +98,9 @@ pub(super) async fn restart(
     state: State<ApiState>,
     caller: Caller,
     node: NodePath,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    plan(state, caller, node, request, MaintenanceKind::Restart).await
+    plan(state, caller, node, MaintenanceKind::Restart).await
 }
 
 /// Pauses a node. It rejects application requests with 503 `node_paused` until it is resumed or
@@ -117,9 +116,8 @@ pub(super) async fn pause(
     State(state): State<ApiState>,
     caller: Caller,
     NodePath(node): NodePath,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let paused = of_cluster(state.handle().pause_node(node)).await;
     paused.map_err(|error| not_paused(node, error))?;
     record_action(&state, &caller, "node_paused", &node.to_string(), Value::Null).await;
@@ -136,9 +134,8 @@ pub(super) async fn resume(
     State(state): State<ApiState>,
     caller: Caller,
     NodePath(node): NodePath,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let resumed = of_cluster(state.handle().resume_node(node)).await;
     resumed.map_err(|error| not_paused(node, error))?;
     record_action(&state, &caller, "node_resumed", &node.to_string(), Value::Null).await;
@@ -157,10 +154,8 @@ async fn plan(
     State(state): State<ApiState>,
     caller: Caller,
     NodePath(node): NodePath,
-    request: Request,
     planned: MaintenanceKind,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     of_cluster(state.handle().request_maintenance(node, planned))
         .await
         .map_err(|error| not_promoted(node, error))?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use aerodb_raft::{self as raft, PromoteError};
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use bytes::Bytes;
 use futures::stream;
@@ -23,7 +23,7 @@ use utoipa_axum::routes;
 use aerodb_api_core::audit::record_action;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::negotiate::MediaFormat;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::request::path::NodePath;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -244,9 +244,8 @@ async fn topology(state: &ApiState) -> Topology {
 async fn cluster(
     State(state): State<ApiState>,
     _caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let topology = topology(&state).await;
     Ok(ReadRevision::revision(topology.revision).add_to(serialized(StatusCode::OK, &topology)?))
 }
@@ -259,9 +258,8 @@ async fn cluster(
 async fn events(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let open = (state.acquire_stream()?, state.metrics().stream());
     let mut ticks = interval(EVENTS_LOOK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -335,9 +333,8 @@ impl TopologyWatcher {
 async fn lag(
     State(state): State<ApiState>,
     _caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let nodes = topology(&state)
         .await
         .nodes
@@ -358,9 +355,8 @@ async fn node(
     State(state): State<ApiState>,
     _caller: Caller,
     NodePath(id): NodePath,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let found = topology(&state).await.nodes.into_iter().find(|node| node.id == id);
     serialized(StatusCode::OK, &found.ok_or_else(|| unknown(id))?)
 }
@@ -379,9 +375,8 @@ async fn promotion(
     State(state): State<ApiState>,
     _caller: Caller,
     NodePath(id): NodePath,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let promotion =
         of_cluster(state.handle().promotion(id)).await.map_err(|error| not_promoted(id, error))?;
     serialized(
@@ -401,9 +396,8 @@ async fn promote(
     State(state): State<ApiState>,
     caller: Caller,
     NodePath(id): NodePath,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let promoted = of_cluster(state.handle().promote(id, state.options().promote_timeout)).await;
     let raft::LeaderPromotion { leader, term, took_ms } =
         promoted.map_err(|error| not_promoted(id, error))?;

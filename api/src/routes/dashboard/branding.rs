@@ -2,7 +2,7 @@
 
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -13,8 +13,8 @@ use utoipa_axum::routes;
 
 use super::saved_queries::write;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::JsonBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -55,9 +55,8 @@ pub(crate) struct DashboardBranding {
 async fn read(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let stored = match view.system_collection(SETTINGS.name) {
         Some(settings) => view.get(&settings, LOOK)?,
@@ -80,13 +79,9 @@ async fn read(
 async fn put(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
+    JsonBody(look): JsonBody<DashboardBranding, BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
-    let look: DashboardBranding = serde_json::from_slice(&body.bytes)
-        .map_err(|error| Problem::new(Code::InvalidParameter, error.to_string()))?;
     if look.name.chars().count() > NAME_CHARS_MAX || look.name.chars().any(char::is_control) {
         let detail =
             format!("name: expected at most {NAME_CHARS_MAX} characters and no control characters");

@@ -3,7 +3,7 @@
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_engine::view::ListQuery;
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -13,8 +13,8 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::{ListPage, ProblemResponses};
@@ -53,9 +53,8 @@ pub(crate) struct SavedQuery {
 async fn list(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let revision = view.revision();
     let found = state.blocking(move |expired| match view.system_collection(QUERIES.name) {
@@ -76,10 +75,8 @@ async fn put(
     State(state): State<ApiState>,
     caller: Caller,
     Path(name): Path<String>,
-    request: Request,
+    body: BoundedBody<QUERY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    let body = body::read_body(&state, &parts.headers, body, QUERY_BYTES_MAX).await?;
     let query: SavedQuery = serde_json::from_slice(&body.bytes)
         .map_err(|error| Problem::new(Code::InvalidJson, error.to_string()))?;
     write(&state, &caller, SystemWrite::new().put(&QUERIES, &name, &query)?).await

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
@@ -16,7 +16,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use aerodb_api_core::caller::{self, Caller};
-use aerodb_api_core::request::body;
+use aerodb_api_core::request::body::BoundedBody;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::serialized;
@@ -124,12 +124,9 @@ pub(crate) struct SignInResult {
     responses((status = 200, body = SignInResult), ProblemResponses)
 )]
 async fn exchange(
-    State(state): State<ApiState>,
     Extension(codes): Extension<SignInCodes>,
-    request: Request,
+    body: BoundedBody<BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let CodeExchange { code } = serde_json::from_slice(&body.bytes)
         .map_err(|error| Problem::new(Code::InvalidJson, error.to_string()))?;
     let key = codes.take(&code).ok_or_else(|| {

@@ -19,7 +19,7 @@ use aerodb_api_core::access::{self, BulkPart, BulkSelection, check_open};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::{self, BufferedBody};
 use aerodb_api_core::request::described::IdempotencyParam;
-use aerodb_api_core::request::negotiate::{BodyFormat, body_form};
+use aerodb_api_core::request::negotiate::require_json;
 use aerodb_api_core::request::params::QueryParams;
 use aerodb_api_core::request::path::CollectionPath;
 use aerodb_api_core::request::precondition;
@@ -74,12 +74,7 @@ pub(super) async fn patch(
     let (parts, body) = request.into_parts();
     check_open(&state, &caller, &name, &[AccessOperation::Update]).await?;
     let which = selection(&state, &parts)?;
-    if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(
-            Code::UnsupportedMediaType,
-            "Content-Type must be application/json",
-        ));
-    }
+    require_json(&parts.headers)?;
     state.acquire_write()?;
     let body =
         body::read_body(&state, &parts.headers, body, state.limits().command_bytes_max).await?;
@@ -113,9 +108,7 @@ pub(super) async fn delete(
     check_open(&state, &caller, &name, &[AccessOperation::Delete]).await?;
     let which = selection(&state, &parts)?;
     state.acquire_write()?;
-    let body =
-        body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
-            .await?;
+    let body = body::read_default_body(&state, &parts, body).await?;
     write(&state, &caller, &name, &parts, &body, &which, Action::Delete(true)).await
 }
 

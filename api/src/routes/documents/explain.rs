@@ -21,7 +21,7 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::as_of;
 use aerodb_api_core::request::body;
 use aerodb_api_core::request::described::FreshnessParams;
-use aerodb_api_core::request::negotiate::{BodyFormat, body_form};
+use aerodb_api_core::request::negotiate::require_json;
 use aerodb_api_core::request::params::QueryParams;
 use aerodb_api_core::request::path::CollectionPath;
 use aerodb_api_core::state::ApiState;
@@ -145,16 +145,9 @@ pub(super) async fn explain(
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(
-            Code::UnsupportedMediaType,
-            "Content-Type must be application/json",
-        ));
-    }
+    require_json(&parts.headers)?;
     let mut params = QueryParams::parse(parts.uri.query())?;
-    let body =
-        body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
-            .await?;
+    let body = body::read_default_body(&state, &parts, body).await?;
     let bytes = if body.bytes.is_empty() { &b"{}"[..] } else { &body.bytes };
     let (bytes, assumed) = AssumedCaller::take(bytes, &state)?;
     if assumed.is_some() && !caller.is_developer() {

@@ -39,9 +39,9 @@ pub(super) async fn history(
     State(state): State<ApiState>,
     caller: Caller,
     path: DocumentPath,
+    mut params: QueryParams,
     request: Request,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let mode = FreshnessMode::take(&mut params, request.headers())?;
     let limit = params.take_number("limit", 1, state.limits().page_items_max as u64)?;
     let newest_first = match params.take("order").as_deref() {

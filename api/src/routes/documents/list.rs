@@ -11,12 +11,12 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::as_of;
 use aerodb_api_core::request::body;
 use aerodb_api_core::request::described::FreshnessParams;
-use aerodb_api_core::request::negotiate::{BodyFormat, MediaFormat, accept, body_form};
+use aerodb_api_core::request::negotiate::{MediaFormat, accept, require_json};
 use aerodb_api_core::request::params::QueryParams;
 use aerodb_api_core::request::path::CollectionPath;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::budget::mark_read_only;
-use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::error::Problem;
 use aerodb_api_http::panics;
 use aerodb_api_http::response::shapes::{ListResponses, ProblemResponses};
 use aerodb_api_http::response::{self, ReadRevision, preview};
@@ -61,9 +61,9 @@ pub(super) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
     CollectionPath(name): CollectionPath,
+    mut params: QueryParams,
     request: Request,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     as_of::resolve(&state, &mut params).await?;
     let list =
         query::list_from_params(params, request.headers(), &state.query_limits(), caller.id())?;
@@ -92,16 +92,9 @@ pub(super) async fn query(
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(
-            Code::UnsupportedMediaType,
-            "Content-Type must be application/json",
-        ));
-    }
+    require_json(&parts.headers)?;
     let mut params = QueryParams::parse(parts.uri.query())?;
-    let body =
-        body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
-            .await?;
+    let body = body::read_default_body(&state, &parts, body).await?;
     let bytes = if body.bytes.is_empty() { &b"{}"[..] } else { &body.bytes };
     as_of::resolve_in_body(&state, &mut params, bytes).await?;
     let list =

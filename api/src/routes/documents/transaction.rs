@@ -17,10 +17,10 @@ use aerodb_api_core::access::new_id;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body;
 use aerodb_api_core::request::described::IdempotencyParam;
-use aerodb_api_core::request::negotiate::{BodyFormat, body_form};
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::negotiate::require_json;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::shapes::{DocumentShape, ProblemResponses};
 use aerodb_api_http::response::{ReadRevision, serialized};
 
@@ -116,16 +116,11 @@ struct OperationResult {
 pub(super) async fn transact(
     State(state): State<ApiState>,
     caller: Caller,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(
-            Code::UnsupportedMediaType,
-            "Content-Type must be application/json",
-        ));
-    }
+    require_json(&parts.headers)?;
     state.acquire_write()?;
     let body =
         body::read_body(&state, &parts.headers, body, state.limits().command_bytes_max).await?;

@@ -17,8 +17,8 @@ use aerodb_api_core::access::{CallerWriter, WriteResult, check_open, new_id};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::{self, BufferedBody};
 use aerodb_api_core::request::described::IdempotencyParam;
-use aerodb_api_core::request::negotiate::{BodyFormat, body_form};
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::negotiate::{BodyFormat, body_form, require_json};
+use aerodb_api_core::request::params::{NoQuery, QueryParams};
 use aerodb_api_core::request::path::{CollectionPath, DocumentPath};
 use aerodb_api_core::request::{idempotency, precondition, prefer};
 use aerodb_api_core::state::ApiState;
@@ -65,10 +65,10 @@ pub(super) async fn insert(
     State(state): State<ApiState>,
     caller: Caller,
     CollectionPath(collection): CollectionPath,
+    mut params: QueryParams,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    let mut params = QueryParams::parse(parts.uri.query())?;
     let upsert = params.take_bool("upsert")?.unwrap_or(false);
     let dry_run = params.take_bool("dry_run")?.unwrap_or(false);
     let is_file = dry_run || import::is_table(&parts.headers);
@@ -143,16 +143,11 @@ pub(super) async fn put(
     State(state): State<ApiState>,
     caller: Caller,
     path: DocumentPath,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    if body_form(&parts.headers)? != BodyFormat::Json {
-        return Err(Problem::new(
-            Code::UnsupportedMediaType,
-            "Content-Type must be application/json",
-        ));
-    }
+    require_json(&parts.headers)?;
     check_open(
         &state,
         &caller,
@@ -259,15 +254,13 @@ pub(super) async fn delete(
     State(state): State<ApiState>,
     caller: Caller,
     path: DocumentPath,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
     check_open(&state, &caller, &path.collection, &[AccessOperation::Delete]).await?;
     state.acquire_write()?;
-    let body =
-        body::read_body(&state, &parts.headers, body, state.options().request_body_bytes_max)
-            .await?;
+    let body = body::read_default_body(&state, &parts, body).await?;
     let preconditions = precondition::for_write(&parts.headers)?;
     let writer = writer(&state, &caller, &parts, &body)?;
     let revision = writer.delete(&path.collection, &path.id, preconditions).await?;

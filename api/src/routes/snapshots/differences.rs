@@ -1,6 +1,6 @@
 //! In what a snapshot differs from another one, or from what is there now.
 
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 use serde::Serialize;
@@ -88,9 +88,8 @@ pub(super) async fn read(
     State(state): State<ApiState>,
     caller: Caller,
     Path(name): Path<String>,
-    request: Request,
+    mut params: QueryParams,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let (with, only, after) =
         (params.take("with"), params.take("collection"), params.take("after"));
     let limit = params.take_number("limit", 1, DOCUMENTS_MAX)?.unwrap_or(DOCUMENTS_DEFAULT);

@@ -25,7 +25,7 @@ use serde::de::DeserializeOwned;
 use aerodb_api_core::audit::{command_with_audit_entry, with_audit_entry};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::{NoQuery, QueryParams};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -121,9 +121,8 @@ fn not_found(name: &str) -> Problem {
 async fn list(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let revision = view.revision();
     let reading = state.blocking(move |_| {

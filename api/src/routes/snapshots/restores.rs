@@ -16,7 +16,7 @@ use super::read_json;
 use aerodb_api_core::access::new_id;
 use aerodb_api_core::audit::command_with_audit_entry;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -135,9 +135,8 @@ pub(super) async fn read(
     State(state): State<ApiState>,
     caller: Caller,
     Path(id): Path<String>,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     answer(&state, &caller, ReadConsistency::Linearizable, &id, StatusCode::OK).await
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use parking_lot::Mutex;
@@ -14,8 +14,8 @@ use utoipa::ToSchema;
 
 use super::{TOPIC, TelemetryMessage};
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
@@ -180,11 +180,9 @@ pub(super) fn start(state: &ApiState) {
 pub(crate) async fn record(
     State(state): State<ApiState>,
     _caller: Caller,
-    request: Request,
+    _: NoQuery,
+    body: BoundedBody<BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     // An untagged value would only say that it fits none of its forms.
     let is_list = body.bytes.trim_ascii_start().starts_with(b"[");
     let values: Vec<AppMetricValue> = match is_list {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use aerodb_engine::StateView;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::{TelemetryMessage, ask, nodes};
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::serialized;
@@ -87,9 +87,8 @@ pub(super) fn of_node(view: &StateView) -> Result<Vec<CollectionDiskUse>, Proble
 pub(crate) async fn read(
     State(state): State<ApiState>,
     _caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let nodes = nodes(&state, None);
     let found = ask::<Vec<CollectionDiskUse>>(&state, &nodes, |_| TelemetryMessage::DiskUse);
     let found = found.await?;

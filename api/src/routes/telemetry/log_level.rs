@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aerodb_telemetry::LogLevelStatus;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -13,8 +13,8 @@ use utoipa::ToSchema;
 use super::{NodeAnswers, TelemetryMessage, ask, nodes};
 use aerodb_api_core::audit::record_action;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::JsonBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::clock::now_ms;
 use aerodb_api_http::error::{Code, Problem};
@@ -96,9 +96,8 @@ pub(super) fn apply(state: &ApiState, change: Option<&LogLevelChange>) -> LogLev
 pub(crate) async fn read(
     State(state): State<ApiState>,
     _caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let nodes = nodes(&state, None);
     shown(ask(&state, &nodes, |_| TelemetryMessage::LogLevel(None)).await?)
 }
@@ -111,13 +110,9 @@ pub(crate) async fn read(
 pub(crate) async fn put(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
+    JsonBody(change): JsonBody<LogLevelChange, BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
-    let change: LogLevelChange = serde_json::from_slice(&body.bytes)
-        .map_err(|error| Problem::new(Code::InvalidParameter, error.to_string()))?;
     if change.minutes.is_some_and(|minutes| !(1..=MINUTES_MAX).contains(&minutes)) {
         let detail = format!("minutes: expected 1 to {MINUTES_MAX}");
         return Err(Problem::new(Code::InvalidParameter, detail));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aerodb_telemetry::records::{RecordLine, RecordPage, RecordQuery, RecordTime};
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use bytes::Bytes;
 use futures::stream;
@@ -51,9 +51,8 @@ const LOOKS_SILENT: u32 = 15;
 pub(crate) async fn follow(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    mut params: QueryParams,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let search = LogSearch::take(&mut params)?;
     params.finish()?;
     search.nodes(&state)?;

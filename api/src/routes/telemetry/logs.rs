@@ -1,7 +1,7 @@
 //! `/admin/logs`: the records of all nodes, the newest first.
 
 use aerodb_telemetry::records::{RecordLevel, RecordLine, RecordPage, RecordQuery, RecordTime};
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::Serialize;
@@ -135,9 +135,8 @@ impl LogSearch {
 pub(crate) async fn list(
     State(state): State<ApiState>,
     _caller: Caller,
-    request: Request,
+    mut params: QueryParams,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let search = LogSearch::take(&mut params)?;
     let cursor = params.take("cursor").map(|text| {
         LogCursor::parse(&text).ok_or_else(|| {

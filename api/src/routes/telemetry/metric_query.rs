@@ -7,7 +7,7 @@ use aerodb_telemetry::metrics::{
     MetricQueryError, MetricSeries, MetricTable, POINTS_MAX,
 };
 use aerodb_telemetry::records::RecordTime;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -15,10 +15,10 @@ use utoipa::ToSchema;
 
 use super::{TelemetryMessage, ask, nodes};
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::JsonBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
@@ -87,13 +87,9 @@ pub(crate) struct MetricAnswer {
 pub(crate) async fn query(
     State(state): State<ApiState>,
     _caller: Caller,
-    request: Request,
+    _: NoQuery,
+    JsonBody(question): JsonBody<MetricQueryRequest, BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
-    let question: MetricQueryRequest = serde_json::from_slice(&body.bytes)
-        .map_err(|error| Problem::new(Code::InvalidParameter, error.to_string()))?;
     let query = checked(question, RecordTime::now())?;
     let asked = query_metrics(&state, &query).await;
     let (series, unanswered) = asked.map_err(|error| problem(&query, error))?;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_raft::MessageError;
 use aerodb_telemetry::records::{FieldValue, Record, RecordLevel};
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -17,8 +17,8 @@ use super::log_level::{self, LogLevelChange};
 use super::{ANSWER_TIME_MAX, TOPIC, TelemetryMessage, nodes};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::body;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::body::BoundedBody;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::request::path::NodePath;
 use aerodb_api_core::state::{ApiState, NodeSetting, SettingSource};
 use aerodb_api_http::error::{Code, Problem};
@@ -159,9 +159,8 @@ pub(crate) async fn read(
     State(state): State<ApiState>,
     _caller: Caller,
     NodePath(node): NodePath,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let settings = ask_node(&state, node, NodeSettingsQuestion::default()).await?;
     serialized(StatusCode::OK, &NodeSettingList { node, settings })
 }
@@ -179,11 +178,9 @@ pub(crate) async fn change(
     State(state): State<ApiState>,
     caller: Caller,
     NodePath(node): NodePath,
-    request: Request,
+    _: NoQuery,
+    body: BoundedBody<BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     let NodeSettingChanges(changes) = serde_json::from_slice(&body.bytes)
         .map_err(|error| Problem::new(Code::InvalidParameter, error.to_string()))?;
     let changes = changes.into_iter().map(|(name, value)| {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use serde::Serialize;
@@ -102,9 +102,8 @@ impl From<&QueryTimes> for QueryFigures {
 pub(crate) async fn list(
     State(state): State<ApiState>,
     _caller: Caller,
-    request: Request,
+    mut params: QueryParams,
 ) -> Result<Response, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
     let collection = params.take("collection");
     let limit = params.take_number("limit", 1, ITEMS_MAX)?.unwrap_or(ITEMS);
     params.finish()?;

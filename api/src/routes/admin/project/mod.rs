@@ -31,7 +31,7 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
 use aerodb_api_core::project::ProjectFiles;
 use aerodb_api_core::request::described::IdempotencyParam;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::{NoQuery, QueryParams};
 use aerodb_api_core::request::{body, idempotency};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -111,9 +111,8 @@ pub(crate) struct ProjectDifferences {
 pub(super) async fn read(
     State(state): State<ApiState>,
     caller: Caller,
-    request: Request,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    QueryParams::parse(request.uri().query())?.finish()?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let revision = view.revision();
     let files = state.fetching(move || Ok(project_files(&view))).await??;
@@ -141,10 +140,10 @@ pub(super) async fn read(
 pub(super) async fn push(
     State(state): State<ApiState>,
     caller: Caller,
+    mut params: QueryParams,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    let mut params = QueryParams::parse(parts.uri.query())?;
     let is_trial = params.take_bool("dry_run")?.unwrap_or(false);
     let deletes = params.take_bool("delete")?.unwrap_or(false);
     params.finish()?;

@@ -15,7 +15,7 @@ use super::pull::page;
 use super::{FRESH, between, respond_to_read};
 use aerodb_api_core::access::DocumentReader;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::request::path::CollectionPath;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
@@ -95,10 +95,10 @@ pub(super) async fn compare(
     State(state): State<ApiState>,
     caller: Caller,
     CollectionPath(name): CollectionPath,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
     let mut members =
         BodyMembers::read(&state, &parts.headers, body, ("ranges", RANGES_MAX)).await?;
     members.check_user(&caller)?;

@@ -23,7 +23,7 @@ use super::{FRESH, between, respond_to_read};
 use aerodb_api_core::access::DocumentReader;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::feed::Subscription;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::request::path::CollectionPath;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -103,10 +103,10 @@ pub(super) async fn pull(
     State(state): State<ApiState>,
     caller: Caller,
     CollectionPath(name): CollectionPath,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
     let mut members =
         BodyMembers::read(&state, &parts.headers, body, ("ids", state.limits().page_items_max))
             .await?;

@@ -25,7 +25,7 @@ use super::members::{BodyMembers, invalid};
 use crate::routes::documents::transaction::TransactionOperation;
 use aerodb_api_core::access::new_id;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::request::path::CollectionPath;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -98,10 +98,10 @@ pub(super) async fn push(
     State(state): State<ApiState>,
     caller: Caller,
     CollectionPath(name): CollectionPath,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
     state.acquire_write()?;
     let mut members =
         BodyMembers::read(&state, &parts.headers, body, ("changes", CHANGES_MAX)).await?;

@@ -12,6 +12,41 @@ use serde::de::DeserializeOwned;
 use crate::state::ApiState;
 use aerodb_api_http::error::Problem;
 
+/// Typed reads of a [`SystemCollection`]. One that no write has created yet is empty.
+pub trait TypedCollection {
+    /// Returns the document `id`, if it exists.
+    fn get<T: DeserializeOwned>(&self, view: &StateView, id: &str) -> Result<Option<T>, Problem>;
+
+    /// Returns the first page of `query`. It runs on the calling thread without a deadline, so the
+    /// query must be small.
+    fn list<T: DeserializeOwned>(
+        &self,
+        view: &StateView,
+        query: &ListQuery,
+    ) -> Result<Vec<T>, Problem>;
+}
+
+impl TypedCollection for SystemCollection {
+    fn get<T: DeserializeOwned>(&self, view: &StateView, id: &str) -> Result<Option<T>, Problem> {
+        let Some(collection) = view.system_collection(self.name) else { return Ok(None) };
+        view.get(&collection, id)?.map(|found| parse_document(&found.body)).transpose()
+    }
+
+    fn list<T: DeserializeOwned>(
+        &self,
+        view: &StateView,
+        query: &ListQuery,
+    ) -> Result<Vec<T>, Problem> {
+        let Some(collection) = view.system_collection(self.name) else { return Ok(Vec::new()) };
+        let page = view.list(&collection, query, &|| false)?;
+        page.items.iter().map(|document| parse_document(document)).collect()
+    }
+}
+
+fn parse_document<T: DeserializeOwned>(document: &[u8]) -> Result<T, Problem> {
+    serde_json::from_slice(document).map_err(Problem::internal)
+}
+
 /// A system collection at one revision.
 pub struct SystemDocuments<'a> {
     state: &'a ApiState,
@@ -58,10 +93,7 @@ impl<'a> SystemDocuments<'a> {
     /// Returns the document `id`, if it exists.
     pub fn get<T: DeserializeOwned>(&self, id: &str) -> Result<Option<T>, Problem> {
         let Some(collection) = &self.collection else { return Ok(None) };
-        let found = self.view.get(collection, id)?;
-        found
-            .map(|found| serde_json::from_slice(&found.body).map_err(Problem::internal))
-            .transpose()
+        self.view.get(collection, id)?.map(|found| parse_document(&found.body)).transpose()
     }
 
     /// Reads a page of matching documents.

@@ -24,6 +24,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
+use crate::access::TypedCollection;
 use crate::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::panics;
@@ -147,21 +148,12 @@ fn list_jobs_with_field(
     kind: &str,
     field: &str,
 ) -> Result<Vec<OutboxJob>, Problem> {
-    let Some(collection) = view.system_collection(OUTBOX.name) else { return Ok(Vec::new()) };
     let text = |text: &str| json::Value::from(text);
     let exists = json::Value::Object(vec![("$exists".to_owned(), true.into())]);
     let filter =
         json::Value::Object(vec![("kind".to_owned(), text(kind)), (field.to_owned(), exists)]);
     let filter = Filter::parse(&filter).map_err(Problem::internal)?;
-    let page = view.list(
-        &collection,
-        &ListQuery { filter: Some(filter), ..ListQuery::of(LISTED_MAX) },
-        &|| false,
-    )?;
-    page.items
-        .iter()
-        .map(|document| serde_json::from_slice(document).map_err(Problem::internal))
-        .collect()
+    OUTBOX.list(view, &ListQuery { filter: Some(filter), ..ListQuery::of(LISTED_MAX) })
 }
 
 /// Makes a failed job due now and resets its retry period.
@@ -336,17 +328,11 @@ fn list_jobs(
     due_ms: u64,
     limit: usize,
 ) -> Result<Vec<OutboxJob>, Problem> {
-    let Some(collection) = view.system_collection(OUTBOX.name) else { return Ok(Vec::new()) };
     let due = json::Value::Object(vec![(operator.to_owned(), due_ms.into())]);
     let filter = Filter::parse(&json::Value::Object(vec![("due_ms".to_owned(), due)]))
         .map_err(Problem::internal)?;
     let order = SortOrder::parse("due_ms").map_err(Problem::internal)?;
-    let query = ListQuery { filter: Some(filter), order, ..ListQuery::of(limit) };
-    let page = view.list(&collection, &query, &|| false)?;
-    page.items
-        .iter()
-        .map(|document| serde_json::from_slice(document).map_err(Problem::internal))
-        .collect()
+    OUTBOX.list(view, &ListQuery { filter: Some(filter), order, ..ListQuery::of(limit) })
 }
 
 #[cfg(test)]

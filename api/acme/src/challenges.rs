@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::serve::ConnectionService;
@@ -59,10 +60,8 @@ fn document_id(token: &str) -> String {
 }
 
 fn find(view: &StateView, token: &str) -> Result<Option<String>, Problem> {
-    let Some(collection) = view.system_collection(CHALLENGES.name) else { return Ok(None) };
-    let Some(found) = view.get(&collection, &document_id(token))? else { return Ok(None) };
-    let answer: ChallengeAnswer = serde_json::from_slice(&found.body).map_err(Problem::internal)?;
-    Ok(Some(answer.key_authorization))
+    let answer: Option<ChallengeAnswer> = CHALLENGES.get(view, &document_id(token))?;
+    Ok(answer.map(|answer| answer.key_authorization))
 }
 
 /// Answers requests at port 80.

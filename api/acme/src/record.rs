@@ -1,5 +1,6 @@
 //! What the replicated state holds of a certificate, and when the next one is ordered.
 
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
@@ -81,13 +82,8 @@ pub(crate) struct CertificateRecord {
 impl CertificateRecord {
     /// The record of `options`; an empty one where there is none.
     pub(crate) fn read(view: &StateView, options: &AcmeOptions) -> Result<Self, Problem> {
-        let Some(collection) = view.system_collection(CERTIFICATES.name) else {
-            return Ok(Self::default());
-        };
-        let found = view.get(&collection, &record_id(&options.directory, &options.domains))?;
-        found.map_or(Ok(Self::default()), |found| {
-            serde_json::from_slice(&found.body).map_err(Problem::internal)
-        })
+        let id = record_id(&options.directory, &options.domains);
+        Ok(CERTIFICATES.get(view, &id)?.unwrap_or_default())
     }
 
     /// Writes the record if it has not changed since it was read.
@@ -169,11 +165,7 @@ pub(crate) fn former_certificate(
     view: &StateView,
     options: &AcmeOptions,
 ) -> Result<Option<ClusterCertificate>, Problem> {
-    let Some(collection) = view.system_collection(CERTIFICATES.name) else { return Ok(None) };
-    let page = view.list(&collection, &ListQuery::of(RECORDS_MAX), &|| false)?;
-    let records = page.items.iter().map(|body| serde_json::from_slice(body));
-    let records: Vec<CertificateRecord> =
-        records.collect::<Result<_, _>>().map_err(Problem::internal)?;
+    let records: Vec<CertificateRecord> = CERTIFICATES.list(view, &ListQuery::of(RECORDS_MAX))?;
     let of_domain = records
         .into_iter()
         .filter(|record| record.domains.iter().any(|name| options.domains.contains(name)));

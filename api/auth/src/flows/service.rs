@@ -24,6 +24,7 @@ use super::sign_in_failures::SignInFailureLog;
 use crate::model::account::{UserAccount, identity_key};
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::password::HashWorker;
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body;
 use aerodb_api_core::request::params::QueryParams;
@@ -179,8 +180,7 @@ pub(crate) fn find_document<T: DeserializeOwned>(
     collection: &SystemCollection,
     id: &str,
 ) -> Result<Option<T>, AuthFailure> {
-    let Some(collection) = view.system_collection(collection.name) else { return Ok(None) };
-    view.get(&collection, id)?.map(|stored| read(&stored.body)).transpose()
+    Ok(collection.get(view, id)?)
 }
 
 pub(crate) fn read<T: DeserializeOwned>(document: &[u8]) -> Result<T, AuthFailure> {

@@ -14,10 +14,11 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::notices::{AccountNotice, with_notice};
-use super::service::{AuthService, find_account, find_document, read};
+use super::service::{AuthService, find_account, find_document};
 use crate::model::account::UserAccount;
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::settings::AuthSettings;
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::{AUDIENCE, KeySet, RefreshToken};
 use aerodb_api_http::error::{Code, Problem};
@@ -214,7 +215,6 @@ fn list_stored_sessions(
     view: &StateView,
     account: &UserAccount,
 ) -> Result<Vec<AuthSession>, AuthFailure> {
-    let Some(collection) = view.system_collection(SESSIONS.name) else { return Ok(Vec::new()) };
     let filter =
         aerodb_engine::json::Value::Object(vec![("user".to_owned(), account.id.as_str().into())]);
     let query = ListQuery {
@@ -223,8 +223,7 @@ fn list_stored_sessions(
         order: SortOrder::parse("id.desc").map_err(Problem::internal)?,
         ..ListQuery::of(LISTED_MAX)
     };
-    let page = view.list(&collection, &query, &|| false)?;
-    page.items.iter().map(|document| read(document)).collect()
+    Ok(SESSIONS.list(view, &query)?)
 }
 
 /// Validity of a refresh token for a session at `counter`.

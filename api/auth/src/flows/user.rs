@@ -18,6 +18,7 @@ use crate::model::error::{AuthError, AuthFailure, no_phone};
 use crate::model::one_time_tokens::PkceChallenge;
 use crate::model::password::PasswordCheck;
 use crate::model::settings::AuthSettings;
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -233,14 +234,9 @@ impl AuthService {
 
 /// The ids of a user's sessions, up to [`ENDED_MAX`].
 pub(crate) fn sessions_of(view: &StateView, user: &str) -> Result<Vec<String>, AuthFailure> {
-    let Some(collection) = view.system_collection(SESSIONS.name) else { return Ok(Vec::new()) };
     let filter = aerodb_engine::json::Value::Object(vec![("user".to_owned(), user.into())]);
     let filter = Some(Filter::parse(&filter).map_err(Problem::internal)?);
-    let page =
-        view.list(&collection, &ListQuery { filter, ..ListQuery::of(ENDED_MAX) }, &|| false)?;
-    let id = |document: &bytes::Bytes| {
-        let value: Value = serde_json::from_slice(document).map_err(Problem::internal)?;
-        Ok(value["id"].as_str().unwrap_or_default().to_owned())
-    };
-    page.items.iter().map(id).collect()
+    let sessions: Vec<Value> =
+        SESSIONS.list(view, &ListQuery { filter, ..ListQuery::of(ENDED_MAX) })?;
+    Ok(sessions.iter().map(|found| found["id"].as_str().unwrap_or_default().to_owned()).collect())
 }

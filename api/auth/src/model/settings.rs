@@ -20,6 +20,7 @@ use super::profiles::Profiles;
 use super::providers::OidcProvider;
 use super::redirect_urls;
 use super::smtp::check_server;
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_http::error::{Code, Problem};
 
 /// Settings of services, by the service's name.
@@ -221,13 +222,7 @@ impl AuthSettings {
 
 impl AuthSecrets {
     pub(crate) fn of(view: &StateView) -> Result<Self, Problem> {
-        let Some(collection) = view.system_collection(SECRETS.name) else {
-            return Ok(Self::default());
-        };
-        let found = view.get(&collection, SECRETS_ID)?;
-        found.map_or(Ok(Self::default()), |found| {
-            serde_json::from_slice(&found.body).map_err(Problem::internal)
-        })
+        Ok(SECRETS.get(view, SECRETS_ID)?.unwrap_or_default())
     }
 }
 

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::audit::{with_audit_entry, with_audit_entry_by};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::BoundedBody;
@@ -296,12 +297,7 @@ pub(crate) async fn revoke(
 }
 
 fn stored(view: &StateView, collection: &SystemCollection) -> Result<Vec<ApiKeyDocument>, Problem> {
-    let Some(collection) = view.system_collection(collection.name) else { return Ok(Vec::new()) };
-    let page = view.list(&collection, &ListQuery::of(KEYS_MAX), &|| false)?;
-    page.items
-        .iter()
-        .map(|document| serde_json::from_slice(document).map_err(Problem::internal))
-        .collect()
+    collection.list(view, &ListQuery::of(KEYS_MAX))
 }
 
 fn check(new: &NewApiKey) -> Result<(), Problem> {

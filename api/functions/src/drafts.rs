@@ -15,6 +15,7 @@ use utoipa::ToSchema;
 use super::content;
 use super::deploy::{VERSIONS_MAX, receive};
 use super::record::{FUNCTIONS_MAX, FunctionDocument, FunctionVersion, all};
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -61,9 +62,7 @@ pub(super) fn draft_in(
     function: &str,
     digest: &str,
 ) -> Result<Option<FunctionDraft>, Problem> {
-    let Some(drafts) = view.system_collection(DRAFTS.name) else { return Ok(None) };
-    let found = view.get(&drafts, &draft_id(function, digest))?;
-    found.map(|found| serde_json::from_slice(&found.body).map_err(Problem::internal)).transpose()
+    DRAFTS.get(view, &draft_id(function, digest))
 }
 
 /// `write`, in which the draft ends: its code belongs to a version from then on.
@@ -156,12 +155,7 @@ async fn try_remove_leftovers(state: &ApiState) -> Result<(), Problem> {
 
 /// The drafts that no push waits for any more.
 fn old_drafts(view: &StateView, now_ms: u64) -> Result<Vec<FunctionDraft>, Problem> {
-    let Some(drafts) = view.system_collection(DRAFTS.name) else { return Ok(Vec::new()) };
-    let page = view.list(&drafts, &ListQuery::of(FUNCTIONS_MAX), &|| false)?;
-    let read = |found: &bytes::Bytes| {
-        serde_json::from_slice::<FunctionDraft>(found).map_err(Problem::internal)
-    };
-    let mut drafts = page.items.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+    let mut drafts: Vec<FunctionDraft> = DRAFTS.list(view, &ListQuery::of(FUNCTIONS_MAX))?;
     drafts.retain(|draft| draft.uploaded_ms + DRAFT_MS_MAX < now_ms);
     Ok(drafts)
 }

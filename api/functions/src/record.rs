@@ -15,6 +15,7 @@ use utoipa::ToSchema;
 
 use super::node::FunctionHost;
 use super::triggers::Trigger;
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -297,19 +298,12 @@ pub(super) fn function_in(
     view: &StateView,
     name: &str,
 ) -> Result<Option<FunctionDocument>, Problem> {
-    let Some(collection) = view.system_collection(FUNCTIONS.name) else { return Ok(None) };
-    let found = view.get(&collection, name)?;
-    found.map(|found| serde_json::from_slice(&found.body).map_err(Problem::internal)).transpose()
+    FUNCTIONS.get(view, name)
 }
 
 /// All functions in `view`, by name.
 pub(super) fn all(view: &StateView) -> Result<Vec<FunctionDocument>, Problem> {
-    let Some(collection) = view.system_collection(FUNCTIONS.name) else { return Ok(Vec::new()) };
-    let page = view.list(&collection, &ListQuery::of(FUNCTIONS_MAX), &|| false)?;
-    page.items
-        .iter()
-        .map(|found| serde_json::from_slice(found).map_err(Problem::internal))
-        .collect()
+    FUNCTIONS.list(view, &ListQuery::of(FUNCTIONS_MAX))
 }
 
 pub(super) fn function_not_found(name: &str) -> Problem {

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_http::error::{Code, Problem};
 
 /// Triggers of a cluster, and of a function.
@@ -172,14 +173,8 @@ pub(super) struct TriggerPositions(pub(super) HashMap<String, TriggerPosition>);
 
 impl TriggerPositions {
     pub(super) fn of(view: &StateView) -> Result<Self, Problem> {
-        let Some(collection) = view.system_collection(TRIGGER_POSITIONS.name) else {
-            return Ok(Self(HashMap::new()));
-        };
-        let page = view.list(&collection, &ListQuery::of(PLACES_MAX), &|| false)?;
-        let read = |place: &bytes::Bytes| {
-            serde_json::from_slice::<TriggerPosition>(place).map_err(Problem::internal)
-        };
-        let places = page.items.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+        let places: Vec<TriggerPosition> =
+            TRIGGER_POSITIONS.list(view, &ListQuery::of(PLACES_MAX))?;
         Ok(Self(places.into_iter().map(|place| (place.id.clone(), place)).collect()))
     }
 

@@ -16,6 +16,7 @@ use utoipa::ToSchema;
 use super::manage::parsed;
 use super::record::check_name;
 use super::triggers::{self, Trigger, TriggerInfo};
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::audit::{redact_url, with_audit_entry};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::params::NoQuery;
@@ -79,19 +80,12 @@ pub(super) fn owner(name: &str) -> String {
 }
 
 pub(super) fn stored(view: &StateView) -> Result<Vec<WebhookDocument>, Problem> {
-    let Some(collection) = view.system_collection(WEBHOOKS.name) else { return Ok(Vec::new()) };
-    let page = view.list(&collection, &ListQuery::of(WEBHOOKS_MAX), &|| false)?;
-    page.items
-        .iter()
-        .map(|found| serde_json::from_slice(found).map_err(Problem::internal))
-        .collect()
+    WEBHOOKS.list(view, &ListQuery::of(WEBHOOKS_MAX))
 }
 
 /// The webhook `name`.
 pub(super) fn webhook_in(view: &StateView, name: &str) -> Result<Option<WebhookDocument>, Problem> {
-    let Some(collection) = view.system_collection(WEBHOOKS.name) else { return Ok(None) };
-    let found = view.get(&collection, name)?;
-    found.map(|found| serde_json::from_slice(&found.body).map_err(Problem::internal)).transpose()
+    WEBHOOKS.get(view, name)
 }
 
 /// The triggers of all webhooks, and whose they are.

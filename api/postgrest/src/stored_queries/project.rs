@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use super::admin::{NewStoredQuery, QUERIES_MAX, TRANSACTION, check_parameters};
 use super::{QUERIES, StoredQuery};
 use crate::rows::check_columns;
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::postgrest_query::TableSchema;
 use aerodb_api_core::project::{
     PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, read_file,
@@ -34,15 +35,9 @@ impl ProjectPart for QueriesProject {
     }
 
     fn files(&self, view: &StateView) -> Result<ProjectFiles, Problem> {
-        let Some(queries) = view.system_collection(QUERIES.name) else {
-            return Ok(ProjectFiles::new());
-        };
-        let page = view.list(&queries, &ListQuery::of(QUERIES_MAX), &|| false)?;
-        let named = |found: &bytes::Bytes| {
-            let found: NamedQuery = serde_json::from_slice(found).map_err(Problem::internal)?;
-            Ok((format!("{KIND}/{}", found.id), file(&found.stored)))
-        };
-        page.items.iter().map(named).collect()
+        let queries: Vec<NamedQuery> = QUERIES.list(view, &ListQuery::of(QUERIES_MAX))?;
+        let named = |query: &NamedQuery| (format!("{KIND}/{}", query.id), file(&query.stored));
+        Ok(queries.iter().map(named).collect())
     }
 
     fn plan(

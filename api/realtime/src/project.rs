@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::admin::topics::TopicSettings;
 use crate::hub::{TOPICS, TOPICS_MAX};
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::project::{
     PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of, read_file,
 };
@@ -31,16 +32,11 @@ impl ProjectPart for TopicsProject {
     }
 
     fn files(&self, view: &StateView) -> Result<ProjectFiles, Problem> {
-        let Some(topics) = view.system_collection(TOPICS.name) else {
-            return Ok(ProjectFiles::new());
-        };
-        let page = view.list(&topics, &ListQuery::of(TOPICS_MAX), &|| false)?;
-        let named = |found: &bytes::Bytes| {
-            let NamedTopic { id, keep_seconds } =
-                serde_json::from_slice(found).map_err(Problem::internal)?;
+        let topics: Vec<NamedTopic> = TOPICS.list(view, &ListQuery::of(TOPICS_MAX))?;
+        let named = |NamedTopic { id, keep_seconds }| {
             Ok((format!("{KIND}/{id}"), file_of(&TopicSettings { keep_seconds })?))
         };
-        page.items.iter().map(named).collect()
+        topics.into_iter().map(named).collect()
     }
 
     fn plan(

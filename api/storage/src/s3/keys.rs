@@ -18,6 +18,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::BoundedBody;
@@ -233,9 +234,7 @@ fn check(new: &NewS3Key, now_ms: u64) -> Result<(), Problem> {
 }
 
 fn stored(view: &StateView) -> Result<Vec<S3KeyDocument>, Problem> {
-    let Some(collection) = view.system_collection(KEYS.name) else { return Ok(Vec::new()) };
-    let page = view.list(&collection, &ListQuery::of(KEYS_MAX), &|| false)?;
-    page.items.iter().map(|key| serde_json::from_slice(key).map_err(Problem::internal)).collect()
+    KEYS.list(view, &ListQuery::of(KEYS_MAX))
 }
 
 /// An access key id and its secret, in the form and length of AWS.
@@ -263,9 +262,7 @@ impl S3SigningKey {
     }
 
     fn of(view: &StateView, id: &str, now_ms: u64) -> Result<Option<Self>, Problem> {
-        let Some(collection) = view.system_collection(KEYS.name) else { return Ok(None) };
-        let Some(found) = view.get(&collection, id)? else { return Ok(None) };
-        let key: S3KeyDocument = serde_json::from_slice(&found.body).map_err(Problem::internal)?;
+        let Some(key) = KEYS.get::<S3KeyDocument>(view, id)? else { return Ok(None) };
         let end = key.expires_at.as_ref().and_then(|end| end.parse::<jiff::Timestamp>().ok());
         let is_over = end.is_some_and(|end| {
             u64::try_from(end.as_millisecond()).is_ok_and(|end_ms| end_ms <= now_ms)

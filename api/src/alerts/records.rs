@@ -18,6 +18,7 @@ use utoipa::ToSchema;
 use super::defaults;
 use super::evaluate::AlertLabels;
 use super::rule::{AlertRule, AlertSeverity};
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_http::error::{Code, Problem};
 
 /// Rules of operators, by name. One that is there from the start is replaced by its name.
@@ -175,13 +176,7 @@ pub(super) fn all<T: DeserializeOwned>(
     view: &StateView,
     collection: &SystemCollection,
 ) -> Result<Vec<T>, Problem> {
-    let Some(collection) = view.system_collection(collection.name) else { return Ok(Vec::new()) };
-    let page = view.list(&collection, &ListQuery::of(DOCUMENTS_MAX), &|| false)?;
-    read(&page.items)
-}
-
-fn read<T: DeserializeOwned>(items: &[bytes::Bytes]) -> Result<Vec<T>, Problem> {
-    items.iter().map(|item| serde_json::from_slice(item).map_err(Problem::internal)).collect()
+    collection.list(view, &ListQuery::of(DOCUMENTS_MAX))
 }
 
 /// The rules of operators, by name.
@@ -207,7 +202,6 @@ pub(super) fn alerts<T: DeserializeOwned>(
     view: &StateView,
     is_active: bool,
 ) -> Result<Vec<T>, Problem> {
-    let Some(collection) = view.system_collection(ALERTS.name) else { return Ok(Vec::new()) };
     let there = json::Value::Object(vec![("$exists".to_owned(), (!is_active).into())]);
     let filter = json::Value::Object(vec![("ended_at".to_owned(), there)]);
     let query = ListQuery {
@@ -215,5 +209,5 @@ pub(super) fn alerts<T: DeserializeOwned>(
         order: SortOrder::parse("began_at.desc").map_err(Problem::internal)?,
         ..ListQuery::of(DOCUMENTS_MAX)
     };
-    read(&view.list(&collection, &query, &|| false)?.items)
+    ALERTS.list(view, &query)
 }

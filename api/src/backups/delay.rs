@@ -9,6 +9,7 @@ use aerodb_engine::prepare::SystemWrite;
 use serde::{Deserialize, Serialize};
 
 use super::plan::PLAN;
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
@@ -27,11 +28,7 @@ pub(crate) struct ArchiveDelay {
 impl ArchiveDelay {
     /// `None`: the archive is up to date.
     pub(crate) fn read(view: &StateView) -> Result<Option<Self>, Problem> {
-        let Some(collection) = view.system_collection(PLAN.name) else { return Ok(None) };
-        let found = view.get(&collection, ID)?;
-        found
-            .map(|found| serde_json::from_slice(&found.body).map_err(Problem::internal))
-            .transpose()
+        PLAN.get(view, ID)
     }
 
     /// Writes down that the archive is `behind`, or, with `None`, that it is up to date. A delay

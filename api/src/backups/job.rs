@@ -10,6 +10,7 @@ use aerodb_proto::precondition::Kind as Condition;
 use aerodb_wasm::CronSchedule;
 use serde::{Deserialize, Serialize};
 
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
@@ -90,12 +91,11 @@ impl BackupJob {
 
     /// All of them, the oldest first.
     pub(crate) fn all(view: &StateView) -> Result<Vec<Self>, Problem> {
-        let Some(collection) = view.system_collection(JOBS.name) else { return Ok(Vec::new()) };
         let order = SortOrder::parse("id.desc").map_err(Problem::internal)?;
-        let query = ListQuery { order, ..ListQuery::of(JOBS_MAX) };
-        let page = view.list(&collection, &query, &|| false)?;
-        let jobs = page.items.iter().rev().map(|item| serde_json::from_slice(item));
-        jobs.collect::<Result<_, _>>().map_err(Problem::internal)
+        let mut jobs: Vec<Self> =
+            JOBS.list(view, &ListQuery { order, ..ListQuery::of(JOBS_MAX) })?;
+        jobs.reverse();
+        Ok(jobs)
     }
 
     /// The job while `node` does it. An error is that of an attempt that has ended.

@@ -8,6 +8,7 @@ use aerodb_wasm::CronSchedule;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -94,11 +95,7 @@ pub(crate) struct OpenedTarget {
 impl BackupPlan {
     /// The plan; `None` where there is none.
     pub(crate) fn read(view: &StateView) -> Result<Option<Self>, Problem> {
-        let Some(collection) = view.system_collection(PLAN.name) else { return Ok(None) };
-        let found = view.get(&collection, ID)?;
-        found
-            .map(|found| serde_json::from_slice(&found.body).map_err(Problem::internal))
-            .transpose()
+        PLAN.get(view, ID)
     }
 
     /// The plan that this node acts on. A cluster that was restored has none before it is released,

@@ -12,6 +12,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::saved_queries::write;
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::JsonBody;
 use aerodb_api_core::request::params::NoQuery;
@@ -58,14 +59,7 @@ async fn read(
     _: NoQuery,
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-    let stored = match view.system_collection(SETTINGS.name) {
-        Some(settings) => view.get(&settings, LOOK)?,
-        None => None,
-    };
-    let found: Value = match stored {
-        Some(stored) => serde_json::from_slice(&stored.body).map_err(Problem::internal)?,
-        None => Value::Null,
-    };
+    let found: Value = SETTINGS.get(&view, LOOK)?.unwrap_or_default();
     let text = |name: &str| found[name].as_str().unwrap_or_default().to_owned();
     let look = DashboardBranding { name: text("name"), color: text("color") };
     Ok(ReadRevision::revision(view.revision()).add_to(serialized(StatusCode::OK, &look)?))

@@ -6,6 +6,7 @@ use aerodb_engine::prepare::SystemCollection;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_http::error::Problem;
 
@@ -52,13 +53,7 @@ impl ClientRecord {
 
     /// The record with the id `id`, as `view` has it.
     pub(super) fn read(view: &StateView, id: &str) -> Result<Self, Problem> {
-        let Some(collection) = view.system_collection(CLIENTS.name) else {
-            return Ok(Self::default());
-        };
-        match view.get(&collection, id)? {
-            Some(found) => serde_json::from_slice(&found.body).map_err(Problem::internal),
-            None => Ok(Self::default()),
-        }
+        Ok(CLIENTS.get(view, id)?.unwrap_or_default())
     }
 }
 

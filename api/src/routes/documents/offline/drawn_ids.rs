@@ -14,7 +14,7 @@ use proto::command::Op;
 use serde::{Deserialize, Serialize};
 
 use super::client_record::{ClientRecord, record_id};
-use aerodb_api_core::access::check_open;
+use aerodb_api_core::access::{TypedCollection, check_open};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -65,10 +65,8 @@ impl DrawnIds {
         caller: &Caller,
         collection: &str,
     ) -> Result<(), Problem> {
-        let Some(ids) = view.system_collection(GIVEN_IDS.name) else { return Ok(()) };
         for drawn in &self.drawn {
-            if let Some(found) = view.get(&ids, &record_id(caller, collection, drawn))? {
-                let given = serde_json::from_slice(&found.body).map_err(Problem::internal)?;
+            if let Some(given) = GIVEN_IDS.get(view, &record_id(caller, collection, drawn))? {
                 self.given.insert(drawn.clone(), given);
             }
         }

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::notices::with_welcome;
 use super::operator_grants::OperatorGrant;
 use super::profiles::{import_user, insert_user};
-use super::service::{AuthService, contended, find_account, find_document, read};
+use super::service::{ATTEMPTS, AuthService, contended, find_account, find_document, read};
 use super::session::revoke_impersonated_sessions;
 use super::user::sessions_of;
 use crate::model::account::{
@@ -31,8 +31,6 @@ use aerodb_api_core::caller::AUDIENCE;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::serialized;
 
-/// Attempts of a write that conflicts with other writes.
-const ATTEMPTS: usize = 8;
 /// The longest ban: a hundred years.
 const BAN_SECONDS_MAX: f64 = 100.0 * 366.0 * 86_400.0;
 
@@ -247,9 +245,8 @@ impl AuthService {
     }
 
     pub(crate) async fn delete_user(&self, id: &str, is_soft: bool) -> Result<Value, AuthFailure> {
-        for _ in 0..ATTEMPTS {
-            let view = self.fresh().await?;
-            let account = find_account(&view, id)?.ok_or_else(unknown)?;
+        let build = |view: &StateView| -> Result<_, AuthFailure> {
+            let account = find_account(view, id)?.ok_or_else(unknown)?;
             self.check_may_manage(&account)?;
             let unchanged = Condition::IfRevision(account.revision);
             let write = match is_soft {
@@ -262,7 +259,7 @@ impl AuthService {
             if !is_soft {
                 write = write.delete(&SECRETS, id)?;
             }
-            for session in sessions_of(&view, id)? {
+            for session in sessions_of(view, id)? {
                 write = write.delete(&SESSIONS, &session)?;
             }
             let write = self.forget_networks(id, write)?;
@@ -273,14 +270,10 @@ impl AuthService {
                 id,
                 serde_json::json!({ "email": account.email }),
             )?;
-            match self.state.write_as_service(write, Some(&self.caller)).await {
-                Ok(_) => return Ok(account.user_json()),
-                // The account has changed, or one of its sessions ended.
-                Err(problem) if matches!(problem.code(), Code::Conflict | Code::NotFound) => {}
-                Err(problem) => return Err(problem.into()),
-            }
-        }
-        Err(contended().into())
+            Ok((write, account.user_json()))
+        };
+        // Retry if the account has changed or one of its sessions has ended.
+        self.write_with_retry(&[Code::Conflict, Code::NotFound], build).await
     }
 
     /// Refuses operators that manage users, but not other operators: they could sign in as these.

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::ceremonies::WebauthnCeremony;
 use super::key_factors::{KeyProof, WEBAUTHN};
 use super::notices::{AccountNotice, with_notice};
-use super::service::{AuthService, contended, find_document};
+use super::service::{ATTEMPTS, AuthService, contended, find_document};
 use super::session::{AuthMethod, AuthSession, find_session, list_sessions};
 use crate::model::account::{SECRETS, UserAccount, UserSecrets};
 use crate::model::error::{AuthError, AuthFailure};
@@ -33,7 +33,6 @@ pub(crate) const CHALLENGE_MS: u64 = 300_000;
 pub(crate) const TOTP: &str = "totp";
 /// Sessions that one command changes one by one; of more, all end.
 const SESSIONS_CHANGED_MAX: usize = 100;
-const ATTEMPTS: usize = 8;
 
 /// Parameters for enrolling an MFA factor.
 #[derive(Deserialize, utoipa::ToSchema)]

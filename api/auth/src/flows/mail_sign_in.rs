@@ -13,7 +13,9 @@ use uuid::Uuid;
 
 use super::mail::MAIL;
 use super::profiles::insert_user;
-use super::service::{AuthService, contended, find_by_email, find_by_new_email, find_document};
+use super::service::{
+    ATTEMPTS, AuthService, contended, find_by_email, find_by_new_email, find_document,
+};
 use crate::model::account::{
     SECRETS, UserAccount, UserSecrets, invalid_email, normal_email, takes_mails,
 };
@@ -28,9 +30,6 @@ use aerodb_api_core::outbox::enqueue;
 use aerodb_api_core::request::params::QueryParams;
 use aerodb_api_http::error::Code;
 use aerodb_api_http::response::serialized;
-
-/// Attempts of a write that conflicts with other writes.
-const ATTEMPTS: usize = 8;
 
 /// A one-time token to be made.
 pub(crate) struct NewToken {

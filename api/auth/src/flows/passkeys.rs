@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::ceremonies::WebauthnCeremony;
 use super::notices::{AccountNotice, with_notice};
-use super::service::{AuthService, contended, find_account, find_document};
+use super::service::{ATTEMPTS, AuthService, contended, find_account, find_document};
 use super::sign_in::AccountOrigin;
 use crate::model::account::{SECRETS, UserAccount, UserSecrets};
 use crate::model::authenticators::{SentCredential, StoredCredential};
@@ -24,8 +24,6 @@ use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::{Code, Problem};
 
 const PASSKEYS_MAX: usize = 10;
-/// Attempts of a write that conflicts with other writes.
-pub(crate) const ATTEMPTS: usize = 8;
 
 /// An authenticator's response to a challenge.
 #[derive(Deserialize, utoipa::ToSchema)]

@@ -8,7 +8,7 @@ use aerodb_engine::StateView;
 use aerodb_engine::credential::{Principal, SessionUser, USERS};
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::Value;
-use aerodb_engine::prepare::SystemCollection;
+use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_engine::view::ListQuery;
 use aerodb_raft::ReadConsistency;
 use axum::extract::{FromRequest, FromRequestParts, Request};
@@ -36,6 +36,8 @@ use aerodb_api_http::error::{Code, Problem};
 const SHOWN_MAX: usize = 500;
 /// Users that may claim one new address: each one's code is compared.
 const CLAIMANTS_MAX: usize = 5;
+/// Attempts of a write that conflicts with other writes.
+pub(crate) const ATTEMPTS: usize = 8;
 /// Bytes of a body of this service.
 const BODY_BYTES_MAX: usize = 256 << 10;
 
@@ -116,6 +118,25 @@ impl AuthService {
     /// to another node.
     pub(crate) async fn fresh(&self) -> Result<Arc<StateView>, Problem> {
         Ok(self.state.fresh(ReadConsistency::Linearizable).await?.view)
+    }
+
+    /// Builds a write from a linearizable view and commits it on behalf of the caller. If it fails
+    /// with one of the `retried` codes, builds it again from a newer view.
+    pub(crate) async fn write_with_retry<T>(
+        &self,
+        retried: &[Code],
+        build: impl Fn(&StateView) -> Result<(SystemWrite, T), AuthFailure>,
+    ) -> Result<T, AuthFailure> {
+        for _ in 0..ATTEMPTS {
+            let view = self.fresh().await?;
+            let (write, result) = build(&view)?;
+            match self.state.write_as_service(write, Some(&self.caller)).await {
+                Ok(_) => return Ok(result),
+                Err(problem) if retried.contains(&problem.code()) => {}
+                Err(problem) => return Err(problem.into()),
+            }
+        }
+        Err(contended().into())
     }
 
     /// The calling user's account, as `view` has it, and the id of the session. Everything that

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::notices::{AccountNotice, with_notice};
-use super::service::{AuthService, find_account, find_document};
+use super::service::{ATTEMPTS, AuthService, find_account, find_document};
 use crate::model::account::UserAccount;
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::settings::AuthSettings;
@@ -27,8 +27,6 @@ use aerodb_api_http::error::{Code, Problem};
 /// for a stolen one.
 const REUSE_MS: u64 = 10_000;
 const DAY_MS: u64 = 86_400_000;
-/// Attempts of a write that conflicts with other writes.
-const ATTEMPTS: usize = 8;
 /// Sessions of a user that a list has.
 const LISTED_MAX: usize = 1_000;
 /// Sessions that a promotion revokes one by one. With more, it revokes all sessions of the user.

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::factors::check_level;
 use super::notices::{AccountNotice, with_notice, with_welcome};
-use super::service::{AuthService, contended, find_account, find_document};
+use super::service::{ATTEMPTS, AuthService, contended, find_account, find_document};
 use super::session::find_session;
 use crate::model::account::{SECRETS, UserSecrets, invalid_email, normal_email, takes_mails};
 use crate::model::error::{AuthError, AuthFailure, no_phone};
@@ -22,8 +22,6 @@ use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::{Code, Problem};
 
-/// Attempts of a write that conflicts with other writes.
-const ATTEMPTS: usize = 8;
 /// Sessions that one command ends one by one; what is left of others goes when its time is over.
 const ENDED_MAX: usize = 100;
 

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::admin::checked_role;
 use super::service::{
-    AuthService, contended, find_account, find_by_email, find_by_identity, find_document,
+    ATTEMPTS, AuthService, contended, find_account, find_by_email, find_by_identity, find_document,
 };
 use crate::model::account::{
     AUTHENTICATED, SECRETS, UserAccount, UserSecrets, fill, identity_key, invalid_email,
@@ -28,8 +28,6 @@ use aerodb_api_http::error::{Code, Problem};
 
 /// Bytes of an id, which documents refer to.
 const ID_BYTES_MAX: usize = 64;
-/// Attempts of a write that conflicts with other writes.
-const ATTEMPTS: usize = 8;
 /// Statuses that say that something is wrong with what is written: no attempt mends that.
 const REFUSALS_OF_CONTENT: [u16; 4] = [400, 409, 413, 422];
 

@@ -1,6 +1,7 @@
 //! `admin/users/{user}/sessions` and `…/factors`: where a user is signed in, and its second
 //! factors. For operators who help a user after a lost phone or a stolen laptop.
 
+use aerodb_engine::StateView;
 use aerodb_engine::credential::{SESSIONS, USERS};
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto::precondition::Kind as Condition;
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::flows::admin::unknown as unknown_user;
 use crate::flows::factors::unknown as unknown_factor;
-use crate::flows::service::{AuthService, contended, find_account};
+use crate::flows::service::{ATTEMPTS, AuthService, contended, find_account};
 use crate::flows::session::{AuthSession, find_session, list_sessions};
 use crate::flows::user::sessions_of;
 use crate::model::error::{AuthError, AuthFailure};
@@ -19,9 +20,6 @@ use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::Code;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
-
-/// Attempts of a write that conflicts with other writes.
-const ATTEMPTS: usize = 8;
 
 /// Lists up to 1,000 of a user's sessions, newest first.
 #[utoipa::path(
@@ -53,25 +51,21 @@ pub(crate) async fn end_sessions(
     service: AuthService,
     Path(id): Path<String>,
 ) -> Result<Response, AuthFailure> {
-    for _ in 0..ATTEMPTS {
-        let view = service.fresh().await?;
-        let account = find_account(&view, &id)?.ok_or_else(unknown_user)?;
+    let build = |view: &StateView| -> Result<_, AuthFailure> {
+        let account = find_account(view, &id)?.ok_or_else(unknown_user)?;
         service.check_may_manage(&account)?;
         let raised = json!({ "session_epoch": account.session_epoch + 1 });
         let write = SystemWrite::new().patch(&USERS, &id, &raised)?;
         let mut write = write.when(Condition::IfRevision(account.revision));
-        for session in sessions_of(&view, &id)? {
+        for session in sessions_of(view, &id)? {
             write = write.delete(&SESSIONS, &session)?;
         }
         let write = with_audit_entry(write, &service.caller, "sessions_ended", &id, Value::Null)?;
-        match service.state.write_as_service(write, Some(&service.caller)).await {
-            Ok(_) => return Ok(StatusCode::NO_CONTENT.into_response()),
-            // The account has changed, or one of its sessions ended.
-            Err(problem) if matches!(problem.code(), Code::Conflict | Code::NotFound) => {}
-            Err(problem) => return Err(problem.into()),
-        }
-    }
-    Err(contended().into())
+        Ok((write, ()))
+    };
+    // Retry if the account has changed or one of its sessions has ended.
+    service.write_with_retry(&[Code::Conflict, Code::NotFound], build).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// Revokes one of a user's sessions.

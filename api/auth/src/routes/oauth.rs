@@ -1,5 +1,6 @@
 //! `authorize`, `callback` and `user/identities`: sign-in with OAuth and OIDC providers.
 
+use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto::precondition::Kind as Condition;
@@ -22,7 +23,6 @@ use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
 const FORM_BYTES_MAX: usize = 64 << 10;
-const ATTEMPTS: usize = 8;
 
 /// Redirects the browser to an OAuth or OIDC provider to sign in.
 #[utoipa::path(
@@ -67,10 +67,9 @@ pub(crate) async fn unlink(
     service: AuthService,
     Path(id): Path<String>,
 ) -> Result<Response, AuthFailure> {
-    for _ in 0..ATTEMPTS {
-        let view = service.fresh().await?;
-        let (mut account, session) = service.signed_in(&view)?;
-        check_level(&account, &find_session(&view, &session)?.ok_or_else(contended)?)?;
+    let build = |view: &StateView| -> Result<_, AuthFailure> {
+        let (mut account, session) = service.signed_in(view)?;
+        check_level(&account, &find_session(view, &session)?.ok_or_else(contended)?)?;
         let place = account.identities.iter().position(|identity| identity.identity_id == id);
         let place = place
             .ok_or_else(|| AuthError::new(404, "identity_not_found", "Identity doesn't exist"))?;
@@ -87,19 +86,16 @@ pub(crate) async fn unlink(
         let mut write = with_audit_entry(write, &service.caller, "identity_unlinked", id, detail)?;
         if gone.provider == "email" {
             // Neither the password nor what was mailed signs in any longer.
-            let secrets: Option<UserSecrets> = find_document(&view, &SECRETS, &account.id)?;
+            let secrets: Option<UserSecrets> = find_document(view, &SECRETS, &account.id)?;
             let secrets = secrets.unwrap_or_default();
             let unchanged = secrets.unchanged();
             let left = UserSecrets { password_hash: None, one_time: Vec::new(), ..secrets };
             write = write.put(&SECRETS, &account.id, &left)?.when(unchanged);
         }
-        match service.state.write_as_service(write, Some(&service.caller)).await {
-            Ok(_) => return Ok(serialized(StatusCode::OK, &json!({}))?),
-            Err(problem) if problem.code() == Code::Conflict => {}
-            Err(problem) => return Err(problem.into()),
-        }
-    }
-    Err(contended().into())
+        Ok((write, ()))
+    };
+    service.write_with_retry(&[Code::Conflict], build).await?;
+    Ok(serialized(StatusCode::OK, &json!({}))?)
 }
 
 /// Handles the OAuth callback from a provider.

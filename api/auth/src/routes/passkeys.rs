@@ -10,15 +10,14 @@ use serde_json::{Value, json};
 
 use crate::flows::admin::unknown as unknown_user;
 use crate::flows::ceremonies::{IssuedChallenge, WebauthnCeremony};
-use crate::flows::passkeys::{
-    ATTEMPTS, AnsweredChallenge, is_overtaken, secrets_of, unknown_passkey,
-};
+use crate::flows::passkeys::{AnsweredChallenge, secrets_of, unknown_passkey};
 use crate::flows::rate_limits::ProofTarget;
-use crate::flows::service::{AuthBody, AuthService, contended, find_account};
+use crate::flows::service::{ATTEMPTS, AuthBody, AuthService, contended, find_account};
 use crate::model::account::SECRETS;
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::factors::StoredPasskey;
 use crate::model::settings::AuthSettings;
+use aerodb_api_http::error::Code;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
@@ -115,21 +114,18 @@ pub(crate) async fn rename(
         let message = format!("friendly_name: expected 1 to {NAME_LETTERS_MAX} characters");
         return Err(AuthError::invalid(message).into());
     }
-    for _ in 0..ATTEMPTS {
-        let (account, mut secrets) = service.secrets_of_self(&*service.fresh().await?)?;
+    let build = |view: &StateView| -> Result<_, AuthFailure> {
+        let (account, mut secrets) = service.secrets_of_self(view)?;
         let passkey = secrets.passkeys.iter_mut().find(|passkey| passkey.id == id);
         let passkey = passkey.ok_or_else(unknown_passkey)?;
         passkey.name = Some(name.to_owned());
         let shown = passkey.passkey_json();
         let write = SystemWrite::new().put(&SECRETS, &account.id, &secrets)?;
         let write = write.when(secrets.unchanged());
-        match service.state.write_as_service(write, Some(&service.caller)).await {
-            Ok(_) => return Ok(serialized(StatusCode::OK, &shown)?),
-            Err(problem) if is_overtaken(&problem) => {}
-            Err(problem) => return Err(problem.into()),
-        }
-    }
-    Err(contended().into())
+        Ok((write, shown))
+    };
+    let shown = service.write_with_retry(&[Code::Conflict, Code::NotFound], build).await?;
+    Ok(serialized(StatusCode::OK, &shown)?)
 }
 
 /// Deletes one of the current user's passkeys.

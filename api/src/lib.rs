@@ -18,7 +18,6 @@
 #![allow(clippy::disallowed_methods)]
 
 mod alerts;
-mod backups;
 mod budget_errors;
 mod cors;
 mod fast_path;

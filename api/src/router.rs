@@ -19,7 +19,7 @@ use crate::openapi;
 use crate::openapi::{OpenApiDocument, base};
 use crate::routes::dashboard::{branding, offline_module, saved_queries, sign_in};
 use crate::routes::observability::{health, metrics};
-use crate::routes::{admin, backups, cluster, dashboard, documents, snapshots, telemetry};
+use crate::routes::{admin, cluster, dashboard, documents, snapshots, telemetry};
 use crate::service::ApiService;
 use aerodb_api_core::caller::AccessTable;
 use aerodb_api_core::outbox;
@@ -30,8 +30,9 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::{panics, route};
 use aerodb_api_realtime::hub::ChannelHub;
 use {
-    aerodb_api_auth as auth, aerodb_api_functions as functions, aerodb_api_postgrest as postgrest,
-    aerodb_api_realtime as realtime, aerodb_api_storage as storage,
+    aerodb_api_auth as auth, aerodb_api_backups as backups, aerodb_api_functions as functions,
+    aerodb_api_postgrest as postgrest, aerodb_api_realtime as realtime,
+    aerodb_api_storage as storage,
 };
 
 /// The whole API.
@@ -50,7 +51,7 @@ pub fn service(state: ApiState) -> ApiService {
     storage::start(&state);
     telemetry::start(&state);
     alerts::start(&state);
-    crate::backups::start(&state);
+    backups::start(&state);
     service
 }
 
@@ -181,7 +182,7 @@ static CLOSED: [RoutesBuilder; 13] = [
     documents::routes,
     admin::routes,
     cluster::routes,
-    backups::routes,
+    backups::admin_routes,
     snapshots::routes,
     telemetry::routes,
     alerts::manage::routes,

@@ -1,8 +1,7 @@
-//! The routes of this crate, by their first part: `/api`, `/admin`, `/cluster`, backups, the
-//! dashboard, health and metrics, logs. Those of the services are in crates of their own.
+//! The routes of this crate, by their first part: `/api`, `/admin`, `/cluster`, the dashboard,
+//! health and metrics, logs. Those of the services are in crates of their own.
 
 pub(crate) mod admin;
-pub(crate) mod backups;
 pub(crate) mod cluster;
 pub(crate) mod dashboard;
 pub(crate) mod documents;

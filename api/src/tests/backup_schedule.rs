@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::backups::ArchiveDelay;
+use aerodb_api_backups::ArchiveDelay;
 
 const PATH: &str = "/admin/backups/schedule";
 const FIRST_BACKUP_TIME_MAX: Duration = Duration::from_secs(90);
@@ -61,7 +61,7 @@ async fn backup_schedule_tells_until_when_the_log_is_archived() {
     let hours = |count: u64| Some(Duration::from_secs(count * 3_600));
     ArchiveDelay::note(&api.state, hours(2)).await.unwrap();
     // There is no recovery point until the first backup completes.
-    crate::backups::start(&api.state);
+    aerodb_api_backups::start(&api.state);
     let deadline = tokio::time::Instant::now() + FIRST_BACKUP_TIME_MAX;
     let mut status = api.done("GET", PATH, Some(KEY), &json!({})).await;
     while status["recovery"] == "no_backup" {

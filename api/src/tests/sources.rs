@@ -5,9 +5,10 @@ use std::path::Path;
 use aerodb_api_http::error::Code;
 
 /// The crates that name headers of answers.
-pub(crate) const API_CRATES: [&str; 9] = [
+pub(crate) const API_CRATES: [&str; 10] = [
     "api",
     "api/auth",
+    "api/backups",
     "api/blobs",
     "api/core",
     "api/functions",

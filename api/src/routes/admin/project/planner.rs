@@ -20,7 +20,7 @@ use super::plan::{
 };
 use super::policies;
 use super::risks::ChangeRisks;
-use crate::backups::{BACKUPS_FILE, BackupPlan, plan_backups};
+use aerodb_api_backups::{BACKUPS_FILE, BackupPlan, plan_backups};
 use aerodb_api_core::project::{PlannedFile, ProjectFiles, ProjectSecrets, PushContext};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;

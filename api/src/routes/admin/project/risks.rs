@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::plan::{COLLECTIONS, POLICIES};
-use crate::backups::BACKUPS_FILE;
+use aerodb_api_backups::BACKUPS_FILE;
 use aerodb_api_core::project::ProjectFiles;
 
 /// The effects of a change that deserve a review.

@@ -22,11 +22,13 @@ use tokio_util::sync::CancellationToken;
 use super::archive::{begin_log, is_kept, send_file, send_log};
 use super::job::MadeBackup;
 use super::plan::{BackupPlan, OpenedTarget};
-use crate::routes::backups::throttle::{CpuThrottle, RevisionSource};
+use crate::routes::throttle::{CpuThrottle, RevisionSource};
 use aerodb_api_blobs::ContentFile;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::backups::create";
 /// The state is cut anew once the log since then takes this part of its ranges: a restore replays
 /// it.
 const CHANGES_PART: u64 = 4;
@@ -131,7 +133,10 @@ impl BackupMaker<'_> {
         write_manifest(&target.place, &target.sealer, &manifest).await?;
         // Rewriting the marker keeps lifecycle rules from expiring it.
         if let Err(error) = target.place.mark(&self.plan.mark).await {
-            tracing::warn!("failed to rewrite the marker in the backup destination: {error}");
+            tracing::warn!(
+                target: LOG_TARGET,
+                "failed to rewrite the marker in the backup destination: {error}"
+            );
         }
         let (name, sent_bytes) = (BackupName::of(&manifest), manifest.sent_bytes);
         Ok(MadeBackup { name, content_bytes, sent_bytes, is_continuous })
@@ -159,6 +164,7 @@ impl BackupMaker<'_> {
             return Ok(Some(manifest));
         };
         tracing::warn!(
+            target: LOG_TARGET,
             event = "backup_object_missing",
             "starting a full backup because {object} of the previous one is missing or damaged; \
              check that no lifecycle rule applies to the backup destination"

@@ -1,6 +1,6 @@
 //! `/admin/backups`: the state of the cluster as one consistent file. The node only streams it;
 //! what writes files, encrypts, checks and restores them is the `aerodb backup` command. Backups
-//! that the cluster makes by itself are in `crate::backups`.
+//! that the cluster makes by itself are in the other modules of this crate.
 
 mod checkpoints;
 mod documents;
@@ -20,7 +20,7 @@ use aerodb_api_core::state::ApiState;
 use checkpoints::BackupRegistry;
 
 /// The routes of `/admin/backups`.
-pub(crate) fn routes() -> OpenApiRouter<ApiState> {
+pub fn admin_routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(status::read, status::note))
         .routes(routes!(status::release))

@@ -11,7 +11,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
 /// The path of the file.
-pub(crate) const BACKUPS_FILE: &str = "settings/backups";
+pub const BACKUPS_FILE: &str = "settings/backups";
 /// Members of a target that are secret, of all kinds of targets.
 const SECRETS: [&str; 4] =
     ["secret_access_key", "session_token", "service_account_key", "access_key"];
@@ -40,7 +40,7 @@ fn utc() -> String {
 }
 
 /// The file, where the cluster backs itself up.
-pub(crate) fn backups_file(view: &StateView) -> Result<Option<Value>, Problem> {
+pub fn backups_file(view: &StateView) -> Result<Option<Value>, Problem> {
     BackupPlan::read(view)?.as_ref().map(file).transpose()
 }
 
@@ -62,7 +62,7 @@ fn file(plan: &BackupPlan) -> Result<Value, Problem> {
 
 /// What a file comes to: the plan in the place of the former one, the file as a pull writes it, and
 /// whether a secret gets another value. The target is not tried yet.
-pub(crate) fn plan_backups(
+pub fn plan_backups(
     state: &ApiState,
     view: &StateView,
     wanted: Value,

@@ -20,7 +20,7 @@ const DELAY_MIN: Duration = Duration::from_secs(60);
 
 /// A log archive that is behind.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct ArchiveDelay {
+pub struct ArchiveDelay {
     /// The archive has what was written before, milliseconds since the epoch.
     pub(crate) archived_until_ms: u64,
 }
@@ -33,7 +33,7 @@ impl ArchiveDelay {
 
     /// Writes down that the archive is `behind`, or, with `None`, that it is up to date. A delay
     /// that is known keeps its beginning: a new leader does not know it.
-    pub(crate) async fn note(state: &ApiState, behind: Option<Duration>) -> Result<(), Problem> {
+    pub async fn note(state: &ApiState, behind: Option<Duration>) -> Result<(), Problem> {
         let write = match (Self::read(&*state.local()?)?, behind) {
             (None, Some(behind)) if behind >= DELAY_MIN => {
                 let behind_ms = u64::try_from(behind.as_millis()).unwrap_or(u64::MAX);

@@ -12,6 +12,8 @@ use jiff::tz::TimeZone;
 
 use super::plan::BackupRetention;
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::backups::retention";
 /// Objects that no backup refers to stay for a day: one that is under way may.
 const REMOVED_AFTER_MS: u64 = 24 * 3_600_000;
 /// By how much the clocks of the target and the cluster may differ.
@@ -73,7 +75,10 @@ pub(super) async fn tidy(
         let manifest = match read_manifest(place, backup).await {
             // Nothing can be restored from it.
             Err(fault) if fault.is_damage() => {
-                tracing::warn!(event = "backup_damaged", "deleting a damaged backup: {fault}");
+                tracing::warn!(
+                    target: LOG_TARGET, event = "backup_damaged",
+                    "deleting a damaged backup: {fault}"
+                );
                 damaged.push(*backup);
                 continue;
             }

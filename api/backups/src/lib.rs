@@ -1,13 +1,18 @@
 //! The cluster backs itself up: by schedule, into the target that its admins have set.
 //!
-//! - [`plan`]: target, schedule, retention; [`job`]: a backup that is due, under way or done. Both
+//! - `plan`: target, schedule, retention; `job`: a backup that is due, under way or done. Both
 //!   are documents, so that any node can go on.
-//! - [`create`]: makes a backup; [`archive`]: sends the log in between; [`proof`]: restores the
-//!   newest one; [`retention`]: removes old ones.
+//! - `create`: makes a backup; `archive`: sends the log in between; `proof`: restores the
+//!   newest one; `retention`: removes old ones.
+//! - `routes`: `/admin/backups`.
 //!
 //! `api/backup-target` has the format. A node that does not lead does the work, if there is one. A
 //! cluster that was restored does nothing before it is released, and has a place of its own in the
 //! target then.
+
+// This crate is not part of the replicated state machine, so it may read the clock and generate
+// random values.
+#![allow(clippy::disallowed_methods)]
 
 mod archive;
 mod create;
@@ -19,6 +24,7 @@ mod plan;
 mod project;
 mod proof;
 mod retention;
+mod routes;
 
 use std::time::{Duration, Instant};
 
@@ -31,17 +37,22 @@ use tokio_util::sync::CancellationToken;
 
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
-pub(crate) use archive::{begin_in_new_target, begin_now};
+pub use archive::begin_in_new_target;
+use archive::begin_now;
 use create::BackupMaker;
-pub(crate) use delay::ArchiveDelay;
+pub use delay::ArchiveDelay;
 pub(crate) use inventory::{RecoveryState, TargetInventory};
 pub(crate) use job::{BackupJob, MadeBackup, find_cleanup_error};
 use job::{BackupProof, JOBS, LEASE_MS, due_job};
 use metrics::BackupMetrics;
-pub(crate) use plan::{BackupPlan, BackupRetention, EVERY_NIGHT};
-pub(crate) use project::{BACKUPS_FILE, backups_file, plan_backups};
+pub use plan::BackupPlan;
+use plan::{BackupRetention, EVERY_NIGHT};
+pub use project::{BACKUPS_FILE, backups_file, plan_backups};
 use proof::ProofFailure;
+pub use routes::admin_routes;
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::backups";
 /// How often a node looks whether a backup is due.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a due backup is left to nodes that do not lead: the leader has more to do.
@@ -53,12 +64,15 @@ const PROOF_INTERVAL_MS: u64 = 20 * 3_600_000;
 /// Attempts of a proof: the target may be away.
 const PROOFS_TRIED: u32 = 3;
 
-/// Has this node take part in backups, until it stops.
-pub(crate) fn start(state: &ApiState) {
+/// Starts the tasks that make scheduled backups and archive the log. They run until shutdown.
+pub fn start(state: &ApiState) {
     let metrics = match BackupMetrics::new(state.front().registry()) {
         Ok(metrics) => metrics,
         Err(error) => {
-            return tracing::error!(%error, "failed to register backup metrics; scheduled backups are disabled on this node");
+            return tracing::error!(
+                target: LOG_TARGET, %error,
+                "failed to register backup metrics; scheduled backups are disabled on this node"
+            );
         }
     };
     let stopped = state.shutdown().clone();
@@ -74,7 +88,9 @@ async fn run(state: ApiState, metrics: BackupMetrics) {
         sleep(LOOK_INTERVAL).await;
         // Without a state that can be read, it looks again.
         if let Err(problem) = look(&state, &metrics, &mut due_since).await {
-            tracing::debug!(detail = problem.detail(), "failed to check for due backups");
+            tracing::debug!(
+                target: LOG_TARGET, detail = problem.detail(), "failed to check for due backups"
+            );
         }
     }
 }
@@ -142,13 +158,17 @@ async fn work(
     let held = match done {
         Ok(done) => done.at_revision_of(&held),
         Err(error) => {
-            tracing::warn!(event = "backup_failed", seconds, "backup failed: {error}");
+            tracing::warn!(
+                target: LOG_TARGET, event = "backup_failed", seconds, "backup failed: {error}"
+            );
             held.failed(error, state.now_ms())
         }
     };
     // If this cannot be written, the job is taken up again, and finds what was sent.
     if let Err(problem) = held.write(state).await {
-        tracing::warn!(detail = problem.detail(), "failed to record the result of a backup");
+        tracing::warn!(
+            target: LOG_TARGET, detail = problem.detail(), "failed to record the result of a backup"
+        );
     }
 }
 
@@ -167,6 +187,7 @@ async fn step(
         let maker = BackupMaker { state, plan, stop, trusts_target };
         let made = maker.make().await.map_err(|error| error.to_string())?;
         tracing::info!(
+            target: LOG_TARGET,
             event = "backup_made",
             revision = made.name.revision,
             sent_bytes = made.sent_bytes,
@@ -175,6 +196,7 @@ async fn step(
         note(state, &made).await;
         if let Err(error) = tidy(state, plan, jobs).await {
             tracing::warn!(
+                target: LOG_TARGET,
                 event = "backup_cleanup_failed",
                 "failed to delete expired backups: {error}"
             );
@@ -195,10 +217,15 @@ async fn step(
         return Err(reason);
     }
     if !is_damage {
-        tracing::warn!(event = "backup_untried", "failed to run backup verification: {reason}");
+        tracing::warn!(
+            target: LOG_TARGET, event = "backup_untried",
+            "failed to run backup verification: {reason}"
+        );
         return Ok(job.untried(reason));
     }
-    tracing::error!(event = "backup_unproven", "backup failed verification: {reason}");
+    tracing::error!(
+        target: LOG_TARGET, event = "backup_unproven", "backup failed verification: {reason}"
+    );
     Ok(job.proven(BackupProof { at_ms: state.now_ms(), error: Some(reason) }))
 }
 
@@ -213,7 +240,7 @@ async fn note(state: &ApiState, made: &MadeBackup) {
     let command = proto::Command { op: Some(Op::NoteBackup(note)), ..proto::Command::default() };
     let noted = state.handle().write(command, state.options().request_timeout).await;
     if let Err(error) = noted {
-        tracing::warn!(%error, "failed to record the last backup");
+        tracing::warn!(target: LOG_TARGET, %error, "failed to record the last backup");
     }
 }
 

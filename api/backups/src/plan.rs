@@ -66,7 +66,7 @@ impl Default for BackupRetention {
 
 /// The plan by which a cluster backs itself up.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct BackupPlan {
+pub struct BackupPlan {
     #[serde(rename = "_revision", default, skip_serializing)]
     pub(crate) revision: u64,
     pub(crate) target: TargetSettings,
@@ -94,7 +94,7 @@ pub(crate) struct OpenedTarget {
 
 impl BackupPlan {
     /// The plan; `None` where there is none.
-    pub(crate) fn read(view: &StateView) -> Result<Option<Self>, Problem> {
+    pub fn read(view: &StateView) -> Result<Option<Self>, Problem> {
         PLAN.get(view, ID)
     }
 
@@ -125,7 +125,7 @@ impl BackupPlan {
     }
 
     /// The same as a part of `write`.
-    pub(crate) fn add_to(&self, write: SystemWrite) -> Result<SystemWrite, Problem> {
+    pub fn add_to(&self, write: SystemWrite) -> Result<SystemWrite, Problem> {
         let unchanged = match self.revision {
             0 => Condition::IfAbsent(true),
             revision => Condition::IfRevision(revision),
@@ -135,7 +135,7 @@ impl BackupPlan {
 
     /// Returns the plan with the marker of its target, after testing that objects can be written,
     /// read, listed and deleted there.
-    pub(crate) async fn with_marked_target(self, cluster_id: &str) -> Result<Self, Problem> {
+    pub async fn with_marked_target(self, cluster_id: &str) -> Result<Self, Problem> {
         let trying = async {
             BackupTarget::create_folder(&self.target).await?;
             let opened = self.open(cluster_id).await?;
@@ -157,7 +157,7 @@ impl BackupPlan {
 
     /// Whether backups go on where `former` keeps them. Objects for other keys have a folder of
     /// their own, with a log of its own.
-    pub(crate) fn continues(&self, former: Option<&Self>) -> bool {
+    pub fn continues(&self, former: Option<&Self>) -> bool {
         former.is_some_and(|former| {
             former.target.same_place(&self.target) && former.recipients == self.recipients
         })

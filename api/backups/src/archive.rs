@@ -20,6 +20,8 @@ use aerodb_api_blobs::ContentFile;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::backups::archive";
 /// For how long an object counts as there that no backup refers to. It is removed much later.
 const TRUSTED_MS: u64 = 12 * 3_600_000;
 /// How often the archive is brought up to date.
@@ -73,6 +75,7 @@ pub(super) async fn run(state: ApiState, metrics: BackupMetrics) {
             let failure = taken.err().map(|problem| problem.detail().to_owned());
             if let Some(text) = failure.as_ref().filter(|_| failure != error) {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     event = "backup_plan_not_taken_over",
                     "failed to resume scheduled backups after a restore: {text}"
                 );
@@ -113,6 +116,7 @@ pub(super) async fn run(state: ApiState, metrics: BackupMetrics) {
                 // An outage is logged once.
                 if error.as_ref() != Some(&text) {
                     tracing::warn!(
+                        target: LOG_TARGET,
                         event = "backup_archive_behind",
                         "failed to archive the log: {text}"
                     );
@@ -128,7 +132,10 @@ pub(super) async fn run(state: ApiState, metrics: BackupMetrics) {
 /// Has all nodes know until when the archive reaches. What cannot be written is noted next time.
 async fn note_delay(state: &ApiState, behind: Option<Duration>) {
     if let Err(problem) = ArchiveDelay::note(state, behind).await {
-        tracing::debug!(detail = problem.detail(), "failed to record the log archive's delay");
+        tracing::debug!(
+            target: LOG_TARGET, detail = problem.detail(),
+            "failed to record the log archive's delay"
+        );
     }
 }
 
@@ -176,6 +183,7 @@ async fn update(
     (position.next, position.revision) = (last + 1, applied.revision);
     if sent.is_none() {
         tracing::warn!(
+            target: LOG_TARGET,
             event = "backup_archive_gap",
             "the log archive has a gap: the destination outage outlasted log retention"
         );
@@ -362,7 +370,7 @@ pub(super) fn is_kept(found: &StoredObject, now_ms: u64) -> bool {
 }
 
 /// Has a backup made in a target that was just set: without one there is nothing to restore.
-pub(crate) async fn begin_in_new_target(state: &ApiState) -> Result<(), Problem> {
+pub async fn begin_in_new_target(state: &ApiState) -> Result<(), Problem> {
     for _ in 0..MOVES_TRIED {
         let jobs = BackupJob::all(&*state.local()?)?;
         let Some(open) = jobs.last().filter(|last| last.next_ms.is_some()) else { break };

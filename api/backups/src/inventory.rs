@@ -15,6 +15,8 @@ use super::plan::BackupPlan;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::panics;
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::backups::inventory";
 /// How long a status request waits for the target.
 const LISTING_TIME_MAX: Duration = Duration::from_secs(3);
 
@@ -99,7 +101,7 @@ async fn list_backups(plan: &BackupPlan) -> Option<Vec<BackupName>> {
         // The target directory itself no longer exists.
         Err(Error::Settings(_) | Error::Missing(_)) => Some(Vec::new()),
         Err(error) => {
-            tracing::debug!(%error, "failed to list the backup destination");
+            tracing::debug!(target: LOG_TARGET, %error, "failed to list the backup destination");
             None
         }
     }

@@ -15,6 +15,8 @@ use super::checkpoints::BackupCheckpoint;
 use super::throttle::{CpuThrottle, RevisionSource};
 use aerodb_api_http::panics;
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::routes::backups::sending";
 /// Size of the pieces of the body, and how many of them may wait for the connection.
 const PIECE_BYTES: usize = 256 << 10;
 const PIECES_MAX: usize = 4;
@@ -51,7 +53,9 @@ pub(super) fn send(
             Err(io::Error::other("the backup was aborted by an internal error"))
         });
         if let Err(error) = &written {
-            tracing::info!(%error, backup = backup.header.id, "backup stream ended early");
+            tracing::info!(
+                target: LOG_TARGET, %error, backup = backup.header.id, "backup stream ended early"
+            );
             let _ = to_client.blocking_send(Err(io::Error::other(error.to_string())));
         }
         let _ = done.send(written.is_ok());

@@ -17,7 +17,6 @@
 // documents are drawn here.
 #![allow(clippy::disallowed_methods)]
 
-mod alerts;
 mod budget_errors;
 mod cors;
 mod fast_path;

@@ -12,7 +12,6 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::alerts;
 use crate::cors::{self, AllowedOrigins};
 use crate::fast_path::FastPath;
 use crate::openapi;
@@ -30,13 +29,26 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::{panics, route};
 use aerodb_api_realtime::hub::ChannelHub;
 use {
-    aerodb_api_auth as auth, aerodb_api_backups as backups, aerodb_api_functions as functions,
-    aerodb_api_postgrest as postgrest, aerodb_api_realtime as realtime,
-    aerodb_api_storage as storage,
+    aerodb_api_alerts as alerts, aerodb_api_auth as auth, aerodb_api_backups as backups,
+    aerodb_api_functions as functions, aerodb_api_postgrest as postgrest,
+    aerodb_api_realtime as realtime, aerodb_api_storage as storage,
+};
+
+/// The functions of other services that alerts use.
+pub(crate) static ALERT_DEPENDENCIES: alerts::AlertDependencies = alerts::AlertDependencies {
+    query_metrics: |state, query| telemetry::query_metrics(state, query).boxed(),
+    send_mail: |state, id, to, subject, text| auth::send_mail(state, id, to, subject, text).boxed(),
+    send_webhook: |state, url, secret, id, body| {
+        functions::send_webhook(state, url, secret, id, body).boxed()
+    },
+    reach_webhook: |state, url| functions::reach_webhook(state, url).boxed(),
+    check_webhook_url: functions::check_webhook_url,
+    check_webhook_secret: functions::check_webhook_secret,
 };
 
 /// The whole API.
 pub fn service(state: ApiState) -> ApiService {
+    alerts::set_dependencies(&state, &ALERT_DEPENDENCIES);
     outbox::start(
         state.clone(),
         auth::outbox_jobs()
@@ -185,7 +197,7 @@ static CLOSED: [RoutesBuilder; 13] = [
     backups::admin_routes,
     snapshots::routes,
     telemetry::routes,
-    alerts::manage::routes,
+    alerts::admin_routes,
     saved_queries::routes,
     branding::routes,
     auth::admin_routes,

@@ -186,6 +186,7 @@ impl TestApi {
             NodeInfo::new(1, prometheus::Registry::new(), options, CancellationToken::new())
                 .unwrap();
         let state = ApiState::new(front, handle.clone(), limits);
+        aerodb_api_alerts::set_dependencies(&state, &crate::router::ALERT_DEPENDENCIES);
         let service = service_with_fast_path(routes(&state).merge(more), state.clone());
         Self { service, state, handle, threads, dir }
     }

@@ -5,8 +5,9 @@ use std::path::Path;
 use aerodb_api_http::error::Code;
 
 /// The crates that name headers of answers.
-pub(crate) const API_CRATES: [&str; 10] = [
+pub(crate) const API_CRATES: [&str; 11] = [
     "api",
+    "api/alerts",
     "api/auth",
     "api/backups",
     "api/blobs",

@@ -57,7 +57,7 @@ pub use history::history;
 pub use list::{ListRequest, list};
 pub use page_size::PageSize;
 pub use pages::{ListTotals, PageWalker};
-pub use system::{SystemDocuments, TypedCollection};
+pub use system::{SystemDocuments, TypedCollection, write_and_respond};
 pub use write::{CallerWriter, WriteResult, new_id};
 
 /// Larger pages can take milliseconds to render, so they are isolated from other requests.

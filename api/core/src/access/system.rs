@@ -1,16 +1,20 @@
-//! Reads a system collection on behalf of the service that owns it. Policies do not apply.
+//! Access to a system collection on behalf of the service that owns it. Policies do not apply.
 
 use std::sync::Arc;
 
 use aerodb_engine::StateView;
-use aerodb_engine::prepare::SystemCollection;
+use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_engine::view::{DocumentPage, EventImages, FeedPage, ListQuery};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
 use serde::de::DeserializeOwned;
 
+use crate::caller::Caller;
 use crate::state::ApiState;
 use aerodb_api_http::error::Problem;
+use aerodb_api_http::headers::ReadRevision;
 
 /// Typed reads of a [`SystemCollection`]. One that no write has created yet is empty.
 pub trait TypedCollection {
@@ -45,6 +49,16 @@ impl TypedCollection for SystemCollection {
 
 fn parse_document<T: DeserializeOwned>(document: &[u8]) -> Result<T, Problem> {
     serde_json::from_slice(document).map_err(Problem::internal)
+}
+
+/// Commits `write` on behalf of `caller`, and responds with 204 and the new revision.
+pub async fn write_and_respond(
+    state: &ApiState,
+    caller: &Caller,
+    write: SystemWrite,
+) -> Result<Response, Problem> {
+    let outcome = state.submit(caller, write.command(Some(caller.identity()))).await?;
+    Ok(ReadRevision::revision(outcome.revision).add_to(StatusCode::NO_CONTENT.into_response()))
 }
 
 /// A system collection at one revision.

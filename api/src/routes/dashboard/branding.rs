@@ -11,8 +11,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::saved_queries::write;
-use aerodb_api_core::access::TypedCollection;
+use aerodb_api_core::access::{TypedCollection, write_and_respond};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::JsonBody;
 use aerodb_api_core::request::params::NoQuery;
@@ -85,5 +84,5 @@ async fn put(
         let detail = "color: expected red, orange, green, blue, purple or an empty string";
         return Err(Problem::new(Code::InvalidParameter, detail));
     }
-    write(&state, &caller, SystemWrite::new().put(&SETTINGS, LOOK, &look)?).await
+    write_and_respond(&state, &caller, SystemWrite::new().put(&SETTINGS, LOOK, &look)?).await
 }

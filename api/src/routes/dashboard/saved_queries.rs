@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use aerodb_api_core::access::write_and_respond;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::BoundedBody;
 use aerodb_api_core::request::params::NoQuery;
@@ -79,7 +80,7 @@ async fn put(
 ) -> Result<Response, Problem> {
     let query: SavedQuery = serde_json::from_slice(&body.bytes)
         .map_err(|error| Problem::new(Code::InvalidJson, error.to_string()))?;
-    write(&state, &caller, SystemWrite::new().put(&QUERIES, &name, &query)?).await
+    write_and_respond(&state, &caller, SystemWrite::new().put(&QUERIES, &name, &query)?).await
 }
 
 /// Deletes a saved query.
@@ -93,16 +94,5 @@ async fn delete(
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
-    write(&state, &caller, SystemWrite::new().delete(&QUERIES, &name)?).await
-}
-
-pub(crate) async fn write(
-    state: &ApiState,
-    caller: &Caller,
-    write: SystemWrite,
-) -> Result<Response, Problem> {
-    let outcome = state.submit(caller, write.command(Some(caller.identity()))).await?;
-    let mut answer = Response::new(axum::body::Body::empty());
-    *answer.status_mut() = StatusCode::NO_CONTENT;
-    Ok(ReadRevision::revision(outcome.revision).add_to(answer))
+    write_and_respond(&state, &caller, SystemWrite::new().delete(&QUERIES, &name)?).await
 }

@@ -15,7 +15,8 @@ use super::collections::CollectionDefinition;
 use super::differences::MemberChange;
 use super::planner::FilePlanner;
 use super::policies;
-use crate::alerts::AlertsProject;
+use crate::router::ALERT_DEPENDENCIES;
+use aerodb_api_alerts::AlertsProject;
 use aerodb_api_auth::AuthProject;
 use aerodb_api_backups::{BACKUPS_FILE, BackupPlan, backups_file};
 use aerodb_api_core::caller::Caller;
@@ -39,7 +40,7 @@ pub(super) static PARTS: [&dyn ProjectPart; 7] = [
     &QueriesProject,
     &BucketsProject,
     &TopicsProject,
-    &AlertsProject,
+    &AlertsProject { dependencies: &ALERT_DEPENDENCIES },
     &RateLimitsProject,
 ];
 

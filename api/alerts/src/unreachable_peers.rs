@@ -6,6 +6,8 @@ use std::time::Duration;
 use aerodb_raft::NodeStatus;
 use tokio::time::Instant;
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::alerts::unreachable_peers";
 /// The time between two warnings about a peer that stays unreachable.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 /// Peers that have never responded are not reported for this long after this node starts.
@@ -39,12 +41,14 @@ impl UnreachablePeers {
             let silent_seconds = node.last_contact_ms.map(|ms| ms / 1_000);
             match self.observe(node, now) {
                 Some(PeerEvent::Unreachable) => tracing::warn!(
+                    target: LOG_TARGET,
                     event = "peer_unreachable",
                     peer,
                     peer_addr,
                     "node {peer} is unreachable; check that it is running and accepts connections"
                 ),
                 Some(PeerEvent::StillUnreachable) => tracing::warn!(
+                    target: LOG_TARGET,
                     event = "peer_unreachable",
                     peer,
                     peer_addr,
@@ -53,6 +57,7 @@ impl UnreachablePeers {
                 ),
                 Some(PeerEvent::Reachable) => {
                     tracing::info!(
+                        target: LOG_TARGET,
                         event = "peer_reachable",
                         peer,
                         "node {peer} is reachable again"

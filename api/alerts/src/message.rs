@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::dependencies::get_dependencies;
 use super::records::{AlertReceiver, AlertRecord, WebhookFormat};
 use super::slack;
 use aerodb_api_core::outbox::JobOutcome;
@@ -69,13 +70,13 @@ impl AlertMessage {
         id: &str,
     ) -> JobOutcome {
         if let Some(email) = &receiver.email {
-            return aerodb_api_auth::send_mail(state, id, email, &self.subject(), &self.text())
-                .await;
+            let send_mail = get_dependencies(state).send_mail;
+            return send_mail(state, id, email, &self.subject(), &self.text()).await;
         }
         match (&receiver.url, &receiver.secret) {
             (Some(url), Some(secret)) => {
                 let body = self.body(receiver.format);
-                aerodb_api_functions::send_webhook(state, url, secret, id, &body).await
+                (get_dependencies(state).send_webhook)(state, url, secret, id, &body).await
             }
             _ => JobOutcome::Hopeless(
                 "cannot send the alert because the receiver has no email address or URL".to_owned(),

@@ -21,6 +21,8 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics::of_cluster;
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::alerts::without_leader";
 /// How often the cluster is looked at.
 const LOOK: Duration = Duration::from_secs(5);
 /// How long there may be no leader before somebody is told.
@@ -44,8 +46,9 @@ pub(super) async fn run(state: ApiState) {
     // The last term in which there was a leader: all nodes have known it.
     let (mut led_in, mut outage) = (0, None::<LeaderOutage>);
     let mut peers = UnreachablePeers::new(Instant::now());
-    let recovering = RecoveringPeers::register(state.front().registry())
-        .inspect_err(|error| tracing::error!(%error, "failed to register a metric"));
+    let recovering = RecoveringPeers::register(state.front().registry()).inspect_err(|error| {
+        tracing::error!(target: LOG_TARGET, %error, "failed to register a metric");
+    });
     while stopped.run_until_cancelled(looks.tick()).await.is_some() {
         let topology = of_cluster(state.handle().topology()).await;
         peers.log_changes(&topology.nodes, Instant::now());
@@ -58,7 +61,9 @@ pub(super) async fn run(state: ApiState) {
                 && let Err(problem) = enqueue_resolution(&state, ended, led_in).await
             {
                 let code = problem.code().name();
-                tracing::warn!(code, "failed to enqueue no_leader notifications; retrying");
+                tracing::warn!(
+                    target: LOG_TARGET, code, "failed to enqueue no_leader notifications; retrying"
+                );
                 continue;
             }
             outage = None;
@@ -116,7 +121,10 @@ async fn notify_directly(state: &ApiState, outage: &mut LeaderOutage, led_in: u6
         let outcome = message.send_to(state, &receiver, &id).await;
         if let JobOutcome::Failed(error) | JobOutcome::Hopeless(error) = &outcome {
             let error = strip_response_body(error);
-            tracing::warn!(receiver = name, error, "failed to send a no_leader notification");
+            tracing::warn!(
+                target: LOG_TARGET, receiver = name, error,
+                "failed to send a no_leader notification"
+            );
         }
         if !matches!(outcome, JobOutcome::Failed(_)) {
             outage.notified.insert(name);

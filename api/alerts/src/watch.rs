@@ -23,6 +23,8 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics::of_cluster;
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::alerts::watch";
 /// How often rules are looked at.
 const LOOK: Duration = Duration::from_secs(15);
 /// Alerts of one rule at once; more would tell nothing new.
@@ -40,7 +42,10 @@ pub(super) async fn run(state: ApiState) {
         }
         if let Err(problem) = look(&state).await {
             let cause = problem.cause().unwrap_or(problem.detail());
-            tracing::warn!(code = problem.code().name(), cause, "failed to evaluate alert rules");
+            tracing::warn!(
+                target: LOG_TARGET, code = problem.code().name(), cause,
+                "failed to evaluate alert rules"
+            );
         }
     }
 }
@@ -76,7 +81,9 @@ async fn look(state: &ApiState) -> Result<(), Problem> {
         let found = match evaluate::evaluate(state, rule, now_ms).await {
             Ok(found) => found,
             Err(error) => {
-                tracing::warn!(rule = name, %error, "failed to evaluate an alert rule");
+                tracing::warn!(
+                    target: LOG_TARGET, rule = name, %error, "failed to evaluate an alert rule"
+                );
                 known.retain(|_, firing| firing.alert.rule != *name);
                 continue;
             }
@@ -103,7 +110,9 @@ async fn look(state: &ApiState) -> Result<(), Problem> {
             new.into_iter().take(ALERTS_PER_RULE_MAX.saturating_sub(former.len()))
         {
             if let Some(warning) = describe_unknown_receivers(name, rule, &receivers) {
-                tracing::warn!(warning, "an alert cannot reach all of its receivers");
+                tracing::warn!(
+                    target: LOG_TARGET, warning, "an alert cannot reach all of its receivers"
+                );
             }
             let alert = AlertRecord::begin(name, rule, &labels, value, now_ms);
             let names =

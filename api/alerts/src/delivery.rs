@@ -13,6 +13,8 @@ use aerodb_api_core::outbox::{self, JobOutcome, OutboxJob};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::alerts::delivery";
 /// How the error for a webhook's non-2xx response starts.
 const REFUSAL_PREFIX: &str = "the receiver returned ";
 /// The error of a job that is postponed to keep notifications in order.
@@ -53,7 +55,9 @@ pub(super) async fn retry_failed(state: &ApiState, receiver: &str) {
     if let Err(problem) = reschedule_failed(state, receiver).await {
         // The jobs keep their schedule and stay visible on the receiver.
         let code = problem.code().name();
-        tracing::warn!(receiver, code, "failed to reschedule undelivered notifications");
+        tracing::warn!(
+            target: LOG_TARGET, receiver, code, "failed to reschedule undelivered notifications"
+        );
     }
 }
 
@@ -105,7 +109,9 @@ async fn attempt_delivery(
     let receivers: Vec<AlertReceiver> = records::all(&*state.local()?, &RECEIVERS)?;
     let name = message.receiver.as_str();
     let Some(receiver) = receivers.iter().find(|receiver| receiver.name == name) else {
-        tracing::info!(receiver = name, "dropped a notification for a deleted receiver");
+        tracing::info!(
+            target: LOG_TARGET, receiver = name, "dropped a notification for a deleted receiver"
+        );
         return Ok(JobOutcome::Done);
     };
     if would_overtake_firing(state, message)? {

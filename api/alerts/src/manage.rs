@@ -18,6 +18,7 @@ use utoipa_axum::routes;
 use uuid::Uuid;
 
 use super::delivery::{self, DeliveryFailure};
+use super::dependencies::get_dependencies;
 use super::evaluate;
 use super::message::{AlertEvent, AlertMessage};
 use super::records::{
@@ -26,7 +27,7 @@ use super::records::{
 };
 use super::rule::AlertRule;
 use super::warnings::{AlertWarnings, add_warnings, describe_unknown_receivers};
-use crate::routes::dashboard::saved_queries::write;
+use aerodb_api_core::access::write_and_respond;
 use aerodb_api_core::audit::{redact_url, with_audit_entry};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::outbox::JobOutcome;
@@ -44,8 +45,8 @@ const SECRET_BYTES: usize = 24;
 const APP_METRICS: &str = "app_";
 const SILENCE_MINUTES_MAX: u64 = 30 * 24 * 60;
 
-/// The routes of alerts.
-pub(crate) fn routes() -> OpenApiRouter<ApiState> {
+/// The routes of `/admin/alerts`.
+pub fn admin_routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(list))
         .routes(routes!(put_rule, delete_rule))
@@ -180,7 +181,7 @@ pub(super) fn check_name(name: &str) -> Result<(), Problem> {
 /// Refuses an address at which no message can arrive. A mail says who is told from now on.
 async fn check_reachable(state: &ApiState, receiver: &AlertReceiver) -> Result<(), Problem> {
     if let Some(url) = &receiver.url {
-        return aerodb_api_functions::reach_webhook(state, url).await.map_err(|error| {
+        return (get_dependencies(state).reach_webhook)(state, url).await.map_err(|error| {
             Problem::parameter("/url", format!("the webhook is unreachable: {error}"))
         });
     }
@@ -263,7 +264,7 @@ async fn put_rule(
     check_metrics(&state, &rule).await?;
     let stored = SystemWrite::new().put(&RULES, &name, &json!({ "rule": rule }))?;
     let stored = with_audit_entry(stored, &caller, "alert_rule_changed", &name, json!(rule))?;
-    add_warnings(write(&state, &caller, stored).await?, warning.into_iter().collect())
+    add_warnings(write_and_respond(&state, &caller, stored).await?, warning.into_iter().collect())
 }
 
 /// Deletes a custom rule, and restores the built-in rule that it overrode.
@@ -278,7 +279,7 @@ async fn delete_rule(
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
     let gone = SystemWrite::new().delete(&RULES, &name)?;
-    write(
+    write_and_respond(
         &state,
         &caller,
         with_audit_entry(gone, &caller, "alert_rule_deleted", &name, Value::Null)?,
@@ -337,7 +338,7 @@ async fn put_receiver(
     check_reachable(&state, &receiver).await?;
     let stored = SystemWrite::new().put(&RECEIVERS, &name, &receiver)?;
     let stored = with_audit_entry(stored, &caller, "alert_receiver_changed", &name, Value::Null)?;
-    let written = write(&state, &caller, stored).await?;
+    let written = write_and_respond(&state, &caller, stored).await?;
     delivery::retry_failed(&state, &name).await;
     let AlertReceiver { name, email, url, secret, format } = receiver;
     let secret = secret.filter(|_| is_new);
@@ -360,7 +361,7 @@ async fn delete_receiver(
 ) -> Result<Response, Problem> {
     let gone = SystemWrite::new().delete(&RECEIVERS, &name)?;
     let gone = with_audit_entry(gone, &caller, "alert_receiver_deleted", &name, Value::Null)?;
-    write(&state, &caller, gone).await
+    write_and_respond(&state, &caller, gone).await
 }
 
 /// Sends a test notification, and fails with `delivery_failed` unless the receiver accepts it.
@@ -428,7 +429,7 @@ async fn put_silence(
     let stored = SystemWrite::new().put(&SILENCES, &name, &silence)?;
     let stored =
         with_audit_entry(stored, &caller, "alert_silenced", &name, json!({ "minutes": minutes }))?;
-    write(&state, &caller, stored).await
+    write_and_respond(&state, &caller, stored).await
 }
 
 /// Ends a silence.
@@ -442,5 +443,5 @@ async fn delete_silence(
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
-    write(&state, &caller, SystemWrite::new().delete(&SILENCES, &name)?).await
+    write_and_respond(&state, &caller, SystemWrite::new().delete(&SILENCES, &name)?).await
 }

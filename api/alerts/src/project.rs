@@ -8,6 +8,7 @@ use aerodb_engine::prepare::SystemWrite;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::dependencies::AlertDependencies;
 use super::manage::check_name;
 use super::records::{self, AlertReceiver, RECEIVERS, RULES, WebhookFormat};
 use super::rule::AlertRule;
@@ -18,7 +19,10 @@ use aerodb_api_core::project::{
 use aerodb_api_http::error::Problem;
 
 /// The files of alerts.
-pub(crate) struct AlertsProject;
+pub struct AlertsProject {
+    /// Validates webhook receivers.
+    pub dependencies: &'static AlertDependencies,
+}
 
 const RULE_FILES: &str = "alert_rules";
 const RECEIVER_FILES: &str = "alert_receivers";
@@ -77,7 +81,7 @@ impl ProjectPart for AlertsProject {
     ) -> Result<PlannedFile, Problem> {
         check_name(name)?;
         if kind == RECEIVER_FILES {
-            return plan_receiver(context, name, read_file(wanted)?, secrets);
+            return plan_receiver(self.dependencies, context, name, read_file(wanted)?, secrets);
         }
         let rule: AlertRule = read_file(wanted)?;
         rule.check()?;
@@ -103,6 +107,7 @@ impl ProjectPart for AlertsProject {
 }
 
 fn plan_receiver(
+    dependencies: &AlertDependencies,
     context: &PushContext,
     name: &str,
     wanted: ReceiverFile,
@@ -123,7 +128,7 @@ fn plan_receiver(
     let url =
         wanted.url.map(|url| secrets.value(&url, known.and_then(|known| known.url.as_deref())));
     if let Some(url) = url.as_ref().filter(|url| !secrets.is_missing(url)) {
-        aerodb_api_functions::check_webhook_url(url)?;
+        (dependencies.check_webhook_url)(url)?;
     }
     let expected = secret_name(&["alert", &thing_part(name), "secret"]);
     // Another server gets another secret: the former one still knows its own.
@@ -133,7 +138,7 @@ fn plan_receiver(
         .map(|secret| secrets.named_value("/secret", &secret, &expected, former))
         .transpose()?;
     if let Some(secret) = secret.as_ref().filter(|secret| !secrets.is_missing(secret)) {
-        aerodb_api_functions::check_webhook_secret(secret)?;
+        (dependencies.check_webhook_secret)(secret)?;
     }
     let (email, format) = (wanted.email, wanted.format);
     let receiver = AlertReceiver { name: name.to_owned(), email, url, secret, format };

@@ -6,8 +6,8 @@ use aerodb_telemetry::metrics::{
     FINE_SECONDS, MetricCombination, MetricFunction, MetricQuery, MetricQueryError, MetricSeries,
 };
 
+use super::dependencies::get_dependencies;
 use super::rule::{AlertCondition, AlertFigure, AlertRule};
-use crate::routes::telemetry::query_metrics;
 use aerodb_api_core::state::ApiState;
 
 /// Steps of a question, at most, about.
@@ -74,7 +74,8 @@ pub(super) async fn is_known(state: &ApiState, metric: &str) -> bool {
         step_ms: RATE_SECONDS * 1_000,
         steps: 1,
     };
-    !matches!(query_metrics(state, &query).await, Err(MetricQueryError::UnknownMetric(_)))
+    let found = (get_dependencies(state).query_metrics)(state, &query).await;
+    !matches!(found, Err(MetricQueryError::UnknownMetric(_)))
 }
 
 async fn condition_findings(
@@ -103,9 +104,12 @@ async fn condition_findings(
         step_ms: step * 1_000,
         steps: usize::try_from(steps).unwrap_or(1),
     };
-    let (values, _) = query_metrics(state, &query(&condition.metric)).await?;
+    let (values, _) =
+        (get_dependencies(state).query_metrics)(state, &query(&condition.metric)).await?;
     let divisors = match &condition.divided_by {
-        Some(metric) => Some(query_metrics(state, &query(metric)).await?.0),
+        Some(metric) => {
+            Some((get_dependencies(state).query_metrics)(state, &query(metric)).await?.0)
+        }
         None => None,
     };
     Ok(findings((rule, condition), values, divisors.as_deref(), (step, now_ms)))

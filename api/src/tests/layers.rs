@@ -4,7 +4,8 @@
 use std::path::Path;
 
 /// The crates of services.
-const SERVICES: [&str; 5] = ["auth", "functions", "postgrest", "realtime", "storage"];
+const SERVICES: [&str; 7] =
+    ["alerts", "auth", "backups", "functions", "postgrest", "realtime", "storage"];
 
 /// Sources that see documents only through `aerodb_api_core::access`, where policies apply.
 const THROUGH_ACCESS: [&str; 3] = ["postgrest/src", "realtime/src", "src/routes/documents"];

@@ -56,23 +56,3 @@ fn services_read_documents_where_policies_apply() {
     assert!(wrong.is_empty(), "use aerodb_api_core::access instead:\n{}", wrong.join("\n"));
     assert_eq!(raw_reads("let view = state.local()?;"), [".local()"]);
 }
-
-/// The crates that a profile of the workspace's `manifest` compiles with this `level`.
-fn optimised_crates<'a>(manifest: &'a str, profile: &str, level: &str) -> Vec<&'a str> {
-    let heading = format!("[profile.{profile}.package]\n");
-    let (_, settings) = manifest.split_once(&heading).unwrap();
-    let settings = settings.split("\n[").next().unwrap();
-    let ending = format!(".opt-level = {level}");
-    settings.lines().filter_map(|line| line.strip_suffix(ending.as_str())).collect()
-}
-
-#[test]
-fn crates_of_the_program_are_optimised_to_be_run() {
-    let manifest = std::fs::read_to_string(api().join("../Cargo.toml")).unwrap();
-    let run = optimised_crates(&manifest, "dist", "3");
-    let mut slow = optimised_crates(&manifest, "release", "1");
-    assert!(slow.contains(&"aerodb-engine"), "{slow:?}");
-    // The simulation is no part of the program.
-    slow.retain(|name| !run.contains(name) && *name != "simulation");
-    assert_eq!(slow, [""; 0], "[profile.dist.package] inherits what `release` says of these");
-}

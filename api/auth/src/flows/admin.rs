@@ -17,7 +17,9 @@ use uuid::Uuid;
 use super::notices::with_welcome;
 use super::operator_grants::OperatorGrant;
 use super::profiles::{import_user, insert_user};
-use super::service::{ATTEMPTS, AuthService, contended, find_account, find_document, read};
+use super::service::{
+    ATTEMPTS, AuthService, RACE_CODES, contended, find_account, read, secrets_of,
+};
 use super::session::revoke_impersonated_sessions;
 use super::user::sessions_of;
 use crate::model::account::{
@@ -186,7 +188,7 @@ impl AuthService {
                 let now_ms = self.state.now_ms();
                 write = with_welcome(write, &account, (&view, &settings, now_ms))?;
             }
-            let mut secrets: UserSecrets = find_document(&view, &SECRETS, id)?.unwrap_or_default();
+            let mut secrets = secrets_of(&view, id)?;
             let sets_password = wanted.password.is_some() || wanted.password_hash.is_some();
             if moves || sets_password {
                 // What was mailed before is worth nothing now.
@@ -273,7 +275,7 @@ impl AuthService {
             Ok((write, account.user_json()))
         };
         // Retry if the account has changed or one of its sessions has ended.
-        self.write_with_retry(&[Code::Conflict, Code::NotFound], build).await
+        self.write_with_retry(RACE_CODES, build).await
     }
 
     /// Refuses operators that manage users, but not other operators: they could sign in as these.

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::ceremonies::WebauthnCeremony;
 use super::key_factors::{KeyProof, WEBAUTHN};
 use super::notices::{AccountNotice, with_notice};
-use super::service::{ATTEMPTS, AuthService, contended, find_document};
+use super::service::{ATTEMPTS, AuthService, RACE_CODES, contended, find_document, secrets_of};
 use super::session::{AuthMethod, AuthSession, find_session, list_sessions};
 use crate::model::account::{SECRETS, UserAccount, UserSecrets};
 use crate::model::error::{AuthError, AuthFailure};
@@ -143,8 +143,7 @@ impl AuthService {
                 let message = "Maximum number of verified factors reached, unenroll to continue";
                 return Err(AuthError::new(422, "too_many_enrolled_mfa_factors", message).into());
             }
-            let secrets: Option<UserSecrets> = find_document(&view, &SECRETS, &account.id)?;
-            let mut secrets = secrets.unwrap_or_default();
+            let mut secrets = secrets_of(&view, &account.id)?;
             // A page may ask twice and show either code. The others that were never verified go.
             let newest = account.factors.iter().rfind(|factor| !is_verified(factor));
             let newest = newest.map(|factor| factor["id"].clone());
@@ -170,7 +169,7 @@ impl AuthService {
                 "id": id, "friendly_name": name, "factor_type": kind, "status": "unverified",
                 "created_at": now, "updated_at": now,
             }));
-            if !self.write_factors(&account, &secrets, SystemWrite::new()).await? {
+            if !self.try_write(with_factors(SystemWrite::new(), &account, &secrets)?).await? {
                 continue;
             }
             if !has_code {
@@ -238,7 +237,7 @@ impl AuthService {
             if is_first {
                 write = self.with_factors_notice(&view, &account, write)?;
             }
-            let written = self.write_factors(&account, &secrets, write).await;
+            let written = self.try_write(with_factors(write, &account, &secrets)?).await;
             if written.map_err(|failure| WebauthnCeremony::ShowFactor(id).failure(failure))? {
                 return session.issue_tokens(
                     &account,
@@ -253,30 +252,27 @@ impl AuthService {
     }
 
     pub(crate) async fn unenroll(&self, id: &str) -> Result<(), AuthFailure> {
-        for _ in 0..ATTEMPTS {
-            let view = self.fresh().await?;
-            let (account, session) = self.signed_in(&view)?;
+        let build = |view: &StateView| -> Result<_, AuthFailure> {
+            let (account, session) = self.signed_in(view)?;
             let factor =
                 account.factors.iter().find(|factor| factor["id"] == id).ok_or_else(unknown)?;
             if is_verified(factor) {
-                check_level(&account, &find_session(&view, &session)?.ok_or_else(unknown)?)?;
+                check_level(&account, &find_session(view, &session)?.ok_or_else(unknown)?)?;
             }
-            if self.remove_factor(&view, account, id, SystemWrite::new()).await? {
-                return Ok(());
-            }
-        }
-        Err(contended().into())
+            Ok((self.with_factor_removed(view, account, id, SystemWrite::new())?, ()))
+        };
+        self.write_with_retry(RACE_CODES, build).await
     }
 
-    /// Removes a factor from an account and its secrets, together with `write`: sessions that have
-    /// shown it fall back to `aal1`. False if something has changed since `view`.
-    pub(crate) async fn remove_factor(
+    /// Adds the removal of a factor to `write`. Sessions that were verified with the factor fall
+    /// back to `aal1`.
+    pub(crate) fn with_factor_removed(
         &self,
         view: &StateView,
         mut account: UserAccount,
         id: &str,
         mut write: SystemWrite,
-    ) -> Result<bool, AuthFailure> {
+    ) -> Result<SystemWrite, AuthFailure> {
         let mut secrets: UserSecrets =
             find_document(view, &SECRETS, &account.id)?.ok_or_else(unknown)?;
         let counted = |account: &UserAccount| {
@@ -300,7 +296,7 @@ impl AuthService {
         if is_lost {
             write = self.with_factors_notice(view, &account, write)?;
         }
-        self.write_factors(&account, &secrets, write).await
+        with_factors(write, &account, &secrets)
     }
 
     fn with_factors_notice(
@@ -313,28 +309,16 @@ impl AuthService {
         let notice = AccountNotice::FactorsChanged;
         with_notice(write, notice, email, (view, &settings, self.state.now_ms()))
     }
+}
 
-    /// Writes the account and its secrets, unless one of them has changed since; then false.
-    async fn write_factors(
-        &self,
-        account: &UserAccount,
-        secrets: &UserSecrets,
-        write: SystemWrite,
-    ) -> Result<bool, AuthFailure> {
-        let unchanged = match secrets.revision {
-            0 => Condition::IfAbsent(true),
-            revision => Condition::IfRevision(revision),
-        };
-        let write = write.put(&SECRETS, &account.id, secrets)?.when(unchanged);
-        let write =
-            write.put(&USERS, &account.id, account)?.when(Condition::IfRevision(account.revision));
-        match self.state.write_as_service(write, Some(&self.caller)).await {
-            Ok(_) => Ok(true),
-            // A session may have ended meanwhile.
-            Err(problem) if matches!(problem.code(), Code::Conflict | Code::NotFound) => Ok(false),
-            Err(problem) => Err(problem.into()),
-        }
-    }
+/// Adds the account and its secrets to `write`, on the condition that neither has changed.
+fn with_factors(
+    write: SystemWrite,
+    account: &UserAccount,
+    secrets: &UserSecrets,
+) -> Result<SystemWrite, AuthFailure> {
+    let write = write.put(&SECRETS, &account.id, secrets)?.when(secrets.unchanged());
+    Ok(write.put(&USERS, &account.id, account)?.when(Condition::IfRevision(account.revision)))
 }
 
 /// Takes a code out of the app of the factor `id`.

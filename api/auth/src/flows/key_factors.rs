@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 
 use super::ceremonies::WebauthnCeremony;
 use super::factors::{ShownFactor, check_level, unknown};
-use super::service::{AuthService, find_document};
+use super::service::{AuthService, secrets_of};
 use super::session::AuthSession;
-use crate::model::account::{SECRETS, UserAccount, UserSecrets};
+use crate::model::account::{UserAccount, UserSecrets};
 use crate::model::authenticators::{SentCredential, StoredCredential};
 use crate::model::error::AuthFailure;
 use crate::model::factors::KeyFactor;
@@ -40,8 +40,7 @@ impl AuthService {
         id: &str,
     ) -> Result<Value, AuthFailure> {
         let settings = AuthSettings::of(view)?;
-        let secrets: Option<UserSecrets> = find_document(view, &SECRETS, &account.id)?;
-        let keys = secrets.unwrap_or_default().key_factors;
+        let keys = secrets_of(view, &account.id)?.key_factors;
         let known = keys.iter().find(|key| key.id == id);
         let ceremony =
             known.map_or(WebauthnCeremony::AddFactor(id), |_| WebauthnCeremony::ShowFactor(id));

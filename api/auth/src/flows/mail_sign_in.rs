@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::mail::MAIL;
 use super::profiles::insert_user;
 use super::service::{
-    ATTEMPTS, AuthService, contended, find_by_email, find_by_new_email, find_document,
+    ATTEMPTS, AuthService, contended, find_by_email, find_by_new_email, secrets_of,
 };
 use crate::model::account::{
     SECRETS, UserAccount, UserSecrets, invalid_email, normal_email, takes_mails,
@@ -144,9 +144,7 @@ impl AuthService {
                 match is_over || account.is_banned(now_ms) {
                     true => None,
                     false if purpose == TokenPurpose::EmailChange => {
-                        let secrets: Option<UserSecrets> =
-                            find_document(&view, &SECRETS, &account.id)?;
-                        let mut secrets = secrets.unwrap_or_default();
+                        let mut secrets = secrets_of(&view, &account.id)?;
                         let (unchanged, to) = (secrets.unchanged(), (&*redirect, &settings));
                         let begun = SystemWrite::new();
                         let write = self
@@ -215,8 +213,7 @@ impl AuthService {
     ) -> Result<(), AuthFailure> {
         for _ in 0..ATTEMPTS {
             let view = self.fresh().await?;
-            let secrets: Option<UserSecrets> = find_document(&view, &SECRETS, &account.id)?;
-            let mut secrets = secrets.unwrap_or_default();
+            let mut secrets = secrets_of(&view, &account.id)?;
             let mut is_changed = false;
             for one in &mut secrets.one_time {
                 is_changed |= one.password_hash.take().is_some();
@@ -244,8 +241,7 @@ impl AuthService {
         redirect: &str,
         settings: &AuthSettings,
     ) -> Result<Option<SystemWrite>, AuthFailure> {
-        let secrets: Option<UserSecrets> = find_document(view, &SECRETS, &account.id)?;
-        let secrets = secrets.unwrap_or_default();
+        let secrets = secrets_of(view, &account.id)?;
         let pause_ms = u64::from(settings.limits.mail_pause_seconds) * 1_000;
         if was_just_sent(&secrets.one_time, pause_ms, self.state.now_ms()) {
             return Ok(None);

@@ -22,7 +22,7 @@ use super::notices::with_welcome;
 use super::pages::sent_page;
 use super::providers::{EnabledProvider, OidcSignIn, ProviderProfile, ProviderRequest};
 use super::service::{
-    AuthService, contended, find_account, find_by_email, find_by_identity, find_document, random_id,
+    AuthService, contended, find_account, find_by_email, find_by_identity, random_id, secrets_of,
 };
 use super::session::find_session;
 use super::sign_in::AccountOrigin;
@@ -311,8 +311,7 @@ impl AuthService {
                 let message = "A user with this email address has already been registered";
                 return Err(AuthError::new(422, "email_exists", message).into());
             }
-            let secrets: Option<UserSecrets> = find_document(view, &SECRETS, &account.id)?;
-            let mut secrets = secrets.unwrap_or_default();
+            let mut secrets = secrets_of(view, &account.id)?;
             let unchanged = secrets.unchanged();
             account.become_permanent(&mut secrets, email.clone(), &profile.data, now_ms);
             write = write.put(&SECRETS, &account.id, &secrets)?.when(unchanged);
@@ -323,8 +322,7 @@ impl AuthService {
             // The owner takes the account over from whoever could give the address without proof.
             // Also by a link that somebody else began: the owner may have been sent there.
             if !account.identity_keys.contains(&key) {
-                let secrets: Option<UserSecrets> = find_document(view, &SECRETS, &account.id)?;
-                let mut secrets = secrets.unwrap_or_default();
+                let mut secrets = secrets_of(view, &account.id)?;
                 let unchanged = secrets.unchanged();
                 secrets.one_time.clear();
                 if account.email_unproven {

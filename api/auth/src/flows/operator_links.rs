@@ -10,10 +10,8 @@ use uuid::Uuid;
 use super::mail::MAIL;
 use super::mail_sign_in::NewToken;
 use super::profiles::insert_user;
-use super::service::{AuthService, find_by_email, find_document};
-use crate::model::account::{
-    SECRETS, UserAccount, UserSecrets, invalid_email, normal_email, takes_mails,
-};
+use super::service::{AuthService, find_by_email, secrets_of};
+use crate::model::account::{SECRETS, UserAccount, invalid_email, normal_email, takes_mails};
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::flow_initiator::FlowInitiator;
 use crate::model::mail_templates::MailVariables;
@@ -105,8 +103,7 @@ impl AuthService {
         if purpose == TokenPurpose::Invite {
             account.invited_ms = Some(now_ms);
         }
-        let secrets: Option<UserSecrets> = find_document(&view, &SECRETS, &account.id)?;
-        let mut secrets = secrets.unwrap_or_default();
+        let mut secrets = secrets_of(&view, &account.id)?;
         if let Some(password) = link.password.filter(|_| is_new) {
             settings.password.check(&password, Some(&email))?;
             secrets.password_hash = Some(self.hasher.hash(&password).await?);

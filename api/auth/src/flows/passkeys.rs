@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::ceremonies::WebauthnCeremony;
 use super::notices::{AccountNotice, with_notice};
-use super::service::{ATTEMPTS, AuthService, contended, find_account, find_document};
+use super::service::{ATTEMPTS, AuthService, RACE_CODES, contended, find_account, secrets_of};
 use super::sign_in::AccountOrigin;
 use crate::model::account::{SECRETS, UserAccount, UserSecrets};
 use crate::model::authenticators::{SentCredential, StoredCredential};
@@ -34,15 +34,6 @@ pub(crate) struct AnsweredChallenge {
 
 pub(crate) fn unknown_passkey() -> AuthError {
     AuthError::new(404, "webauthn_credential_not_found", "Passkey not found")
-}
-
-pub(crate) fn secrets_of(view: &StateView, user: &str) -> Result<UserSecrets, AuthFailure> {
-    Ok(find_document::<UserSecrets>(view, &SECRETS, user)?.unwrap_or_default())
-}
-
-/// Whether another write was faster.
-pub(crate) fn is_overtaken(problem: &Problem) -> bool {
-    matches!(problem.code(), Code::Conflict | Code::NotFound)
 }
 
 impl AuthService {
@@ -107,50 +98,44 @@ impl AuthService {
             let write = ceremony.with_answered(SystemWrite::new(), challenge_id, now_ms)?;
             let write =
                 with_audit_entry(write, &self.caller, "passkey_added", &account.id, detail)?;
-            match self.write_passkeys(&view, &account, &secrets, write).await {
-                Ok(true) => return Ok(shown),
-                Ok(false) => {}
-                Err(failure) => return Err(ceremony.failure(failure)),
+            let write = self.with_passkey_change(&view, &account, &secrets, write)?;
+            if self.try_write(write).await.map_err(|failure| ceremony.failure(failure))? {
+                return Ok(shown);
             }
         }
         Err(contended().into())
     }
 
-    /// False if something has changed since `view`.
-    pub(crate) async fn remove_passkey(
+    /// Builds the write that removes a passkey.
+    pub(crate) fn build_passkey_removal(
         &self,
         view: &StateView,
         account: &UserAccount,
         id: &str,
-    ) -> Result<bool, AuthFailure> {
+    ) -> Result<SystemWrite, AuthFailure> {
         let mut secrets = secrets_of(view, &account.id)?;
         let place = secrets.passkeys.iter().position(|passkey| passkey.id == id);
         secrets.passkeys.remove(place.ok_or_else(unknown_passkey)?);
         let (write, detail) = (SystemWrite::new(), json!({ "passkey": id }));
         let write = with_audit_entry(write, &self.caller, "passkey_removed", &account.id, detail)?;
-        self.write_passkeys(view, account, &secrets, write).await
+        self.with_passkey_change(view, account, &secrets, write)
     }
 
-    /// Writes changed passkeys together with `write`, and mails the user that they are. False if
-    /// the account or its secrets have changed since `view`.
-    async fn write_passkeys(
+    /// Adds the changed passkeys and an email notification to `write`, on the condition that
+    /// neither the account nor its secrets have changed since `view`.
+    fn with_passkey_change(
         &self,
         view: &StateView,
         account: &UserAccount,
         secrets: &UserSecrets,
         write: SystemWrite,
-    ) -> Result<bool, AuthFailure> {
+    ) -> Result<SystemWrite, AuthFailure> {
         let (settings, email) = (AuthSettings::of(view)?, account.email.as_deref());
         let told = (view, &settings, self.state.now_ms());
         let write = with_notice(write, AccountNotice::PasskeysChanged, email, told)?;
         let write = write.put(&SECRETS, &account.id, secrets)?.when(secrets.unchanged());
         // A new password may have ended the session that asks.
-        let write = write.get(&USERS, &account.id)?.when(Condition::IfRevision(account.revision));
-        match self.state.write_as_service(write, Some(&self.caller)).await {
-            Ok(_) => Ok(true),
-            Err(problem) if is_overtaken(&problem) => Ok(false),
-            Err(problem) => Err(problem.into()),
-        }
+        Ok(write.get(&USERS, &account.id)?.when(Condition::IfRevision(account.revision)))
     }
 
     pub(crate) async fn with_passkey(
@@ -159,7 +144,7 @@ impl AuthService {
     ) -> Result<Value, AuthFailure> {
         for _ in 0..ATTEMPTS {
             match self.try_passkey(answer).await {
-                Err(AuthFailure::Problem(problem)) if is_overtaken(&problem) => {}
+                Err(AuthFailure::Problem(problem)) if RACE_CODES.contains(&problem.code()) => {}
                 other => return other.map_err(|failure| WebauthnCeremony::SignIn.failure(failure)),
             }
         }

@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 use super::credential_domains::AskingPage;
 use super::rate_limits::AttemptLimiter;
 use super::sign_in_failures::SignInFailureLog;
-use crate::model::account::{UserAccount, identity_key};
+use crate::model::account::{SECRETS, UserAccount, UserSecrets, identity_key};
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::password::HashWorker;
 use aerodb_api_core::access::TypedCollection;
@@ -38,6 +38,8 @@ const SHOWN_MAX: usize = 500;
 const CLAIMANTS_MAX: usize = 5;
 /// Attempts of a write that conflicts with other writes.
 pub(crate) const ATTEMPTS: usize = 8;
+/// The codes of a write that lost a race: a document that it read has changed or been deleted.
+pub(crate) const RACE_CODES: &[Code] = &[Code::Conflict, Code::NotFound];
 /// Bytes of a body of this service.
 const BODY_BYTES_MAX: usize = 256 << 10;
 
@@ -139,6 +141,15 @@ impl AuthService {
         Err(contended().into())
     }
 
+    /// Commits `write` on behalf of the caller. Returns false if it lost a race with another write.
+    pub(crate) async fn try_write(&self, write: SystemWrite) -> Result<bool, AuthFailure> {
+        match self.state.write_as_service(write, Some(&self.caller)).await {
+            Ok(_) => Ok(true),
+            Err(problem) if RACE_CODES.contains(&problem.code()) => Ok(false),
+            Err(problem) => Err(problem.into()),
+        }
+    }
+
     /// The calling user's account, as `view` has it, and the id of the session. Everything that
     /// manages the caller's own account starts here.
     pub(crate) fn signed_in(&self, view: &StateView) -> Result<(UserAccount, String), AuthFailure> {
@@ -210,6 +221,11 @@ pub(crate) fn read<T: DeserializeOwned>(document: &[u8]) -> Result<T, AuthFailur
 
 pub(crate) fn find_account(view: &StateView, id: &str) -> Result<Option<UserAccount>, AuthFailure> {
     find_document(view, &USERS, id)
+}
+
+/// Returns a user's secrets, which are empty if none are stored.
+pub(crate) fn secrets_of(view: &StateView, user: &str) -> Result<UserSecrets, AuthFailure> {
+    Ok(SECRETS.get::<UserSecrets>(view, user)?.unwrap_or_default())
 }
 
 /// Accounts whose field `name` has this value, at most `limit`. Each of these fields has an index.

@@ -11,7 +11,7 @@ use super::mail::MAIL;
 use super::mail_sign_in::PendingPassword;
 use super::profiles::{insert_user, renew_user};
 use super::rate_limits::ProofTarget;
-use super::service::{AuthService, contended, find_by_email, find_document};
+use super::service::{AuthService, contended, find_by_email, find_document, secrets_of};
 use super::session::{AuthSession, LINK_METHOD};
 use crate::model::account::{
     SECRETS, UserAccount, UserSecrets, invalid_email, normal_email, takes_mails,
@@ -150,8 +150,7 @@ impl AuthService {
         let view = self.fresh().await?;
         let (is_disputed, is_own, pending) = match find_by_email(&view, email)? {
             Some(known) => {
-                let secrets: Option<UserSecrets> = find_document(&view, &SECRETS, &known.id)?;
-                let UserSecrets { password_hash, one_time, .. } = secrets.unwrap_or_default();
+                let UserSecrets { password_hash, one_time, .. } = secrets_of(&view, &known.id)?;
                 let mut one_time = one_time.into_iter();
                 let awaited = one_time.find(|one| one.purpose == TokenPurpose::Signup);
                 // An operator may have made the account, and sent its owner there.

@@ -11,9 +11,9 @@ use serde_json::{Map, Value, json};
 
 use super::factors::check_level;
 use super::notices::{AccountNotice, with_notice, with_welcome};
-use super::service::{ATTEMPTS, AuthService, contended, find_account, find_document};
+use super::service::{ATTEMPTS, AuthService, contended, find_account, secrets_of};
 use super::session::find_session;
-use crate::model::account::{SECRETS, UserSecrets, invalid_email, normal_email, takes_mails};
+use crate::model::account::{SECRETS, invalid_email, normal_email, takes_mails};
 use crate::model::error::{AuthError, AuthFailure, no_phone};
 use crate::model::one_time_tokens::PkceChallenge;
 use crate::model::password::PasswordCheck;
@@ -98,7 +98,7 @@ impl AuthService {
                 check_level(&account, &stored)?;
             }
             let mut write = SystemWrite::new();
-            let mut secrets: UserSecrets = find_document(&view, &SECRETS, &id)?.unwrap_or_default();
+            let mut secrets = secrets_of(&view, &id)?;
             if mails && !std::mem::replace(&mut is_counted, true) {
                 self.limit_requests("over_email_send_rate_limit", &settings.limits)?;
                 self.limit_email_change(&view, &account, &settings)?;

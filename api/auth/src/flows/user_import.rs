@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::admin::checked_role;
 use super::service::{
-    ATTEMPTS, AuthService, contended, find_account, find_by_email, find_by_identity, find_document,
+    ATTEMPTS, AuthService, contended, find_account, find_by_email, find_by_identity, secrets_of,
 };
 use crate::model::account::{
     AUTHENTICATED, SECRETS, UserAccount, UserSecrets, fill, identity_key, invalid_email,
@@ -216,7 +216,7 @@ impl AuthService {
         let ImportedAccount { mut account, password_hash, notes } = made;
         let given = digest(user)?;
         let former = find_account(view, &id)?;
-        let mut secrets: UserSecrets = find_document(view, &SECRETS, &id)?.unwrap_or_default();
+        let mut secrets = secrets_of(view, &id)?;
         let was_deleted = match &former {
             // Only an empty account is left.
             Some(former) => former.deleted_ms.is_some(),

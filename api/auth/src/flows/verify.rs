@@ -16,7 +16,9 @@ use super::notices::{AccountNotice, with_notice, with_welcome};
 use super::pages::sent_page;
 use super::providers::ProviderGrant;
 use super::rate_limits::ProofTarget;
-use super::service::{AuthService, find_account, find_by_email, find_by_new_email, find_document};
+use super::service::{
+    AuthService, find_account, find_by_email, find_by_new_email, find_document, secrets_of,
+};
 use super::session::LINK_METHOD;
 use super::sign_in::AccountOrigin;
 use crate::model::account::{SECRETS, UserAccount, UserSecrets, normal_email};
@@ -237,8 +239,7 @@ impl AuthService {
     ) -> Result<Option<OneTimeToken>, AuthFailure> {
         let keys = self.state.token_keys().await?;
         let Some(id) = user_of(&link.token) else { return Ok(None) };
-        let secrets: Option<UserSecrets> = find_document(&*self.fresh().await?, &SECRETS, &id)?;
-        let secrets = secrets.unwrap_or_default();
+        let secrets = secrets_of(&*self.fresh().await?, &id)?;
         let (purposes, proof) = (TokenPurpose::named(&link.kind), TokenProof::Token(&link.token));
         Ok(find(&secrets.one_time, purposes, &id, proof, &keys, self.state.now_ms()).cloned())
     }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::flows::admin::unknown as unknown_user;
 use crate::flows::factors::unknown as unknown_factor;
-use crate::flows::service::{ATTEMPTS, AuthService, contended, find_account};
+use crate::flows::service::{AuthService, RACE_CODES, find_account};
 use crate::flows::session::{AuthSession, find_session, list_sessions};
 use crate::flows::user::sessions_of;
 use crate::model::error::{AuthError, AuthFailure};
@@ -64,7 +64,7 @@ pub(crate) async fn end_sessions(
         Ok((write, ()))
     };
     // Retry if the account has changed or one of its sessions has ended.
-    service.write_with_retry(&[Code::Conflict, Code::NotFound], build).await?;
+    service.write_with_retry(RACE_CODES, build).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -127,9 +127,8 @@ pub(crate) async fn remove_factor(
     service: AuthService,
     Path((id, factor)): Path<(String, String)>,
 ) -> Result<Response, AuthFailure> {
-    for _ in 0..ATTEMPTS {
-        let view = service.fresh().await?;
-        let account = find_account(&view, &id)?.ok_or_else(unknown_user)?;
+    let build = |view: &StateView| -> Result<_, AuthFailure> {
+        let account = find_account(view, &id)?.ok_or_else(unknown_user)?;
         service.check_may_manage(&account)?;
         if !account.factors.iter().any(|known| known["id"] == factor.as_str()) {
             return Err(unknown_factor().into());
@@ -137,9 +136,8 @@ pub(crate) async fn remove_factor(
         let detail = json!({ "factor": factor });
         let write =
             with_audit_entry(SystemWrite::new(), &service.caller, "factor_removed", &id, detail)?;
-        if service.remove_factor(&view, account, &factor, write).await? {
-            return Ok(serialized(StatusCode::OK, &json!({ "id": factor }))?);
-        }
-    }
-    Err(contended().into())
+        Ok((service.with_factor_removed(view, account, &factor, write)?, ()))
+    };
+    service.write_with_retry(RACE_CODES, build).await?;
+    Ok(serialized(StatusCode::OK, &json!({ "id": factor }))?)
 }

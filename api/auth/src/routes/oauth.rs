@@ -10,7 +10,7 @@ use http::StatusCode;
 use serde_json::json;
 
 use crate::flows::factors::check_level;
-use crate::flows::service::{AuthService, contended, find_document};
+use crate::flows::service::{AuthService, contended, secrets_of};
 use crate::flows::session::find_session;
 use crate::flows::verify::is_from_elsewhere;
 use crate::model::account::{SECRETS, UserSecrets, identity_key};
@@ -86,8 +86,7 @@ pub(crate) async fn unlink(
         let mut write = with_audit_entry(write, &service.caller, "identity_unlinked", id, detail)?;
         if gone.provider == "email" {
             // Neither the password nor what was mailed signs in any longer.
-            let secrets: Option<UserSecrets> = find_document(view, &SECRETS, &account.id)?;
-            let secrets = secrets.unwrap_or_default();
+            let secrets = secrets_of(view, &account.id)?;
             let unchanged = secrets.unchanged();
             let left = UserSecrets { password_hash: None, one_time: Vec::new(), ..secrets };
             write = write.put(&SECRETS, &account.id, &left)?.when(unchanged);

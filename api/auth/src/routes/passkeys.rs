@@ -10,14 +10,13 @@ use serde_json::{Value, json};
 
 use crate::flows::admin::unknown as unknown_user;
 use crate::flows::ceremonies::{IssuedChallenge, WebauthnCeremony};
-use crate::flows::passkeys::{AnsweredChallenge, secrets_of, unknown_passkey};
+use crate::flows::passkeys::{AnsweredChallenge, unknown_passkey};
 use crate::flows::rate_limits::ProofTarget;
-use crate::flows::service::{ATTEMPTS, AuthBody, AuthService, contended, find_account};
+use crate::flows::service::{AuthBody, AuthService, RACE_CODES, find_account, secrets_of};
 use crate::model::account::SECRETS;
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::factors::StoredPasskey;
 use crate::model::settings::AuthSettings;
-use aerodb_api_http::error::Code;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
@@ -124,7 +123,7 @@ pub(crate) async fn rename(
         let write = write.when(secrets.unchanged());
         Ok((write, shown))
     };
-    let shown = service.write_with_retry(&[Code::Conflict, Code::NotFound], build).await?;
+    let shown = service.write_with_retry(RACE_CODES, build).await?;
     Ok(serialized(StatusCode::OK, &shown)?)
 }
 
@@ -139,14 +138,12 @@ pub(crate) async fn remove(
     service: AuthService,
     Path(id): Path<String>,
 ) -> Result<Response, AuthFailure> {
-    for _ in 0..ATTEMPTS {
-        let view = service.fresh().await?;
-        let account = service.linking_user(&view)?;
-        if service.remove_passkey(&view, &account, &id).await? {
-            return Ok(StatusCode::NO_CONTENT.into_response());
-        }
-    }
-    Err(contended().into())
+    let build = |view: &StateView| -> Result<_, AuthFailure> {
+        let account = service.linking_user(view)?;
+        Ok((service.build_passkey_removal(view, &account, &id)?, ()))
+    };
+    service.write_with_retry(RACE_CODES, build).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// Lists a user's passkeys.
@@ -177,15 +174,13 @@ pub(crate) async fn remove_of_user(
     service: AuthService,
     Path((user, id)): Path<(String, String)>,
 ) -> Result<Response, AuthFailure> {
-    for _ in 0..ATTEMPTS {
-        let view = service.fresh().await?;
-        let account = find_account(&view, &user)?.ok_or_else(unknown_user)?;
+    let build = |view: &StateView| -> Result<_, AuthFailure> {
+        let account = find_account(view, &user)?.ok_or_else(unknown_user)?;
         service.check_may_manage(&account)?;
-        if service.remove_passkey(&view, &account, &id).await? {
-            return Ok(StatusCode::NO_CONTENT.into_response());
-        }
-    }
-    Err(contended().into())
+        Ok((service.build_passkey_removal(view, &account, &id)?, ()))
+    };
+    service.write_with_retry(RACE_CODES, build).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// The answer that begins a ceremony.

@@ -37,6 +37,9 @@ const EXTENSIONS: &str =
 /// How long a client has for all of an upload.
 const LIFETIME: Duration = Duration::from_secs(24 * 3_600);
 
+/// The extractors of a request for an existing upload. The path parameter is the upload ID.
+type UploadRequest = (State<ApiState>, Caller, Path<String>, Request);
+
 /// The routes. Those under `sign` need the token of a signed upload.
 pub(crate) fn routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
@@ -76,13 +79,8 @@ async fn create_signed(
     security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
     responses((status = 200, description = "`Upload-Offset` contains the offset to resume from"))
 )]
-async fn head(
-    State(state): State<ApiState>,
-    caller: Caller,
-    Path(id): Path<String>,
-    request: Request,
-) -> Response {
-    handle(&state, caller, &id, request).await
+async fn head(request: UploadRequest) -> Response {
+    handle(request).await
 }
 
 /// Returns the current offset of a signed resumable upload.
@@ -91,13 +89,8 @@ async fn head(
     security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
     responses((status = 200, description = "`Upload-Offset` contains the offset to resume from"))
 )]
-async fn head_signed(
-    State(state): State<ApiState>,
-    caller: Caller,
-    Path(id): Path<String>,
-    request: Request,
-) -> Response {
-    handle(&state, caller, &id, request).await
+async fn head_signed(request: UploadRequest) -> Response {
+    handle(request).await
 }
 
 /// Appends data to a resumable upload.
@@ -106,13 +99,8 @@ async fn head_signed(
     security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
     responses((status = 204, description = "The data was stored up to `Upload-Offset`"))
 )]
-async fn patch(
-    State(state): State<ApiState>,
-    caller: Caller,
-    Path(id): Path<String>,
-    request: Request,
-) -> Response {
-    handle(&state, caller, &id, request).await
+async fn patch(request: UploadRequest) -> Response {
+    handle(request).await
 }
 
 /// Appends data to a signed resumable upload.
@@ -121,13 +109,8 @@ async fn patch(
     security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
     responses((status = 204, description = "The data was stored up to `Upload-Offset`"))
 )]
-async fn patch_signed(
-    State(state): State<ApiState>,
-    caller: Caller,
-    Path(id): Path<String>,
-    request: Request,
-) -> Response {
-    handle(&state, caller, &id, request).await
+async fn patch_signed(request: UploadRequest) -> Response {
+    handle(request).await
 }
 
 /// Cancels a resumable upload.
@@ -136,13 +119,8 @@ async fn patch_signed(
     security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
     responses((status = 204, description = "The upload was deleted"))
 )]
-async fn delete(
-    State(state): State<ApiState>,
-    caller: Caller,
-    Path(id): Path<String>,
-    request: Request,
-) -> Response {
-    handle(&state, caller, &id, request).await
+async fn delete(request: UploadRequest) -> Response {
+    handle(request).await
 }
 
 /// Cancels a signed resumable upload.
@@ -151,13 +129,8 @@ async fn delete(
     security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
     responses((status = 204, description = "The upload was deleted"))
 )]
-async fn delete_signed(
-    State(state): State<ApiState>,
-    caller: Caller,
-    Path(id): Path<String>,
-    request: Request,
-) -> Response {
-    handle(&state, caller, &id, request).await
+async fn delete_signed(request: UploadRequest) -> Response {
+    handle(request).await
 }
 
 /// Performs the `PATCH` or `DELETE` given in `X-HTTP-Method-Override`, for clients that cannot send
@@ -167,13 +140,8 @@ async fn delete_signed(
     security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
     responses((status = 204, description = "The response of the overriding method"))
 )]
-async fn post(
-    State(state): State<ApiState>,
-    caller: Caller,
-    Path(id): Path<String>,
-    request: Request,
-) -> Response {
-    handle(&state, caller, &id, request).await
+async fn post(request: UploadRequest) -> Response {
+    handle(request).await
 }
 
 /// Performs the `PATCH` or `DELETE` given in `X-HTTP-Method-Override` on a signed upload.
@@ -183,13 +151,8 @@ async fn post(
     security((), ("bearer" = ["user", "scoped"])), params(("id" = String, Path, description = "The upload ID from the `Location` header")),
     responses((status = 204, description = "The response of the overriding method"))
 )]
-async fn post_signed(
-    State(state): State<ApiState>,
-    caller: Caller,
-    Path(id): Path<String>,
-    request: Request,
-) -> Response {
-    handle(&state, caller, &id, request).await
+async fn post_signed(request: UploadRequest) -> Response {
+    handle(request).await
 }
 
 async fn begin(state: &ApiState, caller: Caller, request: Request) -> Response {
@@ -232,14 +195,14 @@ async fn begin(state: &ApiState, caller: Caller, request: Request) -> Response {
     begun.await.unwrap_or_else(TusRefusal::into_response)
 }
 
-async fn handle(state: &ApiState, caller: Caller, id: &str, request: Request) -> Response {
+async fn handle((State(state), caller, Path(id), request): UploadRequest) -> Response {
     let handled = async {
-        let (asked, body) = TusRequest::of(state, caller, request)?;
+        let (asked, body) = TusRequest::of(&state, caller, request)?;
         match asked.method()? {
-            Method::HEAD => status(state, &asked, id).await,
-            Method::PATCH => proceed(id, &asked, body).await,
+            Method::HEAD => status(&state, &asked, &id).await,
+            Method::PATCH => proceed(&id, &asked, body).await,
             Method::DELETE => {
-                asked.upload(id).await?.abort().await?;
+                asked.upload(&id).await?.abort().await?;
                 Ok(answer(StatusCode::NO_CONTENT))
             }
             other => {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_raft::ReadConsistency;
-use axum::extract::{Path, Request, State};
+use axum::extract::{FromRequest, Path, Request, State};
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -31,7 +31,7 @@ use aerodb_api_core::access::write_and_respond;
 use aerodb_api_core::audit::{redact_url, with_audit_entry};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::outbox::JobOutcome;
-use aerodb_api_core::request::body;
+use aerodb_api_core::request::body::JsonBody;
 use aerodb_api_core::request::params::{NoQuery, QueryParams};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -161,11 +161,9 @@ async fn list(
 }
 
 async fn parsed<T: DeserializeOwned>(state: &ApiState, request: Request) -> Result<T, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::parse(parts.uri.query())?.finish()?;
-    let body = body::read_body(state, &parts.headers, body, BODY_BYTES_MAX).await?;
-    serde_json::from_slice(&body.bytes)
-        .map_err(|error| Problem::new(Code::InvalidParameter, error.to_string()))
+    QueryParams::parse(request.uri().query())?.finish()?;
+    let JsonBody(body) = JsonBody::<T, BODY_BYTES_MAX>::from_request(request, state).await?;
+    Ok(body)
 }
 
 pub(super) fn check_name(name: &str) -> Result<(), Problem> {

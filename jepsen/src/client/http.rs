@@ -390,17 +390,22 @@ mod tests {
     use super::*;
     use crate::client::JepsenTransport;
 
-    /// The client's reading of this answer.
-    async fn answered(op: &JepsenOperation, answer: String) -> JepsenAnswer {
+    /// Returns a client, and a server that sends `response` to the client's first request.
+    async fn serve_once(response: String) -> (JepsenClient, impl Future<Output = ()>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let serve = async {
+        let serve = async move {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut asked = [0; 4096];
             assert!(stream.read(&mut asked).await.unwrap() > 0);
-            stream.write_all(answer.as_bytes()).await.unwrap();
+            stream.write_all(response.as_bytes()).await.unwrap();
         };
-        let client = JepsenClient::new(&[(1, url)], "key").unwrap();
+        (JepsenClient::new(&[(1, url)], "key").unwrap(), serve)
+    }
+
+    /// The client's reading of this answer.
+    async fn answered(op: &JepsenOperation, answer: String) -> JepsenAnswer {
+        let (client, serve) = serve_once(answer).await;
         tokio::join!(client.call(1, op), serve).0
     }
 
@@ -458,18 +463,7 @@ mod tests {
     #[tokio::test]
     async fn a_stream_that_is_refused_says_with_which_code() {
         let problem = r#"{"code":"no_leader"}"#;
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let serve = async {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            let mut asked = [0; 4096];
-            assert!(stream.read(&mut asked).await.unwrap() > 0);
-            stream
-                .write_all(ok(problem).replace("200 OK", "503 Unavailable").as_bytes())
-                .await
-                .unwrap();
-        };
-        let client = JepsenClient::new(&[(1, url)], "key").unwrap();
+        let (client, serve) = serve_once(ok(problem).replace("200 OK", "503 Unavailable")).await;
         assert_eq!(
             tokio::join!(client.follow(1, "c", 0, JepsenTransport::Http), serve).0.unwrap_err(),
             "no_leader"

@@ -56,13 +56,7 @@ impl Workload for AppendWorkload {
                 .await;
             return;
         }
-        let read = worker
-            .run(JepsenOperation::Get {
-                collection: collection.clone(),
-                id: id.clone(),
-                read: OperationFreshness::default(),
-            })
-            .await;
+        let read = worker.get_document(&collection, &id).await;
         if !read.is_ok() {
             return;
         }

@@ -105,13 +105,7 @@ impl Workload for BankWorkload {
 async fn transfer(worker: &mut WorkloadClient) {
     let (collection, id) =
         (BRANCHES.to_owned(), format!("b{}", worker.rng.random_range(0..BRANCHES_MAX)));
-    let read = worker
-        .run(JepsenOperation::Get {
-            collection: collection.clone(),
-            id: id.clone(),
-            read: OperationFreshness::default(),
-        })
-        .await;
+    let read = worker.get_document(&collection, &id).await;
     let accounts = read.document().and_then(|document| document["accounts"].as_array());
     let (Some(revision), Some(accounts)) = (read.document_revision(), accounts) else { return };
     let mut accounts: Vec<i64> = accounts.iter().filter_map(|balance| balance.as_i64()).collect();

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{Workload, WorkloadClient};
 use crate::checker::Checker;
 use crate::checker::counter::CounterChecker;
-use crate::client::{JepsenOperation, OperationCondition, OperationFreshness};
+use crate::client::{JepsenOperation, OperationCondition};
 
 const COUNTERS: &str = "counter";
 const TALLIES: &str = "tally";
@@ -58,13 +58,7 @@ impl Workload for CounterWorkload {
                 .await;
             return;
         }
-        let read = worker
-            .run(JepsenOperation::Get {
-                collection: collection.clone(),
-                id: id.clone(),
-                read: OperationFreshness::default(),
-            })
-            .await;
+        let read = worker.get_document(&collection, &id).await;
         let (Some(revision), Some(n)) =
             (read.document_revision(), read.body["document"]["n"].as_u64())
         else {

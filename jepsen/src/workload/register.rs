@@ -48,12 +48,7 @@ impl Workload for RegisterWorkload {
                 key: None,
             },
             65..90 => {
-                let get = JepsenOperation::Get {
-                    collection: collection.clone(),
-                    id: id.clone(),
-                    read: Default::default(),
-                };
-                let condition = match worker.run(get).await {
+                let condition = match worker.get_document(&collection, &id).await {
                     read if !read.is_ok() => return,
                     read => read
                         .document_revision()

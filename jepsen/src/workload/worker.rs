@@ -122,6 +122,12 @@ impl WorkloadClient {
         self.run_at(node, op).await
     }
 
+    /// Reads a document once, with the default consistency.
+    pub async fn get_document(&mut self, collection: &str, id: &str) -> JepsenAnswer {
+        let (collection, id) = (collection.to_owned(), id.to_owned());
+        self.run(JepsenOperation::Get { collection, id, read: OperationFreshness::default() }).await
+    }
+
     /// Does `op` once, at `node`.
     pub async fn run_at(&mut self, node: u64, op: JepsenOperation) -> JepsenAnswer {
         self.begin(&op, node);

@@ -148,11 +148,6 @@ impl JepsenCluster {
         &self.spec
     }
 
-    /// Whether each node has a network namespace of its own.
-    pub fn has_namespaces(&self) -> bool {
-        self.network.kernel.is_some()
-    }
-
     /// Where a node is on the run's own network.
     ///
     /// # Errors
@@ -224,12 +219,6 @@ impl JepsenCluster {
             Ok(())
         })
         .await
-    }
-
-    /// The folders below the run's own that hold nothing but data: of use only where something has
-    /// to be found in it.
-    pub fn data_folders(&self) -> Vec<PathBuf> {
-        self.ids().into_iter().map(|id| self.spec.folder.join(format!("node-{id}"))).collect()
     }
 
     /// Faults of the nodes since the start.

@@ -3,6 +3,7 @@
 
 mod args;
 mod call;
+mod decode;
 mod error;
 mod local;
 mod retry;
@@ -20,6 +21,7 @@ use serde::de::DeserializeOwned;
 
 pub(crate) use args::ConnectArgs;
 pub(crate) use call::{ApiRequest, segment};
+pub(crate) use decode::decode;
 pub(crate) use error::{Error, Problem};
 pub(crate) use local::{LocalNode, LocalSettings};
 pub(crate) use transact::{DocumentAddress, ReadSet, TransactOutcome, resend, transact};

@@ -25,7 +25,9 @@ mod openapi;
 mod paused;
 mod program_version;
 mod request_record;
+pub mod responses;
 mod router;
+#[allow(missing_docs, reason = "field comments are published in the OpenAPI document")]
 mod routes;
 mod service;
 mod starting;

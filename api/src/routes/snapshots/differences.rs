@@ -3,7 +3,7 @@
 use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use aerodb_engine::StateView;
@@ -25,37 +25,37 @@ const DOCUMENTS_DEFAULT: u64 = 100;
 const DOCUMENTS_MAX: u64 = 1_000;
 
 /// The changes since a snapshot.
-#[derive(Serialize, ToSchema)]
-pub(super) struct SnapshotDifferences {
-    collections: Vec<CollectionDifferences>,
+#[derive(Default, Serialize, Deserialize, ToSchema)]
+pub struct SnapshotDifferences {
+    pub collections: Vec<CollectionDifferences>,
 }
 
 /// The changes in one collection.
-#[derive(Serialize, ToSchema)]
-struct CollectionDifferences {
-    name: String,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct CollectionDifferences {
+    pub name: String,
     /// Whether the collection exists now, or in the snapshot being compared.
-    exists: bool,
+    pub exists: bool,
     /// The number of documents added.
-    added: u64,
+    pub added: u64,
     /// The number of documents modified.
-    changed: u64,
+    pub changed: u64,
     /// The number of documents deleted.
-    deleted: u64,
+    pub deleted: u64,
     /// The settings that differ: `schema`, `indexes`, `policies` or `defaults`.
-    settings: Vec<&'static str>,
+    pub settings: Vec<String>,
     /// The changed documents, sorted by ID. Returned only when `collection` is specified.
-    documents: Vec<ChangedDocument>,
+    pub documents: Vec<ChangedDocument>,
     /// The document ID to pass as `after` to get the next page.
-    next: Option<String>,
+    pub next: Option<String>,
 }
 
 /// A document that was added, modified or deleted.
-#[derive(Serialize, ToSchema)]
-struct ChangedDocument {
-    id: String,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct ChangedDocument {
+    pub id: String,
     /// `added`, `changed` or `deleted`.
-    change: &'static str,
+    pub change: String,
 }
 
 impl From<DocumentDifference> for ChangedDocument {
@@ -65,7 +65,7 @@ impl From<DocumentDifference> for ChangedDocument {
             DifferenceKind::Changed => "changed",
             DifferenceKind::Deleted => "deleted",
         };
-        Self { id: found.id, change }
+        Self { id: found.id, change: change.to_owned() }
     }
 }
 
@@ -159,7 +159,7 @@ fn later(
     }
 }
 
-fn changed_settings(before: Option<Collection>, now: Option<Collection>) -> Vec<&'static str> {
+fn changed_settings(before: Option<Collection>, now: Option<Collection>) -> Vec<String> {
     let (Some(before), Some(now)) = (before, now) else { return Vec::new() };
     let schema = |of: &Collection| of.schema.as_ref().map(|schema| schema.json.clone());
     let indexes = |of: &Collection| {
@@ -173,7 +173,7 @@ fn changed_settings(before: Option<Collection>, now: Option<Collection>) -> Vec<
         ("policies", before.policies != now.policies),
         ("defaults", before.defaults != now.defaults),
     ];
-    changed.into_iter().filter(|(_, changed)| *changed).map(|(name, _)| name).collect()
+    changed.into_iter().filter(|(_, changed)| *changed).map(|(name, _)| name.to_owned()).collect()
 }
 
 /// What an owner has set of an index, without what the cluster notes of it.

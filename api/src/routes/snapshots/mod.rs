@@ -1,8 +1,8 @@
 //! `/admin/snapshots`: a revision with a name, in what it differs from now, and what comes back
 //! from it.
 
-mod differences;
-mod restores;
+pub(crate) mod differences;
+pub(crate) mod restores;
 
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
@@ -60,31 +60,31 @@ struct NewSnapshot {
 }
 
 /// A snapshot.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[schema(as = Snapshot)]
-struct SnapshotDescription {
-    name: String,
+pub struct SnapshotDescription {
+    pub name: String,
     /// The revision that the snapshot refers to.
-    revision: u64,
-    created_at: String,
-    made_by: String,
+    pub revision: u64,
+    pub created_at: String,
+    pub made_by: String,
     /// For an automatic snapshot, the operation that it was taken before.
-    before: Option<String>,
+    pub before: Option<String>,
     /// The expiration time, or null if the snapshot does not expire.
-    until: Option<String>,
-    collections: Vec<String>,
+    pub until: Option<String>,
+    pub collections: Vec<String>,
     /// The bytes that deleting this snapshot and all earlier ones would free, as measured so far by
     /// this node.
-    bytes: u64,
+    pub bytes: u64,
 }
 
 /// All snapshots.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[schema(as = Snapshots)]
-struct SnapshotList {
+pub struct SnapshotList {
     /// The snapshots, newest first.
-    items: Vec<SnapshotDescription>,
-    revision: u64,
+    pub items: Vec<SnapshotDescription>,
+    pub revision: u64,
 }
 
 impl SnapshotDescription {

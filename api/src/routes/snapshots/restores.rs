@@ -35,34 +35,34 @@ pub(super) struct RestoreRequest {
 }
 
 /// The status of a restore.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[schema(as = Restore)]
-pub(super) struct RestoreDescription {
-    id: String,
-    snapshot: String,
+pub struct RestoreDescription {
+    pub id: String,
+    pub snapshot: String,
     /// `checking`, `writing`, `reverting`, `done` or `refused`.
-    state: &'static str,
-    collections: Vec<String>,
+    pub state: String,
+    pub collections: Vec<String>,
     /// The number of documents restored, including those in recovered collections that had been
     /// dropped.
-    written: u64,
+    pub written: u64,
     /// The number of documents deleted, including those in collections that the restore dropped.
-    deleted: u64,
+    pub deleted: u64,
     /// The name of the snapshot to restore in order to undo this restore.
-    undo: String,
+    pub undo: String,
     /// A sample of the items that cannot be restored.
-    problems: Vec<RestoreProblem>,
+    pub problems: Vec<RestoreProblem>,
     /// The total number of items that cannot be restored.
-    problem_count: u64,
+    pub problem_count: u64,
 }
 
 /// A document or collection that cannot be restored.
-#[derive(Serialize, ToSchema)]
-struct RestoreProblem {
-    collection: String,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct RestoreProblem {
+    pub collection: String,
     /// The document ID. Empty if the problem concerns the collection itself.
-    id: String,
-    message: String,
+    pub id: String,
+    pub message: String,
 }
 
 impl From<RestoreJob> for RestoreDescription {
@@ -79,7 +79,8 @@ impl From<RestoreJob> for RestoreDescription {
                 RestoreState::Reverting => "reverting",
                 RestoreState::Done => "done",
                 RestoreState::Refused => "refused",
-            },
+            }
+            .to_owned(),
             id: job.id,
             snapshot: job.snapshot,
             collections: job.collections.into_iter().map(|target| target.name).collect(),

@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
+use aerodb_api::responses::{
+    ChangedDocument, RestoreDescription, RestoreProblem, SnapshotDescription, SnapshotDifferences,
+    SnapshotList,
+};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::items;
-use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, segment};
+use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, decode, segment};
 use crate::shared::exit::UserError;
-use crate::shared::output::{Align, CommandOutput, TextTable, cell};
+use crate::shared::output::{Align, CommandOutput, TextTable};
 use crate::shared::units;
 
 const SNAPSHOTS: &str = "/admin/snapshots";
@@ -89,7 +92,7 @@ pub(crate) async fn run(command: SnapshotCommand, output: CommandOutput) -> anyh
         SnapshotCommand::Create(command) => create(&command, output).await,
         SnapshotCommand::List { connect } => {
             let list: Value = connect.client()?.send(&ApiRequest::get(SNAPSHOTS)).await?.json()?;
-            Ok(output.result(&list, || table(items(&list, "items")).to_string())?)
+            Ok(output.result(&list, || table(decode(&list)).to_string())?)
         }
         SnapshotCommand::Diff(command) => diff(&command, output).await,
         SnapshotCommand::Restore(command) => restore(&command, output).await,
@@ -110,17 +113,13 @@ async fn create(command: &SnapshotCreateCommand, output: CommandOutput) -> anyho
     let call = ApiRequest::post(SNAPSHOTS).json(&body)?;
     let made: Value = command.connect.client()?.send(&call).await?.json()?;
     Ok(output.result(&made, || {
-        let collections = made["collections"].as_array().map_or(0, Vec::len) as u64;
-        format!(
-            "{} is revision {} at {}",
-            command.name,
-            made["revision"],
-            units::plural(collections, "collection")
-        )
+        let SnapshotDescription { revision, collections, .. } = decode(&made);
+        let collections = units::plural(collections.len() as u64, "collection");
+        format!("{} is revision {revision} at {collections}", command.name)
     })?)
 }
 
-fn table(snapshots: &[Value]) -> TextTable {
+fn table(snapshots: SnapshotList) -> TextTable {
     let mut table = TextTable::new([
         ("name", Align::Left),
         ("revision", Align::Right),
@@ -129,16 +128,14 @@ fn table(snapshots: &[Value]) -> TextTable {
         ("keeps", Align::Right),
         ("collections", Align::Whole),
     ]);
-    for snapshot in snapshots {
-        let collections: Vec<&str> =
-            items(&snapshot["collections"], "").iter().filter_map(Value::as_str).collect();
+    for snapshot in snapshots.items {
         table.row([
-            cell(snapshot.get("name")),
-            cell(snapshot.get("revision")),
-            cell(snapshot.get("created_at")),
-            cell(snapshot.get("until")),
-            units::bytes(snapshot["bytes"].as_u64().unwrap_or(0)),
-            collections.join(","),
+            snapshot.name,
+            snapshot.revision.to_string(),
+            snapshot.created_at,
+            snapshot.until.unwrap_or_default(),
+            units::bytes(snapshot.bytes),
+            snapshot.collections.join(","),
         ]);
     }
     table
@@ -155,7 +152,8 @@ async fn diff(command: &SnapshotDiffCommand, output: CommandOutput) -> anyhow::R
             .maybe_query("after", after.take());
         let page: Value = client.send(&call).await?.json()?;
         output.result(&page, || differences(&page))?;
-        after = page["collections"][0]["next"].as_str().map(str::to_owned);
+        let SnapshotDifferences { collections } = decode(&page);
+        after = collections.into_iter().next().and_then(|first| first.next);
         if after.is_none() {
             return Ok(());
         }
@@ -164,11 +162,10 @@ async fn diff(command: &SnapshotDiffCommand, output: CommandOutput) -> anyhow::R
 
 /// The counts of each collection; of a single one its documents, a line for each.
 fn differences(page: &Value) -> String {
-    let collections = items(&page["collections"], "");
-    let documents = collections.first().map_or(&[][..], |only| items(&only["documents"], ""));
+    let SnapshotDifferences { collections } = decode(page);
+    let documents = collections.first().map_or(&[][..], |only| only.documents.as_slice());
     if !documents.is_empty() {
-        let line =
-            |found: &Value| format!("{}  {}", cell(found.get("change")), cell(found.get("id")));
+        let line = |found: &ChangedDocument| format!("{}  {}", found.change, found.id);
         return documents.iter().map(line).collect::<Vec<_>>().join("\n");
     }
     let mut table = TextTable::new([
@@ -179,19 +176,10 @@ fn differences(page: &Value) -> String {
         ("settings", Align::Left),
     ]);
     for found in collections {
-        let settings: Vec<&str> =
-            items(&found["settings"], "").iter().filter_map(Value::as_str).collect();
-        let settings = match found["exists"].as_bool() {
-            Some(false) => "dropped".to_owned(),
-            _ => settings.join(","),
-        };
-        table.row([
-            cell(found.get("name")),
-            cell(found.get("added")),
-            cell(found.get("changed")),
-            cell(found.get("deleted")),
-            settings,
-        ]);
+        let settings = if found.exists { found.settings.join(",") } else { "dropped".to_owned() };
+        let [added, changed, deleted] =
+            [found.added, found.changed, found.deleted].map(|count| count.to_string());
+        table.row([found.name, added, changed, deleted, settings]);
     }
     table.to_string()
 }
@@ -204,40 +192,40 @@ async fn restore(command: &SnapshotRestoreCommand, output: CommandOutput) -> any
     }
     let path = format!("{SNAPSHOTS}/{}/restore", segment(&command.name));
     let job: Value = client.send(&ApiRequest::post(path).json(&body)?).await?.json()?;
-    let job = finished(&client, job).await?;
-    if job["state"] == "refused" {
+    let (response, job) = wait_for_restore(&client, job).await?;
+    if job.state == "refused" {
         return Err(refused(&job).into());
     }
-    Ok(output.result(&job, || {
-        let count = |name: &str| units::count(job[name].as_u64().unwrap_or(0));
+    Ok(output.result(&response, || {
         format!(
             "restored: {} documents written, {} deleted\nto undo, run: aerodb snapshot restore {}",
-            count("written"),
-            count("deleted"),
-            cell(job.get("undo"))
+            units::count(job.written),
+            units::count(job.deleted),
+            job.undo
         )
     })?)
 }
 
-/// The job once it has come to its end.
-async fn finished(client: &ClusterClient, mut job: Value) -> anyhow::Result<Value> {
-    let path = format!("/admin/restores/{}", segment(job["id"].as_str().unwrap_or_default()));
-    while !matches!(job["state"].as_str(), Some("done" | "refused")) {
+/// Polls the restore until it ends. Returns the last response, raw and decoded.
+async fn wait_for_restore(
+    client: &ClusterClient,
+    mut response: Value,
+) -> anyhow::Result<(Value, RestoreDescription)> {
+    let mut job: RestoreDescription = decode(&response);
+    let path = format!("/admin/restores/{}", segment(&job.id));
+    while !matches!(job.state.as_str(), "done" | "refused") {
         sleep(ASK_EVERY).await;
-        job = client.send(&ApiRequest::get(path.as_str())).await?.json()?;
+        response = client.send(&ApiRequest::get(path.as_str())).await?.json()?;
+        job = decode(&response);
     }
-    Ok(job)
+    Ok((response, job))
 }
 
-/// What stood against a restore.
-fn refused(job: &Value) -> UserError {
-    let problem = |found: &Value| {
-        let (collection, id) = (cell(found.get("collection")), cell(found.get("id")));
-        format!("{collection}/{id}: {}", cell(found.get("message")))
-    };
-    let named: Vec<String> = items(&job["problems"], "").iter().map(problem).collect();
-    let count = job["problem_count"].as_u64().unwrap_or(0);
-    let what = format!("nothing was restored; problems found: {}", units::count(count));
+/// The error for a refused restore.
+fn refused(job: &RestoreDescription) -> UserError {
+    let problem = |it: &RestoreProblem| format!("{}/{}: {}", it.collection, it.id, it.message);
+    let named: Vec<String> = job.problems.iter().map(problem).collect();
+    let what = format!("nothing was restored; problems found: {}", units::count(job.problem_count));
     UserError::failed(what)
         .why(named.join("\n"))
         .remedy("fix the listed problems, or restore under another name with --as NAME")

@@ -1,0 +1,5 @@
+//! The response types that the CLI shares with the server.
+
+pub use crate::routes::snapshots::differences::{ChangedDocument, SnapshotDifferences};
+pub use crate::routes::snapshots::restores::{RestoreDescription, RestoreProblem};
+pub use crate::routes::snapshots::{SnapshotDescription, SnapshotList};

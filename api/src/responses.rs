@@ -1,5 +1,6 @@
 //! The response types that the CLI shares with the server.
 
+pub use crate::routes::cluster::{ClusterNode, Topology};
 pub use crate::routes::snapshots::differences::{ChangedDocument, SnapshotDifferences};
 pub use crate::routes::snapshots::restores::{RestoreDescription, RestoreProblem};
 pub use crate::routes::snapshots::{SnapshotDescription, SnapshotList};

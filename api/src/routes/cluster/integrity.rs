@@ -6,7 +6,7 @@ use aerodb_raft::MessageError;
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
@@ -22,26 +22,26 @@ use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
 /// The results of a node's scrubs and repairs.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct NodeIntegrity {
+#[derive(Default, Serialize, Deserialize, ToSchema)]
+pub struct NodeIntegrity {
     /// Corruption that was detected and is not repaired yet.
-    damage: Option<String>,
+    pub damage: Option<String>,
     /// The number of times that the node has repaired its state, log or Raft snapshot.
-    repairs: u64,
+    pub repairs: u64,
     /// When the last repair took place, in milliseconds since the epoch.
-    last_repair_ms: Option<u64>,
+    pub last_repair_ms: Option<u64>,
     /// A description of the last repair.
-    last_repair: Option<String>,
+    pub last_repair: Option<String>,
     /// Whether a scrub is running or has been requested.
-    is_scrubbing: bool,
+    pub is_scrubbing: bool,
     /// The number of scrubs completed since the process started.
-    scrubs: u64,
+    pub scrubs: u64,
     /// When the last scrub completed, in milliseconds since the epoch.
-    last_scrub_ms: Option<u64>,
+    pub last_scrub_ms: Option<u64>,
     /// The bytes that the last scrub verified.
-    last_scrub_bytes: u64,
+    pub last_scrub_bytes: u64,
     /// The duration of the last scrub.
-    last_scrub_duration_ms: u64,
+    pub last_scrub_duration_ms: u64,
 }
 
 impl From<proto::IntegrityStatus> for NodeIntegrity {

@@ -13,7 +13,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::stream;
 use http::StatusCode;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{MissedTickBehavior, interval};
 use utoipa::ToSchema;
@@ -54,120 +54,120 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
 }
 
 /// The cluster as this node sees it.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Topology {
-    cluster_id: String,
+#[derive(Default, Serialize, Deserialize, ToSchema)]
+pub struct Topology {
+    pub cluster_id: String,
     /// The node that served this request.
-    node: u64,
-    term: u64,
+    pub node: u64,
+    pub term: u64,
     /// The leader's node ID, or null if no leader with a quorum is known.
-    leader: Option<u64>,
-    revision: u64,
+    pub leader: Option<u64>,
+    pub revision: u64,
     /// The data format level. It increases automatically when all nodes support a higher one.
-    feature_level: u32,
+    pub feature_level: u32,
     /// Null unless some nodes run a newer version than others.
-    upgrade: Option<UpgradeProgress>,
-    quorum: QuorumStatus,
-    nodes: Vec<ClusterNode>,
+    pub upgrade: Option<UpgradeProgress>,
+    pub quorum: QuorumStatus,
+    pub nodes: Vec<ClusterNode>,
 }
 
 /// A rolling upgrade in progress.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Upgrade)]
-pub(crate) struct UpgradeProgress {
+pub struct UpgradeProgress {
     /// The feature level after the upgrade.
-    feature_level: u32,
+    pub feature_level: u32,
     /// The nodes that run an older version or are unreachable.
-    waits_for: Vec<u64>,
+    pub waits_for: Vec<u64>,
 }
 
 /// The state of the quorum.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[schema(as = Quorum)]
-pub(crate) struct QuorumStatus {
+pub struct QuorumStatus {
     /// The number of voters.
-    size: usize,
+    pub size: usize,
     /// The number of voters that are reachable and able to vote. Recovering nodes do not count.
-    healthy: usize,
+    pub healthy: usize,
     /// Whether a majority of the voters follows a leader or is able to elect one.
-    ok: bool,
+    pub ok: bool,
 }
 
 /// A node. Unknown values are null.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[schema(as = Node)]
-pub(crate) struct ClusterNode {
-    id: u64,
+pub struct ClusterNode {
+    pub id: u64,
     /// `leader`, `follower` or `learner`.
-    role: &'static str,
+    pub role: String,
     /// `healthy`, `lagging`, `recovering`, `paused` or `unreachable`.
-    state: &'static str,
-    http_addr: String,
-    peer_addr: String,
-    version: String,
+    pub state: String,
+    pub http_addr: String,
+    pub peer_addr: String,
+    pub version: String,
     /// The commit that the binary was built from, or null if unknown.
-    commit: Option<String>,
+    pub commit: Option<String>,
     /// The time of that commit, in RFC 3339 format.
-    committed_at: Option<String>,
+    pub committed_at: Option<String>,
     /// The highest feature level that the node supports.
-    feature_level: Option<u32>,
+    pub feature_level: Option<u32>,
     /// The offset of the node's clock from the majority's. Negative if it is behind.
-    clock_ahead_ms: Option<i64>,
+    pub clock_ahead_ms: Option<i64>,
     /// When the peer certificate expires, in milliseconds since the epoch. Null without TLS.
-    certificate_expires_ms: Option<u64>,
+    pub certificate_expires_ms: Option<u64>,
     /// When the HTTPS certificate expires, in milliseconds since the epoch. Null without HTTPS.
-    https_certificate_expires_ms: Option<u64>,
-    zone: String,
-    uptime_ms: Option<u64>,
+    pub https_certificate_expires_ms: Option<u64>,
+    pub zone: String,
+    pub uptime_ms: Option<u64>,
     /// The CPU time used by the process.
-    cpu_seconds: Option<f64>,
-    memory_bytes: Option<u64>,
-    disk_used_bytes: Option<u64>,
-    disk_free_bytes: Option<u64>,
+    pub cpu_seconds: Option<f64>,
+    pub memory_bytes: Option<u64>,
+    pub disk_used_bytes: Option<u64>,
+    pub disk_free_bytes: Option<u64>,
     /// The time since the node last responded.
-    last_contact_ms: Option<u64>,
+    pub last_contact_ms: Option<u64>,
     /// The index of the last entry in the node's Raft log.
-    last_index: Option<u64>,
+    pub last_index: Option<u64>,
     /// The highest index known to be replicated to the node. Reported only by the leader.
-    matched_index: Option<u64>,
+    pub matched_index: Option<u64>,
     /// The index of the last applied entry, which is visible to reads on the node.
-    applied_index: Option<u64>,
+    pub applied_index: Option<u64>,
     /// The index of the last entry that is flushed to the state files. Later entries are replayed
     /// from the log after a crash, so this can safely be far behind `applied_index`.
-    durable_index: Option<u64>,
+    pub durable_index: Option<u64>,
     /// The last applied revision.
-    revision: Option<u64>,
-    lag: ReplicationLag,
+    pub revision: Option<u64>,
+    pub lag: ReplicationLag,
     /// Whether the node is still checking for or fetching missing file chunks.
-    fetches_files: bool,
+    pub fetches_files: bool,
     /// The number of file chunks that the node could not fetch from any other node.
-    chunks_missing: u64,
+    pub chunks_missing: u64,
     /// The Raft snapshot that is being sent to the node. Reported by the leader and the receiver.
-    snapshot_transfer: Option<SnapshotProgress>,
+    pub snapshot_transfer: Option<SnapshotProgress>,
     /// Why the node is recovering, and which node it is waiting for.
-    recovery: Option<String>,
+    pub recovery: Option<String>,
     /// Whether the node's state digest differs from the majority's at the same log index.
-    diverged: bool,
-    integrity: integrity::NodeIntegrity,
+    pub diverged: bool,
+    pub integrity: integrity::NodeIntegrity,
 }
 
 /// The progress of a Raft snapshot transfer.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Transfer)]
-pub(crate) struct SnapshotProgress {
-    sent_bytes: u64,
-    total_bytes: u64,
+pub struct SnapshotProgress {
+    pub sent_bytes: u64,
+    pub total_bytes: u64,
 }
 
 /// How far a node is behind the leader.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[schema(as = Lag)]
-pub(crate) struct ReplicationLag {
-    entries: u64,
+pub struct ReplicationLag {
+    pub entries: u64,
     /// An estimate by the node that served this request.
-    bytes: u64,
+    pub bytes: u64,
     /// How long the node has been behind.
-    seconds: f64,
+    pub seconds: f64,
 }
 
 /// The replication lag of each node, now and during the last hour.
@@ -184,7 +184,7 @@ pub(crate) struct NodeLag {
     id: u64,
     /// `leader`, `follower` or `learner`. Omitted in the history.
     #[serde(skip_serializing_if = "Option::is_none")]
-    role: Option<&'static str>,
+    role: Option<String>,
     #[serde(flatten)]
     lag: ReplicationLag,
 }
@@ -291,12 +291,16 @@ struct TopologySummary {
     term: u64,
     leader: Option<u64>,
     quorum_ok: bool,
-    nodes: Vec<(u64, &'static str, &'static str)>,
+    nodes: Vec<(u64, String, String)>,
 }
 
 impl TopologySummary {
     fn of(topology: &Topology) -> Self {
-        let nodes = topology.nodes.iter().map(|node| (node.id, node.role, node.state)).collect();
+        let nodes = topology
+            .nodes
+            .iter()
+            .map(|node| (node.id, node.role.clone(), node.state.clone()))
+            .collect();
         Self { term: topology.term, leader: topology.leader, quorum_ok: topology.quorum.ok, nodes }
     }
 }
@@ -478,8 +482,8 @@ mod shapes {
         let on_disk = |value: u64| (node.disk_used_bytes > 0).then_some(value);
         ClusterNode {
             id: node.id,
-            role: node.role,
-            state: node.state,
+            role: node.role.to_owned(),
+            state: node.state.to_owned(),
             // A node that is still starting says nothing of it.
             uptime_ms: Some(node.uptime_ms).filter(|uptime_ms| *uptime_ms > 0),
             cpu_seconds: heard.then_some(node.cpu_micros as f64 / 1e6),

@@ -3,12 +3,12 @@
 
 use std::time::{Duration, Instant};
 
+use aerodb_api::responses::Topology;
 use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::items;
-use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs};
+use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, decode};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::shared::units;
@@ -115,15 +115,15 @@ async fn ask(
 pub(crate) async fn restart(command: RestartCommand, output: CommandOutput) -> anyhow::Result<()> {
     let client = command.connect.client()?;
     let cluster = look(&client).await.context("failed to list the cluster's nodes")?;
-    let known: Vec<u64> =
-        items(&cluster, "nodes").iter().filter_map(|node| node["id"].as_u64()).collect();
+    let cluster: Topology = decode(&cluster);
+    let known: Vec<u64> = cluster.nodes.iter().map(|node| node.id).collect();
     if let Some(unknown) = command.nodes.iter().find(|id| !known.contains(id)) {
         return Err(UserError::usage(format!("node {unknown} is not a member of the cluster"))
             .remedy("run `aerodb cluster status` to list the nodes")
             .into());
     }
     let mut nodes = if command.nodes.is_empty() { known } else { command.nodes.clone() };
-    nodes.sort_by_key(|id| (cluster["leader"] == *id, *id));
+    nodes.sort_by_key(|id| (cluster.leader == Some(*id), *id));
     check_reachable(&client).await?;
     wait_until_well(&client, command.timeout, None).await?;
     for &id in &nodes {
@@ -209,24 +209,24 @@ async fn wait_until_well(
 
 /// The first node in this state.
 fn node_in_state(cluster: &Value, state: &str) -> Option<u64> {
-    let found = items(cluster, "nodes").iter().find(|node| node["state"] == state)?;
-    found["id"].as_u64()
+    let Topology { nodes, .. } = decode(cluster);
+    nodes.iter().find(|node| node.state == state).map(|node| node.id)
 }
 
 /// The first problem of the cluster, if there is one. The process of the node `restarted` must be
 /// younger than that.
 fn unwell(cluster: &Value, restarted: Option<(u64, Duration)>) -> Option<String> {
-    if cluster["leader"].is_null() {
+    let Topology { leader, nodes, .. } = decode(cluster);
+    if leader.is_none() {
         return Some("there is no leader".to_owned());
     }
-    items(cluster, "nodes").iter().find_map(|node| {
-        let id = node["id"].as_u64().unwrap_or_default();
-        if node["state"] != "healthy" {
-            return Some(format!("node {id} is {}", node["state"].as_str().unwrap_or("unknown")));
+    nodes.iter().find_map(|node| {
+        let id = node.id;
+        if node.state != "healthy" {
+            return Some(format!("node {id} is {}", node.state));
         }
-        let older = |age: Duration| {
-            node["uptime_ms"].as_u64().is_none_or(|uptime| u128::from(uptime) > age.as_millis())
-        };
+        let older =
+            |age: Duration| node.uptime_ms.is_none_or(|ms| u128::from(ms) > age.as_millis());
         let waits = restarted.is_some_and(|(node, age)| node == id && older(age));
         waits.then(|| format!("node {id} has not restarted yet"))
     })

@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use aerodb_api::responses::{ClusterNode, Topology};
 use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
 
 use super::{items, status};
-use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs};
+use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, decode};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::shared::units;
@@ -48,7 +49,7 @@ enum ScrubProgress {
 pub(crate) async fn run(command: ScrubCommand, output: CommandOutput) -> anyhow::Result<()> {
     let client = command.connect.client()?;
     let before = read_cluster(&client).await?;
-    let all = items(&before, "nodes").iter().filter_map(|node| node["id"].as_u64());
+    let all = decode::<Topology>(&before).nodes.into_iter().map(|node| node.id);
     let ids: Vec<u64> = command.node.map_or_else(|| all.collect(), |id| vec![id]);
     let (mut started, mut failures) = (Vec::new(), Vec::new());
     for id in ids {
@@ -125,20 +126,21 @@ async fn wait_for_scrub(
 
 /// Compares a node's status with the one from before the scrub was requested.
 fn judge_progress(id: u64, before: &Value, node: &Value) -> ScrubProgress {
-    let (old, new) = (&before["integrity"], &node["integrity"]);
-    let has_increased = |field: &str| new[field].as_u64() > old[field].as_u64();
-    if node.is_null() || node["state"] == "unreachable" {
-        ScrubProgress::Blocked(format!("node {id} is unreachable"))
-    } else if node["state"] == "recovering" || new["is_scrubbing"] == true {
+    let node = decode::<Option<ClusterNode>>(node).filter(|node| node.state != "unreachable");
+    let Some(node) = node else {
+        return ScrubProgress::Blocked(format!("node {id} is unreachable"));
+    };
+    let (old, new) = (decode::<ClusterNode>(before).integrity, &node.integrity);
+    if node.state == "recovering" || new.is_scrubbing {
         ScrubProgress::Running
-    } else if let Some(problem) = status::describe_data_problems(node).into_iter().next() {
+    } else if let Some(problem) = status::describe_data_problems(&node).into_iter().next() {
         ScrubProgress::Blocked(problem)
-    } else if has_increased("repairs") {
-        let repair = new["last_repair"].as_str().unwrap_or_default();
+    } else if new.repairs > old.repairs {
+        let repair = new.last_repair.as_deref().unwrap_or_default();
         ScrubProgress::Finished(format!("repaired: {repair}"))
-    } else if has_increased("last_scrub_ms") {
-        let bytes = units::bytes(new["last_scrub_bytes"].as_u64().unwrap_or(0));
-        let time = units::millis(new["last_scrub_duration_ms"].as_f64().unwrap_or(0.0));
+    } else if new.last_scrub_ms > old.last_scrub_ms {
+        let bytes = units::bytes(new.last_scrub_bytes);
+        let time = units::millis(new.last_scrub_duration_ms as f64);
         ScrubProgress::Finished(format!("verified {bytes} in {time}"))
     } else {
         ScrubProgress::Blocked(format!("the scrub of node {id} was interrupted; run it again"))

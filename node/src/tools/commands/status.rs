@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use aerodb_api::responses::{ClusterNode, Topology};
 use serde_json::Value;
 
 use super::items;
+use crate::shared::client::decode;
 use crate::shared::exit::UserError;
 use crate::shared::output::{Align, TextTable, cell};
 use crate::shared::units;
@@ -14,17 +16,15 @@ use crate::shared::units;
 const CLOCK_AHEAD_MS_MAX: i64 = 2_000;
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
-/// Columns for certificates, and their fields in `/cluster`: for the other nodes, and for clients.
-const CERTIFICATES: [(&str, &str); 2] =
-    [("certificate", "certificate_expires_ms"), ("https", "https_certificate_expires_ms")];
 
 /// The summary and the table of `aerodb cluster status`.
-pub(crate) fn render(cluster: &Value) -> String {
-    let nodes = cluster["nodes"].as_array().map_or(&[][..], Vec::as_slice);
+pub(crate) fn render(response: &Value) -> String {
+    let (cluster, raw_nodes) = (decode::<Topology>(response), items(response, "nodes"));
     // Without TLS there is nothing to renew.
-    let certificates = CERTIFICATES.into_iter();
-    let certificates: Vec<_> =
-        certificates.filter(|(_, field)| nodes.iter().any(|node| node[*field].is_u64())).collect();
+    let has_tls = cluster.nodes.iter().any(|node| node.certificate_expires_ms.is_some());
+    let has_https = cluster.nodes.iter().any(|node| node.https_certificate_expires_ms.is_some());
+    // Nodes of earlier versions do not report scrubs.
+    let has_scrubs = raw_nodes.iter().any(|node| node["integrity"].is_object());
     let columns = [
         ("id", Align::Right),
         ("role", Align::Left),
@@ -35,49 +35,48 @@ pub(crate) fn render(cluster: &Value) -> String {
         ("version", Align::Left),
         ("last contact", Align::Right),
     ];
-    let renewed = certificates.iter().map(|(title, _)| (*title, Align::Right));
-    // Nodes of earlier versions do not report scrubs.
-    let has_scrubs = nodes.iter().any(|node| node["integrity"].is_object());
-    let scrub = has_scrubs.then_some(("last scrub", Align::Right));
-    let mut table = TextTable::new(columns.into_iter().chain(renewed).chain(scrub));
-    for node in nodes {
+    let optional = [(has_tls, "certificate"), (has_https, "https"), (has_scrubs, "last scrub")];
+    let optional = optional.map(|(is_shown, title)| is_shown.then_some((title, Align::Right)));
+    let mut table = TextTable::new(columns.into_iter().chain(optional.into_iter().flatten()));
+    for (node, raw) in cluster.nodes.iter().zip(raw_nodes) {
+        let last_contact = node.last_contact_ms.map(|ms| units::millis(ms as f64) + " ago");
         let cells = [
-            cell(node.get("id")),
-            cell(node.get("role")),
-            cell(node.get("state")),
-            cell(node.get("http_addr")),
-            number(&node["applied_index"]),
-            lag_entries(&node["lag"]),
-            cell(node.get("version")),
-            last_contact(node),
+            node.id.to_string(),
+            node.role.clone(),
+            node.state.clone(),
+            node.http_addr.clone(),
+            node.applied_index.map(units::count).unwrap_or_default(),
+            lag_entries(&raw["lag"]),
+            node.version.clone(),
+            last_contact.unwrap_or_default(),
         ];
-        let left = certificates.iter().map(|(_, field)| certificate_left(&node[*field]));
-        table.row(
-            cells.into_iter().chain(left).chain(has_scrubs.then(|| describe_last_scrub(node))),
-        );
+        let optional = [
+            has_tls.then(|| certificate_left(node.certificate_expires_ms)),
+            has_https.then(|| certificate_left(node.https_certificate_expires_ms)),
+            has_scrubs.then(|| describe_last_scrub(node)),
+        ];
+        table.row(cells.into_iter().chain(optional.into_iter().flatten()));
     }
-    format!("{}\n{}\n{table}", summary(cluster), notes(cluster, nodes))
+    format!("{}\n{}\n{table}", summary(response), notes(&cluster))
 }
 
 /// Tasks for the operator, one per line.
-fn notes(cluster: &Value, nodes: &[Value]) -> String {
+fn notes(cluster: &Topology) -> String {
     let mut notes = String::new();
-    if let Some(waits_for) = cluster["upgrade"]["waits_for"].as_array() {
-        let waits_for: Vec<_> = waits_for.iter().map(|id| format!("node {id}")).collect();
+    if let Some(upgrade) = &cluster.upgrade {
+        let waits_for: Vec<_> = upgrade.waits_for.iter().map(|id| format!("node {id}")).collect();
         notes +=
             &format!("upgrade incomplete: install the newer version on {}\n", waits_for.join(", "));
     }
-    for node in nodes {
+    for node in &cluster.nodes {
         for line in describe_data_problems(node).into_iter().chain(describe_repairs(node)) {
             notes += &format!("{line}\n");
         }
-        let ahead_ms = node["clock_ahead_ms"].as_i64().unwrap_or(0);
+        let ahead_ms = node.clock_ahead_ms.unwrap_or(0);
         if ahead_ms.abs() > CLOCK_AHEAD_MS_MAX {
-            let (by, how) = (
-                units::millis(ahead_ms.abs() as f64),
-                if ahead_ms > 0 { "ahead" } else { "behind" },
-            );
-            notes += &format!("the clock of node {} is {by} {how}; check NTP\n", node["id"]);
+            let by = units::millis(ahead_ms.abs() as f64);
+            let how = if ahead_ms > 0 { "ahead" } else { "behind" };
+            notes += &format!("the clock of node {} is {by} {how}; check NTP\n", node.id);
         }
     }
     notes
@@ -107,33 +106,25 @@ pub(crate) fn render_lag(nodes: &[Value]) -> String {
     table.to_string()
 }
 
-fn summary(cluster: &Value) -> String {
-    let has_leader = !cluster["leader"].is_null();
-    let health = match cluster["quorum"]["ok"].as_bool() {
-        Some(true) if has_leader => "quorum ok",
-        Some(true) => "WRITES UNAVAILABLE",
-        Some(false) => "QUORUM LOST",
-        None => "quorum unknown",
+fn summary(response: &Value) -> String {
+    let Topology { cluster_id, term, leader, revision, quorum, nodes, .. } = decode(response);
+    let health = match leader {
+        _ if !quorum.ok => "QUORUM LOST",
+        Some(_) => "quorum ok",
+        None => "WRITES UNAVAILABLE",
     };
-    let leader = if has_leader {
-        format!("node {} leads", cluster["leader"])
-    } else {
-        "no leader".to_owned()
-    };
+    let leader = leader.map_or_else(|| "no leader".to_owned(), |id| format!("node {id} leads"));
+    let (voters, revision) = (count_voters(&nodes), units::count(revision));
     format!(
-        "cluster {}: {leader} in term {}, {health} ({}), revision {}",
-        cell(cluster.get("cluster_id")),
-        cell(cluster.get("term")),
-        count_voters(cluster),
-        number(&cluster["revision"]),
+        "cluster {cluster_id}: {leader} in term {term}, {health} ({voters}), revision {revision}"
     )
 }
 
 /// Counts the voters by state, such as `1 of 3 healthy, 2 recovering`.
-fn count_voters(cluster: &Value) -> String {
+fn count_voters(nodes: &[ClusterNode]) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for voter in items(cluster, "nodes").iter().filter(|node| node["role"] != "learner") {
-        *counts.entry(node_state(voter)).or_default() += 1;
+    for voter in nodes.iter().filter(|node| node.role != "learner") {
+        *counts.entry(voter.state.as_str()).or_default() += 1;
     }
     let voters: usize = counts.values().sum();
     let healthy = format!("{} of {voters} healthy", counts.remove("healthy").unwrap_or(0));
@@ -141,21 +132,18 @@ fn count_voters(cluster: &Value) -> String {
     std::iter::once(healthy).chain(others).collect::<Vec<_>>().join(", ")
 }
 
-fn node_state(node: &Value) -> &str {
-    node["state"].as_str().unwrap_or("unknown")
-}
-
 /// Implements `--check`: fails unless the cluster has a leader and every node is healthy.
-pub(crate) fn check_health(cluster: &Value) -> Result<(), UserError> {
-    let outage = if cluster["quorum"]["ok"] != true {
+pub(crate) fn check_health(response: &Value) -> Result<(), UserError> {
+    let cluster: Topology = decode(response);
+    let outage = if !cluster.quorum.ok {
         Some("there is no quorum")
     } else {
-        cluster["leader"].is_null().then_some("there is no leader")
+        cluster.leader.is_none().then_some("there is no leader")
     };
     let mut problems: Vec<String> = outage.iter().map(ToString::to_string).collect();
-    for node in items(cluster, "nodes") {
-        if node_state(node) != "healthy" {
-            problems.push(format!("node {} is {}", node["id"], node_state(node)));
+    for node in &cluster.nodes {
+        if node.state != "healthy" {
+            problems.push(format!("node {} is {}", node.id, node.state));
         }
         problems.extend(describe_data_problems(node));
     }
@@ -171,43 +159,44 @@ pub(crate) fn check_health(cluster: &Value) -> Result<(), UserError> {
 }
 
 /// Lists what is wrong with a node's data.
-pub(crate) fn describe_data_problems(node: &Value) -> Vec<String> {
-    let (id, mut problems) = (&node["id"], Vec::new());
-    if let Some(damage) = node["integrity"]["damage"].as_str() {
+pub(crate) fn describe_data_problems(node: &ClusterNode) -> Vec<String> {
+    let (id, mut problems) = (node.id, Vec::new());
+    if let Some(damage) = &node.integrity.damage {
         problems.push(format!("node {id} has corrupted data: {damage}"));
     }
-    if node["diverged"] == true {
+    if node.diverged {
         problems.push(format!("the state of node {id} differs from the other replicas"));
     }
-    if let Some(missing) = node["chunks_missing"].as_u64().filter(|missing| *missing > 0) {
-        problems.push(format!("node {id} is missing {}", units::plural(missing, "file chunk")));
+    if node.chunks_missing > 0 {
+        let missing = units::plural(node.chunks_missing, "file chunk");
+        problems.push(format!("node {id} is missing {missing}"));
     }
     problems
 }
 
 /// Explains a node's recovery, and describes its last repair.
-fn describe_repairs(node: &Value) -> Vec<String> {
-    let (id, integrity, mut lines) = (&node["id"], &node["integrity"], Vec::new());
-    if let Some(reason) = node["recovery"].as_str().filter(|_| node["state"] == "recovering") {
+fn describe_repairs(node: &ClusterNode) -> Vec<String> {
+    let (id, integrity, mut lines) = (node.id, &node.integrity, Vec::new());
+    if let Some(reason) = node.recovery.as_ref().filter(|_| node.state == "recovering") {
         lines.push(format!("node {id} is recovering: {reason}"));
     }
-    if let Some(repair_ms) = integrity["last_repair_ms"].as_u64() {
-        let repairs = units::plural(integrity["repairs"].as_u64().unwrap_or(0), "repair");
-        let (age, what) = (format_age(repair_ms), cell(integrity.get("last_repair")));
+    if let Some(repair_ms) = integrity.last_repair_ms {
+        let repairs = units::plural(integrity.repairs, "repair");
+        let (age, what) = (format_age(repair_ms), integrity.last_repair.as_deref().unwrap_or(""));
         lines.push(format!("node {id} has had {repairs}, most recently {age}: {what}"));
     }
     lines
 }
 
-fn describe_last_scrub(node: &Value) -> String {
-    let integrity = &node["integrity"];
-    if integrity["is_scrubbing"] == true && node["state"] != "unreachable" {
+fn describe_last_scrub(node: &ClusterNode) -> String {
+    let integrity = &node.integrity;
+    if integrity.is_scrubbing && node.state != "unreachable" {
         return "running".to_owned();
     }
-    match integrity["last_scrub_ms"].as_u64() {
+    match integrity.last_scrub_ms {
         Some(scrub_ms) => format_age(scrub_ms),
         // A node that is down or starting may not have reported its scrubs.
-        None if matches!(node_state(node), "unreachable" | "recovering") => String::new(),
+        None if matches!(node.state.as_str(), "unreachable" | "recovering") => String::new(),
         None => "never".to_owned(),
     }
 }
@@ -226,29 +215,16 @@ fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
-fn number(value: &Value) -> String {
-    value.as_u64().map_or_else(|| cell(Some(value)), units::count)
-}
-
 fn lag_entries(lag: &Value) -> String {
-    number(&lag["entries"])
+    lag["entries"].as_u64().map(units::count).unwrap_or_default()
 }
 
 /// How long a certificate is still valid.
-fn certificate_left(expires_ms: &Value) -> String {
-    let Some(expires_ms) = expires_ms.as_u64() else { return String::new() };
+fn certificate_left(expires_ms: Option<u64>) -> String {
+    let Some(expires_ms) = expires_ms else { return String::new() };
     match expires_ms.checked_sub(now_ms()) {
         Some(left_ms) => units::plural(left_ms / DAY_MS, "day"),
         None => "EXPIRED".to_owned(),
-    }
-}
-
-fn last_contact(node: &Value) -> String {
-    let millis = node["last_contact_ms"].as_f64();
-    let seconds = node["last_contact_seconds"].as_f64().map(|seconds| seconds * 1e3);
-    match millis.or(seconds) {
-        Some(millis) => format!("{} ago", units::millis(millis)),
-        None => cell(node.get("last_contact")),
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use aerodb_api::responses::Topology;
 use clap::Args;
 use serde_json::Value;
 
-use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs};
+use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, decode};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::shared::units;
@@ -113,17 +114,14 @@ async fn look(client: &ClusterClient, wanted: Option<usize>, guessed: bool) -> C
 
 /// Whether a cluster, by what it says of itself, is ready.
 fn judge(cluster: &Value, wanted: Option<usize>) -> ClusterReadiness {
-    let nodes = cluster["nodes"].as_array().map_or(&[][..], Vec::as_slice);
-    let healthy = |node: &&Value| node["state"] == "healthy";
-    let missing: Vec<String> = nodes
-        .iter()
-        .filter(|node| !healthy(node))
-        .map(|node| format!("node {} is {}", node["id"], node["state"]))
-        .collect();
-    let leader = !cluster["leader"].is_null() && cluster["quorum"]["ok"] != false;
-    let missing = if leader { missing.join("; ") } else { "there is no leader".to_owned() };
+    let Topology { leader, quorum, nodes, .. } = decode(cluster);
+    let unhealthy = nodes.iter().filter(|node| node.state != "healthy");
+    let problems: Vec<_> =
+        unhealthy.map(|it| format!("node {} is {:?}", it.id, it.state)).collect();
+    let leader = leader.is_some() && quorum.ok;
+    let missing = if leader { problems.join("; ") } else { "there is no leader".to_owned() };
     ClusterReadiness {
-        ready: nodes.iter().filter(healthy).count(),
+        ready: nodes.len() - problems.len(),
         wanted: wanted.unwrap_or(nodes.len()).max(1),
         leader,
         missing,

@@ -4,3 +4,4 @@ pub use crate::routes::cluster::{ClusterNode, Topology};
 pub use crate::routes::snapshots::differences::{ChangedDocument, SnapshotDifferences};
 pub use crate::routes::snapshots::restores::{RestoreDescription, RestoreProblem};
 pub use crate::routes::snapshots::{SnapshotDescription, SnapshotList};
+pub use aerodb_api_backups::{BackupRetention, RecoveryState, ScheduledBackups};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_backup_target::{BackupName, Error, backups};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use utoipa::ToSchema;
@@ -28,14 +28,17 @@ struct ListingLock(Arc<Mutex<()>>);
 /// backup. `no_backup`: no backup has completed yet. `missing`: the completed backups are no longer
 /// in the target. `damaged`: all backups in the target failed verification. `unknown`: the target
 /// could not be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum RecoveryState {
+pub enum RecoveryState {
     Available,
     NoBackup,
     Missing,
     Damaged,
     Unknown,
+    // A state that only a newer server sends.
+    #[serde(other, skip_serializing)]
+    Other,
 }
 
 /// The backups in the target.

@@ -17,6 +17,7 @@
 mod archive;
 mod create;
 mod delay;
+#[allow(missing_docs, reason = "field comments are published in the OpenAPI document")]
 mod inventory;
 mod job;
 mod metrics;
@@ -24,6 +25,7 @@ mod plan;
 mod project;
 mod proof;
 mod retention;
+#[allow(missing_docs, reason = "field comments are published in the OpenAPI document")]
 mod routes;
 
 use std::time::{Duration, Instant};
@@ -41,15 +43,16 @@ pub use archive::begin_in_new_target;
 use archive::begin_now;
 use create::BackupMaker;
 pub use delay::ArchiveDelay;
-pub(crate) use inventory::{RecoveryState, TargetInventory};
+pub use inventory::RecoveryState;
+pub(crate) use inventory::TargetInventory;
 pub(crate) use job::{BackupJob, MadeBackup, find_cleanup_error};
 use job::{BackupProof, JOBS, LEASE_MS, due_job};
 use metrics::BackupMetrics;
-pub use plan::BackupPlan;
-use plan::{BackupRetention, EVERY_NIGHT};
+use plan::EVERY_NIGHT;
+pub use plan::{BackupPlan, BackupRetention};
 pub use project::{BACKUPS_FILE, backups_file, plan_backups};
 use proof::ProofFailure;
-pub use routes::admin_routes;
+pub use routes::{ScheduledBackups, admin_routes};
 
 /// Stored logs and log filters refer to this name.
 const LOG_TARGET: &str = "aerodb_api::backups";

@@ -26,15 +26,15 @@ pub(crate) const EVERY_NIGHT: &str = "0 3 * * *";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 #[schema(as = BackupsKept)]
-pub(crate) struct BackupRetention {
+pub struct BackupRetention {
     /// The number of recent backups to keep. Point-in-time recovery reaches back to the oldest.
-    pub(crate) last: usize,
+    pub last: usize,
     /// The number of days for which the last backup of the day is kept.
-    pub(crate) daily: usize,
+    pub daily: usize,
     /// The number of weeks for which the last backup of the week is kept.
-    pub(crate) weekly: usize,
+    pub weekly: usize,
     /// The number of months for which the last backup of the month is kept.
-    pub(crate) monthly: usize,
+    pub monthly: usize,
 }
 
 impl BackupRetention {

@@ -18,6 +18,7 @@ use utoipa_axum::routes;
 
 use aerodb_api_core::state::ApiState;
 use checkpoints::BackupRegistry;
+pub use schedule::ScheduledBackups;
 
 /// The routes of `/admin/backups`.
 pub fn admin_routes() -> OpenApiRouter<ApiState> {

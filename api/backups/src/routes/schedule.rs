@@ -78,74 +78,74 @@ impl NewBackupSchedule {
 }
 
 /// The backup schedule.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct BackupSchedule {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct BackupSchedule {
     /// The destination, without secrets.
     #[schema(value_type = Object)]
-    target: Value,
+    pub target: Value,
     /// The destination in the format of `aerodb backup restore --from`.
-    from: String,
-    schedule: String,
-    time_zone: String,
-    keep: BackupRetention,
-    recipients: Vec<String>,
+    pub from: String,
+    pub schedule: String,
+    pub time_zone: String,
+    pub keep: BackupRetention,
+    pub recipients: Vec<String>,
     /// When the next backup is due.
-    next_at: Option<String>,
+    pub next_at: Option<String>,
 }
 
 /// A scheduled backup.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct ScheduledBackup {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct ScheduledBackup {
     /// When the backup was due.
-    due_at: String,
+    pub due_at: String,
     /// `running`, `failed` (will be retried), `proving` (complete and being verified) or `done`.
-    state: &'static str,
+    pub state: String,
     /// The node that runs or ran the backup.
-    node: u64,
+    pub node: u64,
     /// The error of the last attempt or of the verification.
     #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
+    pub error: Option<String>,
     /// The revision of a completed backup.
     #[serde(skip_serializing_if = "Option::is_none")]
-    revision: Option<u64>,
+    pub revision: Option<u64>,
     /// The time of the last write in a completed backup, in milliseconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
-    time_ms: Option<u64>,
+    pub time_ms: Option<u64>,
     /// The size of the data in a completed backup.
     #[serde(skip_serializing_if = "Option::is_none")]
-    content_bytes: Option<u64>,
+    pub content_bytes: Option<u64>,
     /// The bytes uploaded for a completed backup.
     #[serde(skip_serializing_if = "Option::is_none")]
-    sent_bytes: Option<u64>,
+    pub sent_bytes: Option<u64>,
     /// Whether any point in time between the previous backup and this one can be restored.
-    is_continuous: bool,
+    pub is_continuous: bool,
     /// Whether the backup completed but is no longer in the target.
-    is_missing: bool,
+    pub is_missing: bool,
     /// When the backup was verified by a test restore, in milliseconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
-    proven_ms: Option<u64>,
+    pub proven_ms: Option<u64>,
 }
 
 /// The backup schedule and its backups.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct ScheduledBackups {
+#[derive(Default, Serialize, Deserialize, ToSchema)]
+pub struct ScheduledBackups {
     /// Null if scheduled backups are disabled.
-    schedule: Option<BackupSchedule>,
+    pub schedule: Option<BackupSchedule>,
     /// The retained backups, newest first.
-    backups: Vec<ScheduledBackup>,
+    pub backups: Vec<ScheduledBackup>,
     /// Whether a backup can be restored from the target. Absent if there is no schedule.
     #[serde(skip_serializing_if = "Option::is_none")]
-    recovery: Option<RecoveryState>,
+    pub recovery: Option<RecoveryState>,
     /// The latest recovery point while log archiving is behind. Absent if the archive is up to date
     /// or there is no backup to restore.
     #[serde(skip_serializing_if = "Option::is_none")]
-    archived_until: Option<String>,
+    pub archived_until: Option<String>,
     /// Whether backups are held because the cluster was restored or recovered and not yet released.
-    outside_effects_held: bool,
+    pub outside_effects_held: bool,
     /// Problems that need attention although backups complete. Absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
-    revision: u64,
+    pub warnings: Vec<String>,
+    pub revision: u64,
 }
 
 impl BackupSchedule {
@@ -181,7 +181,7 @@ impl From<&BackupJob> for ScheduledBackup {
         let unproven = proof.and_then(|proof| proof.error.clone());
         Self {
             due_at: aerodb_engine::rfc3339(job.due_ms),
-            state,
+            state: state.to_owned(),
             node: job.node,
             error: unproven.or_else(|| job.error.clone()),
             revision: made.map(|made| made.name.revision),

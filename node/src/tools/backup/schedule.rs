@@ -1,11 +1,12 @@
 //! `aerodb backup schedule` and `aerodb backup now`: the cluster backs itself up.
 
+use aerodb_api::responses::{BackupRetention, RecoveryState, ScheduledBackups};
 use aerodb_backup_target::TargetSettings;
 use clap::Args;
 use serde_json::{Value, json};
 
 use super::keys;
-use crate::shared::client::{ApiRequest, ConnectArgs};
+use crate::shared::client::{ApiRequest, ConnectArgs, decode};
 use crate::shared::exit::UserError;
 use crate::shared::output::{Align, CommandOutput, TextTable};
 use crate::shared::units;
@@ -156,19 +157,20 @@ pub(super) async fn now(command: &NowCommand, output: CommandOutput) -> anyhow::
 }
 
 /// Describes what limits a restore; `None` if the archive is up to date.
-fn describe_recovery(answer: &Value) -> Option<String> {
-    let mut backups = answer["backups"].as_array().into_iter().flatten();
-    if !backups.any(|backup| backup["time_ms"].is_u64()) {
+fn describe_recovery(status: &ScheduledBackups) -> Option<String> {
+    if !status.backups.iter().any(|backup| backup.time_ms.is_some()) {
         return Some("nothing: no backup has completed yet".to_owned());
     }
-    let text = match (answer["recovery"].as_str(), answer["archived_until"].as_str()) {
-        (Some("missing"), _) => {
+    let text = match (status.recovery, status.archived_until.as_deref()) {
+        (Some(RecoveryState::Missing), _) => {
             "nothing: the backups are no longer in the destination; mount it, or set it again with --to \
              and run `aerodb backup now`"
         }
-        (Some("damaged"), _) => "nothing: all backups in the destination failed verification",
-        (Some("unknown"), None) => "unknown: the destination cannot be read",
-        (Some("unknown"), Some(until)) => {
+        (Some(RecoveryState::Damaged), _) => {
+            "nothing: all backups in the destination failed verification"
+        }
+        (Some(RecoveryState::Unknown), None) => "unknown: the destination cannot be read",
+        (Some(RecoveryState::Unknown), Some(until)) => {
             return Some(format!("unknown: the destination cannot be read; last archived {until}"));
         }
         (_, until) => return Some(format!("until {}: later writes are not archived", until?)),
@@ -176,18 +178,16 @@ fn describe_recovery(answer: &Value) -> Option<String> {
     Some(text.to_owned())
 }
 
-fn describe(answer: &Value) -> String {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let schedule = &answer["schedule"];
-    if schedule.is_null() {
-        return "scheduled backups are not configured; set a destination with --to".to_owned();
-    }
-    let is_held = answer["outside_effects_held"] == true;
-    let next = if is_held { HELD.to_owned() } else { text(&schedule["next_at"]) };
-    let restores = describe_recovery(answer).map(|text| format!("\nrestores   {text}"));
+fn describe(response: &Value) -> String {
+    let status: ScheduledBackups = decode(response);
+    let restores = describe_recovery(&status).map(|text| format!("\nrestores   {text}"));
     let restores = restores.unwrap_or_default();
-    let warnings = answer["warnings"].as_array().into_iter().flatten();
-    let warnings: Vec<_> = warnings.map(|line| format!("\nwarning    {}", text(line))).collect();
+    let Some(schedule) = status.schedule else {
+        return "scheduled backups are not configured; set a destination with --to".to_owned();
+    };
+    let is_held = status.outside_effects_held;
+    let next = if is_held { HELD.to_owned() } else { schedule.next_at.unwrap_or_default() };
+    let warnings: Vec<_> = status.warnings.iter().map(|it| format!("\nwarning    {it}")).collect();
     let warnings = warnings.concat();
     let mut table = TextTable::new([
         ("due", Align::Left),
@@ -196,34 +196,24 @@ fn describe(answer: &Value) -> String {
         ("state", Align::Left),
         ("error", Align::Whole),
     ]);
-    for backup in answer["backups"].as_array().into_iter().flatten() {
-        let state = match text(&backup["state"]) {
-            _ if backup["is_missing"] == true => "missing".to_owned(),
-            _ if backup["proven_ms"].is_u64() => "verified".to_owned(),
+    for backup in status.backups {
+        let state = match backup.state {
+            _ if backup.is_missing => "missing".to_owned(),
+            _ if backup.proven_ms.is_some() => "verified".to_owned(),
             state if is_held && state != "done" => "held".to_owned(),
             state => state,
         };
-        table.row([
-            text(&backup["due_at"]),
-            backup["revision"].as_u64().map_or_else(String::new, |revision| revision.to_string()),
-            backup["sent_bytes"].as_u64().map_or_else(String::new, units::bytes),
-            state,
-            text(&backup["error"]),
-        ]);
+        let revision = backup.revision.map_or_else(String::new, |revision| revision.to_string());
+        let sent = backup.sent_bytes.map_or_else(String::new, units::bytes);
+        table.row([backup.due_at, revision, sent, state, backup.error.unwrap_or_default()]);
     }
-    let keys: Vec<_> = schedule["recipients"].as_array().into_iter().flatten().map(text).collect();
+    let keys = schedule.recipients;
     let encrypted =
         if keys.is_empty() { "no".to_owned() } else { format!("for {}", keys.join(", ")) };
-    let kept = |name: &str| schedule["keep"][name].as_u64().unwrap_or_default();
+    let BackupRetention { last, daily, weekly, monthly } = schedule.keep;
     format!(
-        "to         {}\nschedule   {} {}\nnext       {next}\nencrypted  {encrypted}\nkept       last {}, daily {}, weekly {}, monthly {}{restores}{warnings}\n\n{table}",
-        text(&schedule["from"]),
-        text(&schedule["schedule"]),
-        text(&schedule["time_zone"]),
-        kept("last"),
-        kept("daily"),
-        kept("weekly"),
-        kept("monthly"),
+        "to         {}\nschedule   {} {}\nnext       {next}\nencrypted  {encrypted}\nkept       last {last}, daily {daily}, weekly {weekly}, monthly {monthly}{restores}{warnings}\n\n{table}",
+        schedule.from, schedule.schedule, schedule.time_zone,
     )
 }
 

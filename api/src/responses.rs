@@ -1,5 +1,7 @@
 //! The response types that the CLI shares with the server.
 
+pub use crate::routes::admin::CollectionFigures;
+pub use crate::routes::admin::indexes::{IndexDescription, IndexFieldSpec};
 pub use crate::routes::cluster::{ClusterNode, Topology};
 pub use crate::routes::snapshots::differences::{ChangedDocument, SnapshotDifferences};
 pub use crate::routes::snapshots::restores::{RestoreDescription, RestoreProblem};

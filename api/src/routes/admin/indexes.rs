@@ -8,7 +8,7 @@ use axum::response::Response;
 use http::{HeaderValue, StatusCode, header};
 use proto::IndexState;
 use proto::command::Op;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -57,24 +57,24 @@ pub(crate) struct NewIndex {
 }
 
 /// An indexed field.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Field)]
-struct IndexFieldSpec {
-    path: String,
+pub struct IndexFieldSpec {
+    pub path: String,
     /// `asc` or `desc`.
-    order: &'static str,
+    pub order: String,
 }
 
 /// The configuration of a vector index.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = VectorIndex)]
-pub(super) struct VectorIndexSpec {
-    path: String,
+pub struct VectorIndexSpec {
+    pub path: String,
     /// The number of dimensions, from 1 to 4,096.
-    dimensions: u32,
+    pub dimensions: u32,
     /// `cosine`, `product` or `euclidean`.
     #[schema(value_type = Option<String>)]
-    distance: String,
+    pub distance: String,
 }
 
 impl From<proto::VectorIndex> for VectorIndexSpec {
@@ -85,27 +85,27 @@ impl From<proto::VectorIndex> for VectorIndexSpec {
 }
 
 /// The configuration of a full-text index.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = TextIndex)]
-pub(super) struct TextIndexSpec {
+pub struct TextIndexSpec {
     /// 1 to 8 fields. Each can also be a string, such as `title`.
-    fields: Vec<TextFieldSpec>,
+    pub fields: Vec<TextFieldSpec>,
     /// The language used for stemming, such as `english`. `simple` disables stemming.
     #[schema(value_type = Option<String>)]
-    language: String,
+    pub language: String,
     /// Words to exclude from the index. Defaults to the language's stop words.
     #[schema(value_type = Option<Vec<String>>)]
-    stop_words: Vec<String>,
+    pub stop_words: Vec<String>,
 }
 
 /// A field of a full-text index.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = TextField)]
-struct TextFieldSpec {
-    path: String,
+pub struct TextFieldSpec {
+    pub path: String,
     /// The weight of the field's terms in relevance ranking, from 1 to 100.
     #[schema(value_type = Option<u32>)]
-    weight: u32,
+    pub weight: u32,
 }
 
 impl From<proto::TextIndex> for TextIndexSpec {
@@ -118,85 +118,85 @@ impl From<proto::TextIndex> for TextIndexSpec {
 }
 
 /// An index.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[schema(as = Index)]
-pub(super) struct IndexDescription {
-    name: String,
+pub struct IndexDescription {
+    pub name: String,
     /// The indexed fields. Empty for full-text, geospatial and vector indexes.
-    fields: Vec<IndexFieldSpec>,
+    pub fields: Vec<IndexFieldSpec>,
     /// The configuration, if this is a full-text index.
     #[serde(skip_serializing_if = "Option::is_none")]
-    text: Option<TextIndexSpec>,
+    pub text: Option<TextIndexSpec>,
     /// The version of the tokenizer, if this is a full-text index. Rebuild the index to upgrade it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    tokenizer_version: Option<u32>,
+    pub tokenizer_version: Option<u32>,
     /// The indexed field, if this is a geospatial index.
     #[serde(skip_serializing_if = "Option::is_none")]
-    place: Option<String>,
+    pub place: Option<String>,
     /// The configuration, if this is a vector index.
     #[serde(skip_serializing_if = "Option::is_none")]
-    vector: Option<VectorIndexSpec>,
-    unique: bool,
+    pub vector: Option<VectorIndexSpec>,
+    pub unique: bool,
     #[schema(value_type = Option<Object>)]
     #[serde(skip_serializing_if = "Option::is_none")]
-    filter: Option<Box<RawValue>>,
+    pub filter: Option<Box<RawValue>>,
     /// Documents expire this many seconds after the timestamp in the indexed field.
     #[serde(skip_serializing_if = "Option::is_none")]
-    ttl_seconds: Option<u64>,
+    pub ttl_seconds: Option<u64>,
     /// The reference that this index backs. Removing the reference drops the index.
     #[serde(skip_serializing_if = "Option::is_none")]
-    reference: Option<IndexReference>,
+    pub reference: Option<IndexReference>,
     /// The number of vectors in the index when its IVF lists were last trained, or 0 if they have
     /// never been trained.
     #[serde(skip_serializing_if = "Option::is_none")]
-    trained_documents: Option<u64>,
+    pub trained_documents: Option<u64>,
     /// `building`, `ready` or `failed`.
-    state: &'static str,
+    pub state: String,
     /// The number of index entries.
-    entries: u64,
+    pub entries: u64,
     /// The number of distinct values of the first field. Exact up to a few hundred, and estimated
     /// above that. Returned only by `stats`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    distinct_values: Option<u64>,
+    pub distinct_values: Option<u64>,
     /// The approximate size of the index on this node, in bytes.
-    bytes: u64,
+    pub bytes: u64,
     /// The number of queries that have used the index on this node since the node started.
-    uses: u64,
+    pub uses: u64,
     /// The number of documents processed so far. Present only during the build.
     #[serde(skip_serializing_if = "Option::is_none")]
-    built_documents: Option<u64>,
+    pub built_documents: Option<u64>,
     /// The fraction of documents processed by the build, from 0 to 1.
     #[serde(skip_serializing_if = "Option::is_none")]
-    progress: Option<f64>,
+    pub progress: Option<f64>,
     /// The reason for the failure. A failed index is not maintained; fix the cause, then drop and
     /// recreate the index.
     #[serde(skip_serializing_if = "Option::is_none")]
-    failure: Option<String>,
-    created_revision: u64,
+    pub failure: Option<String>,
+    pub created_revision: u64,
     /// The index that is being built to replace this one, after a rebuild request or a schema
     /// change that altered which fields are `date-time`. Queries keep their previous behavior until
     /// all of the collection's replacement indexes are ready.
     #[serde(skip_serializing_if = "Option::is_none")]
-    replacement: Option<IndexReplacement>,
+    pub replacement: Option<IndexReplacement>,
 }
 
 /// An index that replaces another index when its build completes.
-#[derive(Serialize, ToSchema)]
-struct IndexReplacement {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct IndexReplacement {
     /// `building`, `ready` or `failed`.
-    state: &'static str,
+    pub state: String,
     /// The fraction of documents processed by the build, from 0 to 1.
     #[serde(skip_serializing_if = "Option::is_none")]
-    progress: Option<f64>,
+    pub progress: Option<f64>,
     /// The reason for the failure. Fix the cause, then repeat the rebuild or the schema change.
     #[serde(skip_serializing_if = "Option::is_none")]
-    failure: Option<String>,
+    pub failure: Option<String>,
 }
 
 impl From<IndexInfo> for IndexReplacement {
     fn from(info: IndexInfo) -> Self {
         Self {
-            state: state_name(info.definition.state()),
+            state: state_name(info.definition.state()).to_owned(),
             progress: info.built_part,
             failure: Some(info.definition.failure).filter(|failure| !failure.is_empty()),
         }
@@ -225,7 +225,7 @@ impl TryFrom<IndexInfo> for IndexDescription {
             false => Some(serde_json::from_slice(&definition.filter).map_err(Problem::internal)?),
         };
         let field = |field: proto::IndexField| IndexFieldSpec {
-            order: if field.descending { "desc" } else { "asc" },
+            order: if field.descending { "desc" } else { "asc" }.to_owned(),
             path: field.path,
         };
         Ok(Self {
@@ -240,7 +240,7 @@ impl TryFrom<IndexInfo> for IndexDescription {
             filter,
             ttl_seconds: definition.ttl_seconds,
             reference,
-            state,
+            state: state.to_owned(),
             entries: info.entries,
             distinct_values: None,
             bytes: info.bytes,

@@ -4,7 +4,7 @@
 mod definition;
 mod description;
 mod history;
-mod indexes;
+pub(crate) mod indexes;
 mod policies;
 mod policy_templates;
 mod policy_trial;
@@ -28,7 +28,7 @@ use http::{HeaderValue, StatusCode, header};
 pub use project::collection_files;
 use proto::command::Op;
 use proto::outcome;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -76,18 +76,18 @@ pub(crate) struct CollectionList {
 }
 
 /// Collection statistics.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[schema(as = Stats)]
-pub(crate) struct CollectionFigures {
-    documents: u64,
+pub struct CollectionFigures {
+    pub documents: u64,
     /// The total size of the current document versions, in bytes of JSON.
-    bytes: u64,
+    pub bytes: u64,
     /// The uncompressed size of retained earlier versions, change events and old index entries, in
     /// bytes.
-    history_bytes: u64,
+    pub history_bytes: u64,
     /// The collection's indexes, with their size and usage.
-    indexes: Vec<indexes::IndexDescription>,
-    revision: u64,
+    pub indexes: Vec<indexes::IndexDescription>,
+    pub revision: u64,
 }
 
 /// A digest of this node's state. Two nodes have the same digest if and only if they have the same

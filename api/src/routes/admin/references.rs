@@ -136,15 +136,18 @@ fn references(collection: &proto::Collection) -> impl Iterator<Item = &proto::In
 }
 
 /// The reference that an index backs.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = ReferenceOf)]
-pub(super) struct IndexReference {
+pub struct IndexReference {
     collection: String,
-    on_delete: OnDelete,
+    // `OnDelete` also parses requests, so it would reject an action from a newer server.
+    #[schema(value_type = OnDelete)]
+    on_delete: serde_json::Value,
 }
 
 impl From<&proto::Reference> for IndexReference {
     fn from(reference: &proto::Reference) -> Self {
-        Self { collection: reference.collection.clone(), on_delete: reference.on_delete().into() }
+        let on_delete = serde_json::json!(OnDelete::from(reference.on_delete()));
+        Self { collection: reference.collection.clone(), on_delete }
     }
 }

@@ -4,13 +4,14 @@ mod build;
 mod rebuild;
 mod table;
 
+use aerodb_api::responses::IndexDescription;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::{items, query_args};
-use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, segment};
+use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, decode, segment};
 use crate::shared::exit::UserError;
 use crate::shared::keys::random_key;
 use crate::shared::output::CommandOutput;
@@ -270,25 +271,24 @@ async fn create(command: IndexCreateCommand, output: CommandOutput) -> anyhow::R
             _ => return Err(error.into()),
         },
     };
-    if command.wait && index["state"] == "building" {
+    if command.wait && decode::<IndexDescription>(&index).state == "building" {
         index = build::wait(&client, &command.collection, &name, output).await?;
     }
-    if index["state"] == "failed" {
-        return Err(build::failed(&command.collection, &name, &index["failure"]).into());
+    let IndexDescription { state, entries, built_documents, failure, .. } = decode(&index);
+    if state == "failed" {
+        return Err(build::failed(&command.collection, &name, &failure.unwrap_or_default()).into());
     }
-    let is_empty = index["state"] == "ready" && index["entries"] == 0;
-    let documents = match is_empty {
-        true => build::documents_of(&client, &command.collection).await,
-        false => None,
-    };
+    let is_empty = state == "ready" && entries == 0;
+    let documents =
+        if is_empty { build::documents_of(&client, &command.collection).await } else { None };
     Ok(output.result(&index, || {
-        if index["state"] == "ready" {
-            return ready(&name, &index["entries"], documents);
+        if state == "ready" {
+            return ready(&name, &json!(entries), documents);
         }
         format!(
             "building index {name}, {} documents so far; run `aerodb index list {}` to see the \
              progress",
-            table::number(&index["built_documents"]),
+            built_documents.map(units::count).unwrap_or_default(),
             command.collection,
         )
     })?)

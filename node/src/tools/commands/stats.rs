@@ -1,9 +1,10 @@
 //! `aerodb collection stats`: how much a collection holds, and the state of each of its indexes.
 
+use aerodb_api::responses::CollectionFigures;
 use serde_json::Value;
 
 use super::{index, items};
-use crate::shared::client::{ApiRequest, ClusterClient, segment};
+use crate::shared::client::{ApiRequest, ClusterClient, decode, segment};
 use crate::shared::output::CommandOutput;
 use crate::shared::units;
 
@@ -19,18 +20,12 @@ pub(super) async fn run(
 }
 
 fn render(stats: &Value) -> String {
-    let (documents, bytes) = (stats["documents"].as_u64(), stats["bytes"].as_u64());
-    let mut text =
-        documents.map(|documents| units::plural(documents, "document")).unwrap_or_default();
-    if let Some(bytes) = bytes {
-        text.push_str(&format!(", {}", units::bytes(bytes)));
+    let CollectionFigures { documents, bytes, revision, .. } = decode(stats);
+    let mut text = format!("{}, {}", units::plural(documents, "document"), units::bytes(bytes));
+    if let Some(average) = bytes.checked_div(documents) {
+        text.push_str(&format!(" ({} each)", units::bytes(average)));
     }
-    if let (Some(documents @ 1..), Some(bytes)) = (documents, bytes) {
-        text.push_str(&format!(" ({} each)", units::bytes(bytes / documents)));
-    }
-    if let Some(revision) = stats["revision"].as_u64() {
-        text.push_str(&format!(", at revision {revision}"));
-    }
+    text.push_str(&format!(", at revision {revision}"));
     let indexes = items(&stats["indexes"], "indexes");
     if indexes.is_empty() {
         return format!("{text}\n\nno indexes");

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use aerodb_api::responses::{CollectionFigures, IndexDescription};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::Value;
 
 use super::path_of;
-use crate::shared::client::{ApiRequest, ClusterClient, segment};
+use crate::shared::client::{ApiRequest, ClusterClient, decode, segment};
 use crate::shared::exit::UserError;
-use crate::shared::output::{CommandOutput, cell};
+use crate::shared::output::CommandOutput;
 
 /// How often the build is looked at.
 pub(super) const POLL_EVERY: Duration = Duration::from_millis(300);
@@ -24,10 +25,11 @@ pub(super) async fn wait(
     let call = ApiRequest::get(path_of(collection, name));
     let index = loop {
         let index: Value = client.send(&call).await?.json()?;
-        if index["state"] != "building" {
+        let IndexDescription { state, built_documents, .. } = decode(&index);
+        if state != "building" {
             break index;
         }
-        bar.set_position(index["built_documents"].as_u64().unwrap_or_default());
+        bar.set_position(built_documents.unwrap_or_default());
         tokio::time::sleep(POLL_EVERY).await;
     };
     bar.finish_and_clear();
@@ -35,9 +37,9 @@ pub(super) async fn wait(
 }
 
 /// The error of an index that documents stand against.
-pub(super) fn failed(collection: &str, name: &str, why: &Value) -> UserError {
+pub(super) fn failed(collection: &str, name: &str, why: &str) -> UserError {
     UserError::failed(format!("index {name} of {collection} failed to build and is not used"))
-        .why(cell(Some(why)))
+        .why(why)
         .remedy(format!(
             "fix the documents, run `aerodb index drop {collection} {name}`, and create the \
              index again"
@@ -47,7 +49,7 @@ pub(super) fn failed(collection: &str, name: &str, why: &Value) -> UserError {
 /// How many documents the collection has, if a node says so.
 pub(super) async fn documents_of(client: &ClusterClient, collection: &str) -> Option<u64> {
     let call = ApiRequest::get(format!("/admin/collections/{}/stats", segment(collection)));
-    client.send(&call).await.ok()?.json::<Value>().ok()?["documents"].as_u64()
+    Some(decode::<CollectionFigures>(&client.send(&call).await.ok()?.json().ok()?).documents)
 }
 
 /// A bar over the documents that there were at the beginning; without that number a count.
@@ -94,7 +96,7 @@ mod tests {
 
     #[test]
     fn index_build_failure_says_why_and_what_to_do() {
-        let text = failed("c", "a", &"two documents have 1".into()).to_string();
+        let text = failed("c", "a", "two documents have 1").to_string();
         assert!(
             text.contains("why: two documents have 1") && text.contains("`aerodb index drop c a`"),
             "{text}"

@@ -1,14 +1,15 @@
 //! `aerodb index rebuild`.
 
+use aerodb_api::responses::IndexDescription;
 use clap::Args;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::build::POLL_EVERY;
 use super::path_of;
-use crate::shared::client::{ApiRequest, ConnectArgs};
+use crate::shared::client::{ApiRequest, ConnectArgs, decode};
 use crate::shared::exit::UserError;
 use crate::shared::keys::random_key;
-use crate::shared::output::{CommandOutput, cell};
+use crate::shared::output::CommandOutput;
 
 /// The index to rebuild.
 #[derive(Debug, Args)]
@@ -37,10 +38,11 @@ pub(super) async fn run(command: IndexRebuildCommand, output: CommandOutput) -> 
         tokio::time::sleep(POLL_EVERY).await;
         index = client.send(&poll).await?.json()?;
     }
-    if index["replacement"]["state"] == "failed" {
+    let IndexDescription { replacement, tokenizer_version, .. } = decode(&index);
+    if let Some(failed) = replacement.filter(|it| it.state == "failed") {
         let message = format!("index {name} of {collection} could not be rebuilt and is unchanged");
         return Err(UserError::failed(message)
-            .why(cell(index["replacement"].get("failure")))
+            .why(failed.failure.unwrap_or_default())
             .remedy("fix the document and run this command again")
             .into());
     }
@@ -50,12 +52,12 @@ pub(super) async fn run(command: IndexRebuildCommand, output: CommandOutput) -> 
                 "rebuilding index {name}; run `aerodb index list {collection}` to see the progress"
             )
         } else {
-            format!("rebuilt index {name} with tokenizer version {}", index["tokenizer_version"])
+            format!("rebuilt index {name} with tokenizer version {}", json!(tokenizer_version))
         }
     })?)
 }
 
 /// A replacement that is ready may still wait for the collection's other replacements.
 fn is_rebuilding(index: &Value) -> bool {
-    index["replacement"].is_object() && index["replacement"]["state"] != "failed"
+    decode::<IndexDescription>(index).replacement.is_some_and(|it| it.state != "failed")
 }

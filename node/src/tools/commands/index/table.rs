@@ -1,7 +1,9 @@
 //! Indexes as a table.
 
+use aerodb_api::responses::{IndexDescription, IndexFieldSpec};
 use serde_json::Value;
 
+use crate::shared::client::decode;
 use crate::shared::output::{Align, TextTable, cell};
 use crate::shared::units;
 
@@ -26,22 +28,18 @@ const KNOWN: [&str; 15] = [
 
 /// The table of some indexes, and why those failed that did.
 pub(in crate::tools::commands) fn render(indexes: &[Value]) -> String {
-    let failures = indexes.iter().filter(|index| !index["failure"].is_null());
-    let failures = failures.map(|index| {
-        format!("\n{} failed: {}", cell(index.get("name")), cell(index.get("failure")))
-    });
-    let of_texts = indexes.iter().filter(|index| !index["replacement"]["failure"].is_null());
-    let of_texts = of_texts.map(|index| {
-        let (purpose, remedy) = if index["text"].is_object() {
+    let decoded: Vec<IndexDescription> = indexes.iter().map(decode).collect();
+    let failures = decoded
+        .iter()
+        .filter_map(|index| Some(format!("\n{} failed: {}", index.name, index.failure.as_ref()?)));
+    let of_texts = decoded.iter().filter_map(|index| {
+        let (name, failure) = (&index.name, index.replacement.as_ref()?.failure.as_ref()?);
+        let (purpose, remedy) = if index.text.is_some() {
             ("", "run `aerodb index rebuild`")
         } else {
             (" for the schema's date-time fields", "set the schema again")
         };
-        format!(
-            "\n{} cannot be rebuilt{purpose}: {}. Fix this, then {remedy}",
-            cell(index.get("name")),
-            cell(index["replacement"].get("failure"))
-        )
+        Some(format!("\n{name} cannot be rebuilt{purpose}: {failure}. Fix this, then {remedy}"))
     });
     format!("{}{}", table(indexes), failures.chain(of_texts).collect::<String>())
 }
@@ -72,18 +70,13 @@ fn table(indexes: &[Value]) -> TextTable {
     }
     columns.extend(more.iter().map(|name| (name.replace('_', " "), Align::Right)));
     let mut table = TextTable::new(columns);
-    for index in indexes {
-        let mut row = vec![
-            cell(index.get("name")),
-            fields(index),
-            kind(index),
-            state(index),
-            number(&index["entries"]),
-        ];
-        if has_bytes {
-            row.push(index["bytes"].as_u64().map(units::bytes).unwrap_or_default());
-        }
-        row.extend(more.iter().map(|name| number(&index[*name])));
+    for raw in indexes {
+        let index: IndexDescription = decode(raw);
+        let entries = units::count(index.entries);
+        let mut row =
+            vec![index.name.clone(), fields(&index), kind(&index), state(&index), entries];
+        row.extend(has_bytes.then(|| units::bytes(index.bytes)));
+        row.extend(more.iter().map(|name| number(&raw[*name])));
         table.row(row);
     }
     table
@@ -95,46 +88,41 @@ pub(super) fn number(value: &Value) -> String {
 }
 
 /// As an order is written: `age.desc,name`. An index for searches has them elsewhere.
-fn fields(index: &Value) -> String {
-    let of_search = [&index["place"], &index["vector"]["path"]].into_iter().find_map(Value::as_str);
-    if let Some(path) = of_search {
-        return path.to_owned();
+fn fields(index: &IndexDescription) -> String {
+    if let Some(path) = index.place.as_ref().or(index.vector.as_ref().map(|it| &it.path)) {
+        return path.clone();
     }
-    let fields =
-        if index["text"].is_object() { &index["text"]["fields"] } else { &index["fields"] };
-    let field = |field: &Value| match field["order"].as_str() {
-        Some("desc") => format!("{}.desc", cell(field.get("path"))),
-        _ => cell(field.get("path")),
+    let with_order = |field: &IndexFieldSpec| match field.order.as_str() {
+        "desc" => format!("{}.desc", field.path),
+        _ => field.path.clone(),
     };
-    fields.as_array().into_iter().flatten().map(field).collect::<Vec<_>>().join(",")
+    let paths: Vec<String> = match &index.text {
+        Some(text) => text.fields.iter().map(|field| field.path.clone()).collect(),
+        None => index.fields.iter().map(with_order).collect(),
+    };
+    paths.join(",")
 }
 
-fn kind(index: &Value) -> String {
-    let unique = (index["unique"] == true).then_some("unique");
-    let partial = (!index["filter"].is_null()).then_some("partial");
-    let reference = index["reference"].is_object().then_some("reference");
-    let text = index["text"]["language"].as_str().map(|language| format!("text, {language}"));
-    let text = text.as_deref();
-    let place = index["place"].is_string().then_some("geospatial");
-    let vector = index["vector"].is_object().then_some("vectors");
-    unique
-        .into_iter()
-        .chain(text)
-        .chain(place)
-        .chain(vector)
-        .chain(partial)
-        .chain(reference)
-        .collect::<Vec<_>>()
-        .join(", ")
+fn kind(index: &IndexDescription) -> String {
+    let text = index.text.as_ref().map(|text| format!("text, {}", text.language));
+    let kinds = [
+        index.unique.then_some("unique"),
+        text.as_deref(),
+        index.place.is_some().then_some("geospatial"),
+        index.vector.is_some().then_some("vectors"),
+        index.filter.is_some().then_some("partial"),
+        index.reference.is_some().then_some("reference"),
+    ];
+    kinds.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 /// State of the index, with the progress of a build: 100 % only at its end.
-fn state(index: &Value) -> String {
-    let state = cell(index.get("state"));
+fn state(index: &IndexDescription) -> String {
+    let state = &index.state;
     let percent = |part: f64| (part * 100.0).floor().min(99.0);
-    match (index["progress"].as_f64(), index["replacement"]["progress"].as_f64()) {
+    match (index.progress, index.replacement.as_ref().and_then(|it| it.progress)) {
         (Some(part), _) => format!("{state} {:.0} %", percent(part)),
         (None, Some(part)) => format!("{state}, rebuilding {:.0} %", percent(part)),
-        (None, None) => state,
+        (None, None) => state.clone(),
     }
 }

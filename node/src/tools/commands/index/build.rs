@@ -49,7 +49,8 @@ pub(super) fn failed(collection: &str, name: &str, why: &str) -> UserError {
 /// How many documents the collection has, if a node says so.
 pub(super) async fn documents_of(client: &ClusterClient, collection: &str) -> Option<u64> {
     let call = ApiRequest::get(format!("/admin/collections/{}/stats", segment(collection)));
-    Some(decode::<CollectionFigures>(&client.send(&call).await.ok()?.json().ok()?).documents)
+    let stats: Value = client.send(&call).await.ok()?.json().ok()?;
+    Some(decode::<CollectionFigures>(&stats).documents)
 }
 
 /// A bar over the documents that there were at the beginning; without that number a count.

@@ -8,7 +8,8 @@ use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
 use serde_json::{Error, Value};
 
 /// Ignores unknown fields, and reads a missing field as `None`, zero, false or empty. An enum in
-/// `T` must be optional and have a `#[serde(other)]` variant; `flatten` and `alias` are unsupported.
+/// `T` must be optional and have a `#[serde(other)]` variant, and `T` must not use `flatten` or
+/// `alias`; otherwise the whole result can be `T::default()`.
 pub(crate) fn decode<T: DeserializeOwned + Default>(response: &Value) -> T {
     T::deserialize(LenientValue(response)).unwrap_or_default()
 }
@@ -85,5 +86,25 @@ impl<'de> Deserializer<'de> for LenientValue<'de> {
         visitor: V,
     ) -> Result<V::Value, Error> {
         self.0.deserialize_enum(name, variants, visitor)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aerodb_api::responses::{IndexDescription, RecoveryState, ScheduledBackups};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn responses_of_older_and_newer_servers_are_decoded() {
+        let schedule = json!({"keep": {"last": 3, "yearly": 1}});
+        let status: ScheduledBackups = decode(&json!({"schedule": schedule, "recovery": "new"}));
+        assert_eq!(status.recovery, Some(RecoveryState::Other));
+        assert_eq!(status.schedule.map(|it| (it.keep.last, it.keep.daily)), Some((3, 0)));
+        let index = json!({"name": "a", "filter": {"b": 1}, "reference": {"on_delete": "new"}});
+        let index: IndexDescription = decode(&index);
+        assert_eq!((index.name.as_str(), index.entries, index.progress), ("a", 0, None));
+        assert!(index.filter.is_some() && index.reference.is_some());
     }
 }

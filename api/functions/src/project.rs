@@ -171,7 +171,8 @@ fn plan_function(
     let has_new_secret =
         function.settings.env.iter().any(|(name, value)| former.get(name) != Some(value));
     wanted.limits.check()?;
-    triggers::check_among(&|name| context.collections.contains_key(name), &wanted.triggers)?;
+    let level = context.view.feature_level();
+    triggers::check_among(&|name| context.collections.contains_key(name), level, &wanted.triggers)?;
     function.settings.access = wanted.access;
     function.settings.limits = wanted.limits;
     function.settings.triggers = wanted.triggers;
@@ -236,7 +237,8 @@ fn plan_webhook(
     wanted: WebhookFile,
     secrets: &mut ProjectSecrets,
 ) -> Result<PlannedFile, Problem> {
-    triggers::check_among(&|name| context.collections.contains_key(name), &wanted.triggers)?;
+    let level = context.view.feature_level();
+    triggers::check_among(&|name| context.collections.contains_key(name), level, &wanted.triggers)?;
     let known = webhook_in(&context.view, name)?;
     let url = secrets.value(&wanted.url, known.as_ref().map(|known| known.url.as_str()));
     if !secrets.is_missing(&url) {

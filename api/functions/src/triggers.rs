@@ -206,12 +206,13 @@ impl TriggerPositions {
 
 /// Refuses triggers that cannot work.
 pub(super) fn check(view: &StateView, triggers: &[Trigger]) -> Result<(), Problem> {
-    check_among(&|name| view.collection(name).is_some(), triggers)
+    check_among(&|name| view.collection(name).is_some(), view.feature_level(), triggers)
 }
 
-/// The same where `has_collection` tells which collections there are.
+/// Like [`check`], where `has_collection` tells which collections exist.
 pub(super) fn check_among(
     has_collection: &dyn Fn(&str) -> bool,
+    feature_level: u32,
     triggers: &[Trigger],
 ) -> Result<(), Problem> {
     let refused = |at: usize, name: &str, message: String| {
@@ -243,6 +244,10 @@ pub(super) fn check_among(
                 }
                 parsed(filter.as_ref())
                     .map_err(|problem| problem.under_path(&format!("/triggers/{at}/filter")))?;
+                if let Some(filter) = filter {
+                    Filter::check_syntax_level(&to_document(filter)?, feature_level)
+                        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
+                }
             }
             Trigger::Signup {} => {}
             Trigger::Cron { schedule, time_zone } => {
@@ -255,11 +260,13 @@ pub(super) fn check_among(
     Ok(())
 }
 
+fn to_document(filter: &Value) -> Result<json::Value, Problem> {
+    json::parse(filter.to_string().as_bytes(), &json::STORED).map_err(Problem::internal)
+}
+
 pub(super) fn parsed(filter: Option<&Value>) -> Result<Option<Filter>, Problem> {
     let Some(filter) = filter else { return Ok(None) };
-    let text = filter.to_string();
-    let value = json::parse(text.as_bytes(), &json::STORED).map_err(Problem::internal)?;
-    let read = Filter::parse(&value);
+    let read = Filter::parse(&to_document(filter)?);
     read.map(Some)
         .map_err(|error| Problem::new(Code::InvalidFilter, format!("invalid filter: {error}")))
 }
@@ -304,6 +311,16 @@ pub(super) fn replace_triggers(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn filter_that_older_nodes_cannot_parse_needs_level_8() {
+        let filter = Some(serde_json::json!({ "at": { "$within": { "box": [170, 0, 190, 1] } } }));
+        let triggers =
+            [Trigger::Database { collection: "notes".into(), events: ChangeEvent::all(), filter }];
+        let check = |level| check_among(&|_| true, level, &triggers).map_err(|it| it.code());
+        assert_eq!(check(aerodb_proto::FEATURE_LEVEL_7), Err(Code::UpgradeUnfinished));
+        assert_eq!(check(aerodb_proto::FEATURE_LEVEL_8), Ok(()));
+    }
 
     #[test]
     fn trigger_settings_are_parsed_strictly() {

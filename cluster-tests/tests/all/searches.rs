@@ -419,3 +419,17 @@ async fn areas_may_cross_the_antimeridian() {
         assert_eq!(find_ids(&client, query).await.join(" "), expected, "{area}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bulk_delete_refuses_filters_on_computed_fields() {
+    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let client = cluster.client(1);
+    client.post("/admin/collections", &json!({ "name": "notes" })).await.unwrap().ok().unwrap();
+    client.post("/api/notes", &json!({ "id": "a" })).await.unwrap().ok().unwrap();
+    for field in ["_distance", "_relevance", "_excerpts"] {
+        // The filter is `{"$not":{FIELD:1}}`.
+        let path = format!("/api/notes?filter=%7B%22%24not%22%3A%7B%22{field}%22%3A1%7D%7D");
+        client.delete(&path).await.unwrap().expect_status(400).unwrap();
+    }
+    client.get("/api/notes/a").await.unwrap().expect_status(200).unwrap();
+}

@@ -18,6 +18,8 @@ use aerodb_api_http::error::{Code, Problem};
 /// All fields of documents that begin with `_`.
 const SYSTEM_FIELDS: [&str; 5] =
     ["_revision", "_created_at", "_updated_at", "_relevance", "_distance"];
+/// Fields that a search adds to its results. Documents do not have them when they are filtered.
+const COMPUTED_FIELDS: [&str; 3] = ["_relevance", "_distance", "_excerpts"];
 /// Bytes of a parameter's value that advice repeats, at most.
 const REPEATED_BYTES_MAX: usize = 200;
 
@@ -149,7 +151,7 @@ pub(super) fn filter(value: &Document, at: &str) -> Result<Filter, Problem> {
     let filter = Filter::parse(value).map_err(|error| bad_filter(at, error))?;
     // `{"_id":{"$ne":"a"}}` would hold for all documents.
     let mut found = None;
-    filter.each_path(&mut |path| found = found.take().or_else(|| foreign(path)));
+    filter.each_path(&mut |path| found = found.take().or_else(|| explain_unfilterable(path)));
     if let Some(message) = found {
         return Err(Problem::new(Code::InvalidPath, &*message).with_mistake(at, message));
     }
@@ -159,6 +161,18 @@ pub(super) fn filter(value: &Document, at: &str) -> Result<Filter, Problem> {
         }
         None => Ok(filter),
     }
+}
+
+/// Why a filter cannot test `path`, if it cannot.
+fn explain_unfilterable(path: &FieldPath) -> Option<String> {
+    let name = path.segments().first()?.name();
+    if !COMPUTED_FIELDS.contains(&name) {
+        return foreign(path);
+    }
+    Some(format!(
+        "cannot filter on `{name}`, because it is computed after filtering: use `max_distance` in \
+         `$near` to limit the distance, or `order=_relevance` with `limit` for the best matches"
+    ))
 }
 
 /// Finds operators without `$`, as in `{"age":{"gte":21}}`, which would compare age with an object.
@@ -352,6 +366,10 @@ mod tests {
             filter(&value, "filter").map(drop).map_err(|problem| problem.code())
         };
         assert_eq!(filter(r#"{"$or":[{"a":1},{"_id":{"$ne":"x"}}]}"#), Err(Code::InvalidPath));
+        for name in COMPUTED_FIELDS {
+            let negated = json!({ "$not": { name: { "$lt": 5 } } });
+            assert_eq!(filter(&negated.to_string()), Err(Code::InvalidPath), "{name}");
+        }
         assert_eq!(filter(r#"{"_revision":{"$gt":1},"a._x":1}"#), Ok(()));
         assert_eq!(filter(r#"{"$and":[{"n":{"gte":21}}]}"#), Err(Code::InvalidFilter));
         assert_eq!(filter(r#"{"n":{"$eq":{"gte":21}},"m":{"gte":1,"unit":"cm"},"l":{}}"#), Ok(()));

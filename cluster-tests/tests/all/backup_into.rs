@@ -134,3 +134,29 @@ async fn restore_into_keeps_id_counters_and_other_documents() {
         assert_eq!(inserted["id"], format!("{next:016}"), "{name}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_into_reports_failed_references_and_ttl_indexes() {
+    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let client = cluster.client(1);
+    post(&client, "/admin/collections", json!({ "name": "teams" })).await;
+    post(&client, "/admin/collections", json!({ "name": "people" })).await;
+    let index = json!({ "name": "expiry", "fields": ["at"], "ttl_seconds": 60 });
+    post(&client, "/admin/collections/teams/indexes", index).await;
+    post(&client, "/api/teams", json!({ "id": "red" })).await;
+    let references = json!({ "references": cascade("team", "teams") });
+    patch(&client, "/admin/collections/people", references).await;
+    post(&client, "/api/people", (0..DOCUMENTS).map(|_| json!({ "team": "red" })).collect()).await;
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("all.aero");
+    let file = file.to_str().unwrap();
+    check(&cluster, &["backup", "create", file], 0, &[]).await;
+    delete(&client, "/api/teams/red").await;
+
+    let url = cluster.node(1).url();
+    let into = ["backup", "restore", file, "--into", &url, "--collection"];
+    let copy = [&into[..], &["people", "--as", "copy"]].concat();
+    check(&cluster, &copy, 1, &["reference team of copy failed to build"]).await;
+    let teams = [&into[..], &["teams"]].concat();
+    check(&cluster, &teams, 0, &["TTL index expiry of teams"]).await;
+}

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
 use super::document_sender::{DocumentSender, check_support};
+use super::index_checks::{list_ttl_warnings, wait_for_builds};
 use super::reference_order::RestoredCollection;
 use super::replay::RestorePoint;
 use super::state::{StateAssembly, UserFiles};
@@ -64,7 +65,28 @@ pub(in crate::tools::backup) async fn restore_collections(
     for (name, definition) in &created {
         create_quota_and_policies(&client, definition, name).await?;
     }
-    sender.check_complete()?;
+    let (mut failures, mut warnings) = (Vec::<String>::new(), Vec::<String>::new());
+    for (name, _) in &created {
+        failures.extend(wait_for_builds(&client, name).await?);
+    }
+    for name in &targets {
+        warnings.extend(list_ttl_warnings(&client, name).await?);
+    }
+    for warning in &warnings {
+        output.note(format!("warning: {warning}"));
+    }
+    if let Err(error) = sender.check_complete() {
+        for failure in &failures {
+            output.note(failure);
+        }
+        return Err(error.into());
+    }
+    if !failures.is_empty() {
+        let remedy = "drop the created collections and restore them together with the collections \
+                      that they reference, or fix the documents and recreate what failed";
+        let what = format!("the documents were restored, but {}", failures.join("; "));
+        return Err(UserError::failed(what).remedy(remedy).into());
+    }
     let describe = |(name, documents): (&String, &u64)| {
         let is_new = created.iter().any(|(new, _)| new == name);
         json!({ "collection": name, "documents": documents, "created": is_new })
@@ -74,6 +96,7 @@ pub(in crate::tools::backup) async fn restore_collections(
     let (revision, time) = (view.revision(), time(view.time_ms()));
     let mut value = json!({
         "collections": results, "documents": documents, "revision": revision, "time": time,
+        "warnings": warnings,
     });
     if let [only] = results.as_slice() {
         value["collection"] = only["collection"].clone();
@@ -228,7 +251,13 @@ async fn create_indexes(
         client.send(&creation(&format!("{path}/indexes"), index)?).await?;
     }
     if references.as_array().is_some_and(|all| !all.is_empty()) {
-        client.send(&ApiRequest::patch(&path).json(&json!({ "references": references }))?).await?;
+        let request = ApiRequest::patch(&path).json(&json!({ "references": references }))?;
+        // `wait_for_builds` reports a failed reference, after the policies have been restored.
+        if let Err(error) = client.send(&request).await
+            && error.problem().is_none_or(|problem| problem.code() != "reference_failed")
+        {
+            return Err(error.into());
+        }
     }
     Ok(())
 }

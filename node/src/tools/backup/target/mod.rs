@@ -2,6 +2,7 @@
 
 mod collection;
 mod document_sender;
+mod index_checks;
 mod list;
 mod log_end;
 mod proof;

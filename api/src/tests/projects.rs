@@ -44,7 +44,7 @@ async fn mistakes_of_a_project_are_named_and_nothing_is_changed() {
     let webhook = json!({ "url": "nowhere", "triggers": [], "secret": "$AERODB_SECRET_A" });
     let hook = json!({ "url": "https://a.example", "triggers": [], "secret": "hush" });
     for (file, content, place) in [
-        ("policies/gone", json!([]), "policies/gone"),
+        ("policies/gone", policy.clone(), "policies/gone"),
         ("policies/notes", policy, "policies/notes#/0/operation"),
         ("collections/Notes", json!({}), "collections/Notes"),
         ("collections/more", json!({ "schemas": {} }), "collections/more"),
@@ -240,6 +240,8 @@ async fn collections_without_policies_have_empty_files() {
     let dropped = api.push("delete=true", &files).await.json();
     assert_eq!(dropped["changes"][0]["file"], "collections/notes", "{dropped}");
     assert!(dropped["snapshots"][0].as_str().unwrap().starts_with("before-drop"), "{dropped}");
+    let compared = api.push("dry_run=true&delete=true", &files).await.json();
+    assert_eq!(compared["changes"], json!([]), "{compared}");
     api.end().await;
 }
 

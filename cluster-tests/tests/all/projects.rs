@@ -127,7 +127,8 @@ async fn project_gives_another_cluster_the_same_setup() {
 
     // One wrong file keeps all others back, and is named.
     fs::write(folder.join("collections/more.json"), "{}").unwrap();
-    fs::write(folder.join("policies/nowhere.json"), "[]").unwrap();
+    let policies = r#"[{"name":"all","operation":"select","using":{}}]"#;
+    fs::write(folder.join("policies/nowhere.json"), policies).unwrap();
     let (code, said) = project(&trial, &["push", path], &[]).await;
     assert!(code == 1 && said.contains("nowhere.json"), "{code}: {said}");
     assert_eq!(to.get("/admin/collections/more").await.unwrap().status, 404);
@@ -159,6 +160,33 @@ async fn check(cluster: &Cluster, directory: &Path, args: &[&str], code: i32, ex
     let args = [args, &[directory.to_str().unwrap()]].concat();
     let (found, output) = project(cluster, &args, &[]).await;
     assert!(found == code && output.contains(expected), "{args:?} exited with {found}: {output}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dropping_a_collection_saves_the_expired_documents_that_it_retains() {
+    let cluster = start().await;
+    let (client, dir) = (cluster.client(1), tempfile::tempdir().unwrap());
+    let ttl = r#"{"indexes":[{"name":"old","fields":["at"],"ttl_seconds":60}]}"#;
+    let holds = r#"{"references":[{"field":"note","collection":"notes","on_delete":"restrict"}]}"#;
+    write_files(
+        dir.path(),
+        &[
+            ("collections/notes.json", ttl),
+            ("collections/holds.json", holds),
+            ("policies/holds.json", "[]"),
+        ],
+    );
+    check(&cluster, dir.path(), &["push"], 0, "pushed").await;
+
+    fs::remove_file(dir.path().join("collections/holds.json")).unwrap();
+    check(&cluster, dir.path(), &["push", "--delete"], 2, "expired documents in notes").await;
+    check(&cluster, dir.path(), &["push", "--delete", "--yes"], 0, "before-drop-").await;
+    let snapshots = client.get("/admin/snapshots").await.unwrap().ok().unwrap().body;
+    let saved = snapshots["items"][0]["collections"].as_array().unwrap();
+    assert!(saved.contains(&json!("notes")), "{snapshots}");
+
+    // The empty policy file of the dropped collection is not an error.
+    check(&cluster, dir.path(), &["diff"], 0, "").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -217,7 +245,7 @@ async fn diff_exits_with_2_for_invalid_files() {
     for (file, content) in [
         ("collections/a.json", "{"),
         ("collections/a.json", r#"{"schemas":{}}"#),
-        ("policies/a.json", "[]"),
+        ("policies/a.json", r#"[{"name":"all","operation":"select","using":{}}]"#),
     ] {
         let dir = tempfile::tempdir().unwrap();
         write_files(dir.path(), &[(file, content)]);

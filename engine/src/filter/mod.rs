@@ -8,6 +8,7 @@
 
 mod date_times;
 mod eval;
+mod feature_level;
 mod near;
 mod parse;
 mod pattern;

@@ -118,6 +118,9 @@ impl DocumentReader<'_> {
         action: Action,
     ) -> Result<Op, Problem> {
         let (view, collection) = (self.reading.view.clone(), self.reading.collection.clone());
+        filter
+            .check_bulk_level(&collection, view.feature_level())
+            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
         let search_indexes = filter.search_indexes(&collection);
         // Search only accessible documents. The leader evaluates the policies again when it
         // decides.

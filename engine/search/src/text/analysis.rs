@@ -99,6 +99,11 @@ impl TextAnalysis {
         Self { version, language, stemmer: language.algorithm().map(Stemmer::create), stop_words }
     }
 
+    /// The version of its tokenizer.
+    pub fn version(&self) -> TokenizerVersion {
+        self.version
+    }
+
     /// Its language.
     pub fn language(&self) -> TextLanguage {
         self.language

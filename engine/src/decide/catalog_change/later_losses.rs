@@ -32,15 +32,14 @@ pub(super) fn find_collections(overlay: &Overlay, command: &ChangeCatalog) -> BT
                 if added.any(|new| new.on_delete() == OnDelete::Cascade) {
                     deleting.push(collection.id);
                 }
-                // A restricting reference keeps expired documents from being deleted.
-                for old in current.iter().filter(|old| !wanted.references.contains(old)) {
-                    if old.on_delete() == OnDelete::Restrict
-                        && let Some(target) = catalog.get(&old.collection)
-                        && target.indexes.iter().any(|index| index.ttl_seconds.is_some())
-                    {
-                        deleting.push(target.id);
-                    }
-                }
+                let removed = current.iter().filter(|old| !wanted.references.contains(old));
+                deleting.extend(removed.filter_map(|old| find_retained_target(overlay, old)));
+            }
+            Change::DropCollection(dropped) => {
+                let Some(collection) = catalog.get(&dropped.name) else { continue };
+                let removed = list_references(collection);
+                deleting
+                    .extend(removed.iter().filter_map(|old| find_retained_target(overlay, old)));
             }
             _ => {}
         }
@@ -62,6 +61,14 @@ pub(super) fn find_collections(overlay: &Overlay, command: &ChangeCatalog) -> BT
         }
     }
     at_risk
+}
+
+/// The ID of the collection whose expired documents `reference` keeps from being deleted.
+fn find_retained_target(overlay: &Overlay, reference: &NewReference) -> Option<u32> {
+    let catalog = overlay.catalog();
+    let target = catalog.get(&reference.collection)?;
+    let has_ttl = target.indexes.iter().any(|index| index.ttl_seconds.is_some());
+    (has_ttl && reference.on_delete() == OnDelete::Restrict).then_some(target.id)
 }
 
 fn is_new_ttl(collection: &Collection, index: &Index) -> bool {

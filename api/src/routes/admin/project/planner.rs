@@ -226,10 +226,8 @@ impl<'a> FilePlanner<'a> {
         wanted: &Value,
     ) -> Result<(), Problem> {
         if !SYSTEM_COLLECTIONS.contains(&name) {
-            // The empty file that a pull writes does not keep its collection from being dropped.
-            let is_dropped =
-                context.view.collection(name).is_some() && !context.collections.contains_key(name);
-            if is_dropped && is_empty_policy_file(file, wanted) {
+            // The empty file that a pull writes may outlive its collection.
+            if !context.collections.contains_key(name) && is_empty_policy_file(file, wanted) {
                 return Ok(());
             }
             context.check_collection(name)?;
@@ -264,6 +262,10 @@ impl<'a> FilePlanner<'a> {
                 if let Some(collection) = context.view.collection(name) {
                     let documents = context.view.stats(&collection)?.documents;
                     danger = format!("drops the collection and its {documents} documents");
+                }
+                let is_kept = |target: &str| context.collections.contains_key(target);
+                for effect in ChangeRisks::assess_drop(file, &self.found, is_kept).dangers {
+                    danger = format!("{danger}; {effect}");
                 }
                 let drop = proto::DropCollection { name: name.to_owned() };
                 self.plan.catalog.push((file.to_owned(), Change::DropCollection(drop)));

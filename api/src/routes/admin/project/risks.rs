@@ -3,7 +3,7 @@
 //! Both versions of the file are normalized, as a pull writes them. Filters are not analyzed, so
 //! any change to a policy's filter counts as one that may widen access.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::plan::{COLLECTIONS, POLICIES};
 use aerodb_api_backups::BACKUPS_FILE;
@@ -48,6 +48,21 @@ impl ChangeRisks {
             _ if file == BACKUPS_FILE => risks.check_backups(from, to),
             _ => {}
         }
+        risks
+    }
+
+    /// The effects of dropping the collection of `file` on the collections that `is_kept` accepts.
+    pub(super) fn assess_drop(
+        file: &str,
+        cluster: &ProjectFiles,
+        is_kept: impl Fn(&str) -> bool,
+    ) -> Self {
+        let from = cluster.get(file).unwrap_or(&Value::Null);
+        let references = as_items(&from["references"]).iter();
+        let references: Vec<&Value> =
+            references.filter(|reference| is_kept(as_text(&reference["collection"]))).collect();
+        let mut risks = Self::default();
+        risks.check_references(&json!({ "references": references }), &Value::Null, cluster);
         risks
     }
 

@@ -5,6 +5,7 @@
 //! cache, an NFA simulation takes over: it costs the size of the pattern times the length of the
 //! string, and stops when the caller's budget or deadline is reached.
 
+mod compile_cost;
 mod simulation;
 
 use std::fmt;
@@ -16,6 +17,8 @@ use regex_automata::nfa::thompson::{self, WhichCaptures};
 use regex_automata::util::pool::Pool;
 use regex_automata::util::prefilter::Prefilter;
 use regex_automata::{Input, MatchKind};
+use regex_syntax::ast::{self, Ast};
+use regex_syntax::hir::translate::Translator;
 use regex_syntax::hir::{Hir, HirKind, Look};
 
 use crate::work::{Metering, Unmetered};
@@ -27,9 +30,14 @@ pub const REGEX_PATTERN_BYTES_MAX: usize = 1000;
 /// The most patterns of a filter.
 pub const REGEXES_PER_FILTER_MAX: usize = 16;
 
+/// The most estimated steps for compiling the patterns of a request's filter: about 50 ms.
+pub(super) const REGEX_COMPILE_STEPS_MAX: usize = 25_000_000;
+
+/// Steps that building the NFA costs for each of its bytes.
+const COMPILED_BYTE_STEPS: usize = 2;
+
 /// The most memory that a compiled pattern may take, in bytes: some Unicode classes such as `\w`.
-/// It bounds the time of compiling too, which is spent once more where a bulk write is decided: a
-/// millisecond or two.
+/// It also bounds the time for building the NFA to a millisecond or two.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
 
 /// Limit of a search's state cache, in bytes.
@@ -52,6 +60,7 @@ pub struct FilterRegex(Arc<CompiledPattern>);
 
 struct CompiledPattern {
     pattern: String,
+    prefix: Option<String>,
     dfa: DFA,
     /// One for each thread that searches.
     caches: Pool<Cache, CacheFactory>,
@@ -70,18 +79,38 @@ impl PartialEq for FilterRegex {
     }
 }
 
+/// A pattern whose syntax is valid, before the expensive part of its compilation.
+pub(super) struct ParsedPattern<'a> {
+    pattern: &'a str,
+    ast: Ast,
+}
+
+impl<'a> ParsedPattern<'a> {
+    /// Parses `pattern`, in time proportional to its length.
+    pub(super) fn parse(pattern: &'a str) -> Result<Self, String> {
+        let mut parser = ast::parse::ParserBuilder::new().nest_limit(NESTING_MAX).build();
+        let ast = parser.parse(pattern).map_err(|error| error.kind().to_string())?;
+        Ok(Self { pattern, ast })
+    }
+
+    /// The estimated steps of compiling it, without [`FilterRegex::automaton_steps`].
+    pub(super) fn estimate_steps(&self) -> usize {
+        compile_cost::estimate_steps(self.pattern, &self.ast)
+    }
+}
+
 impl FilterRegex {
-    /// Compiles `pattern`.
+    /// Compiles `pattern`, whatever that costs.
     ///
     /// # Errors
     /// When it is invalid or exceeds a limit: a one-line message.
     pub fn compile(pattern: &str) -> Result<Self, String> {
-        let mut parser = regex_syntax::ParserBuilder::new().nest_limit(NESTING_MAX).build();
-        // A syntax error draws the pattern over several lines; the last one gives the reason.
-        let hir = parser.parse(pattern).map_err(|error| {
-            let text = error.to_string();
-            text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
-        })?;
+        Self::compile_parsed(&ParsedPattern::parse(pattern)?)
+    }
+
+    pub(super) fn compile_parsed(parsed: &ParsedPattern<'_>) -> Result<Self, String> {
+        let hir = Translator::new().translate(parsed.pattern, &parsed.ast);
+        let hir = hir.map_err(|error| error.kind().to_string())?;
         let too_large = || {
             "the compiled pattern is too large: use fewer repetitions or character classes"
                 .to_owned()
@@ -104,7 +133,13 @@ impl FilterRegex {
         let dfa = DFA::builder().configure(config).build_from_nfa(nfa).map_err(|_| too_large())?;
         let for_caches = dfa.clone();
         let caches = Pool::new(Box::new(move || for_caches.create_cache()) as CacheFactory);
-        Ok(Self(Arc::new(CompiledPattern { pattern: pattern.to_owned(), dfa, caches })))
+        let (pattern, prefix) = (parsed.pattern.to_owned(), find_literal_prefix(&hir));
+        Ok(Self(Arc::new(CompiledPattern { pattern, prefix, dfa, caches })))
+    }
+
+    /// The steps that building its NFA took.
+    pub(super) fn automaton_steps(&self) -> usize {
+        self.0.dfa.get_nfa().memory_usage() * COMPILED_BYTE_STEPS
     }
 
     /// The pattern as it was written.
@@ -144,19 +179,22 @@ impl FilterRegex {
 
     /// Literal prefix of all matching texts, if the pattern has one: `^Os[lt]` has `Os`.
     pub fn start(&self) -> Option<String> {
-        let hir = regex_syntax::parse(self.as_str()).ok()?;
-        let HirKind::Concat(parts) = hir.kind() else { return None };
-        let [begin, literals @ ..] = parts.as_slice() else { return None };
-        if *begin.kind() != HirKind::Look(Look::Start) {
-            return None;
-        }
-        let literal = |part: &Hir| match part.kind() {
-            HirKind::Literal(literal) => Some(literal.0.to_vec()),
-            _ => None,
-        };
-        let bytes = literals.iter().map_while(literal).collect::<Vec<_>>().concat();
-        String::from_utf8(bytes).ok().filter(|start| !start.is_empty())
+        self.0.prefix.clone()
     }
+}
+
+fn find_literal_prefix(hir: &Hir) -> Option<String> {
+    let HirKind::Concat(parts) = hir.kind() else { return None };
+    let [begin, literals @ ..] = parts.as_slice() else { return None };
+    if *begin.kind() != HirKind::Look(Look::Start) {
+        return None;
+    }
+    let literal = |part: &Hir| match part.kind() {
+        HirKind::Literal(literal) => Some(literal.0.to_vec()),
+        _ => None,
+    };
+    let bytes = literals.iter().map_while(literal).collect::<Vec<_>>().concat();
+    String::from_utf8(bytes).ok().filter(|start| !start.is_empty())
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use std::cell::RefCell;
 
 use super::{ElemMatch, FieldTest, Filter, FilterCondition, TextCondition, times};
 use crate::json::{FieldPath, Value};
+use crate::work::{WorkExceeded, WorkMeter};
 
 /// How deep `$and`, `$or`, `$nor`, `$not` and `$elemMatch` may lie within each other.
 pub const FILTER_DEPTH_MAX: usize = 16;
@@ -35,6 +36,24 @@ impl Filter {
     /// See [`FilterErrorKind`].
     pub fn parse(value: &Value) -> FilterResult<Self, Error> {
         FilterParser::default().filter(value)
+    }
+
+    /// Like [`Filter::parse`], for a filter that was accepted and stored earlier. The limit on
+    /// compiling patterns does not apply, because older versions did not have it.
+    ///
+    /// # Errors
+    /// See [`FilterErrorKind`].
+    pub fn parse_stored(value: &Value) -> FilterResult<Self, Error> {
+        FilterParser { is_stored: true, ..FilterParser::default() }.filter(value)
+    }
+
+    /// Like [`Filter::parse`], and charges the compilation of patterns to `meter`.
+    pub(crate) fn parse_metered(
+        value: &Value,
+        meter: &WorkMeter<'_>,
+    ) -> Result<FilterResult<Self>, WorkExceeded> {
+        let filter = FilterParser { meter: Some(meter), ..FilterParser::default() }.filter(value);
+        meter.unless_exceeded(filter)
     }
 
     /// Reads the filter of a policy: its values may be variables, which `scope` gives their values,
@@ -62,7 +81,7 @@ impl Filter {
     /// See [`FilterErrorKind`].
     pub(crate) fn parse_of_index(value: &Value, reads_times: bool) -> FilterResult<Self, Error> {
         let times = if reads_times { TimeStrictness::Lenient } else { TimeStrictness::AsText };
-        FilterParser { times, ..FilterParser::default() }.filter(value)
+        FilterParser { times, is_stored: true, ..FilterParser::default() }.filter(value)
     }
 }
 
@@ -97,6 +116,12 @@ struct FilterParser<'s> {
     times: TimeStrictness,
     nodes: usize,
     regexes: usize,
+    /// The estimated steps of compiling the patterns so far.
+    compile_steps: usize,
+    /// The filter was accepted earlier, so `compile_steps` is not limited.
+    is_stored: bool,
+    /// Is charged for compiling patterns.
+    meter: Option<&'s WorkMeter<'s>>,
     depth: usize,
     at: Vec<String>,
     /// Of a policy: its variables.
@@ -285,4 +310,34 @@ impl FilterParser<'_> {
 /// As much of a user's text as an error message quotes.
 fn shown(text: &str) -> String {
     text.chars().take(64).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn match_any(pattern: &str, count: usize) -> Value {
+        let filters = vec![serde_json::json!({ "a": { "$regex": pattern } }); count];
+        let text = serde_json::json!({ "$or": filters }).to_string();
+        crate::json::parse(text.as_bytes(), &crate::json::STORED).unwrap()
+    }
+
+    #[test]
+    fn compiling_is_limited_for_requests_but_not_for_stored_filters() {
+        // Estimated as one wide class, but quick to compile: these code points have no case.
+        let expensive = match_any(r"(?i)[\x{20000}-\x{10FFFF}]", 16);
+        assert_eq!(Filter::parse(&expensive).unwrap_err().code(), "filter_too_large");
+        Filter::parse_stored(&expensive).unwrap();
+        Filter::parse_of_index(&expensive, true).unwrap();
+        Filter::parse(&match_any(r"(?i)^[\w.+-]+@[\w-]+(\.[\w-]+)+$", 16)).unwrap();
+    }
+
+    #[test]
+    fn compiling_is_charged_to_the_meter() {
+        let meter = WorkMeter::with_limit(100_000);
+        Filter::parse_metered(&match_any("(?is)^.*oslo.*$", 1), &meter).unwrap().unwrap();
+        assert!(meter.spent() > 0);
+        let wide = match_any(r"(?i)[\s\S]", 1);
+        assert_eq!(Filter::parse_metered(&wide, &meter).err(), Some(WorkExceeded));
+    }
 }

@@ -5,6 +5,7 @@ use super::{
     Error, FILTER_LIST_LEN_MAX, FilterErrorKind, FilterParser, FilterResult, TimeStrictness, shown,
 };
 use crate::filter::near::{NearTest, read_area};
+use crate::filter::pattern::{ParsedPattern, REGEX_COMPILE_STEPS_MAX};
 use crate::filter::{
     ElemMatch, FieldTest, FilterRegex, REGEX_PATTERN_BYTES_MAX, REGEXES_PER_FILTER_MAX, TextTest,
     ValueSet,
@@ -239,8 +240,32 @@ impl FilterParser<'_> {
                 format!("a regular expression can be at most {REGEX_PATTERN_BYTES_MAX} bytes");
             return Err(self.error(FilterErrorKind::TooLarge, message));
         }
-        FilterRegex::compile(pattern)
-            .map_err(|error| self.invalid(format!("invalid regular expression: {error}")))
+        let parsed = ParsedPattern::parse(pattern).map_err(|error| self.invalid_regex(&error))?;
+        let steps = parsed.estimate_steps();
+        self.compile_steps += steps;
+        if self.compile_steps > REGEX_COMPILE_STEPS_MAX && !self.is_stored {
+            let message = "the filter's regular expressions are too expensive to compile: use \
+                           fewer large character classes, such as `[\\s\\S]` or `\\p{Any}`, where \
+                           case is ignored";
+            return Err(self.error(FilterErrorKind::TooLarge, message));
+        }
+        self.charge(steps)?;
+        let regex =
+            FilterRegex::compile_parsed(&parsed).map_err(|error| self.invalid_regex(&error))?;
+        self.charge(regex.automaton_steps())?;
+        Ok(regex)
+    }
+
+    fn invalid_regex(&self, reason: &str) -> Error {
+        self.invalid(format!("invalid regular expression: {reason}"))
+    }
+
+    /// Counts `steps` against the meter, if there is one.
+    fn charge(&self, steps: usize) -> FilterResult<()> {
+        if self.meter.is_some_and(|meter| meter.spend(steps).is_err()) {
+            return Err(self.error(FilterErrorKind::TooLarge, "the filter exceeds the work limit"));
+        }
+        Ok(())
     }
 
     pub(super) fn not_an_operator(&self, name: &str, place: &str) -> Error {

@@ -6,11 +6,32 @@
 
 use std::cell::Cell;
 
+use crate::json::count_values;
+
 /// The default budget of one request, in steps: about a second of CPU time.
 pub const WORK_STEPS_MAX: u64 = 500_000_000;
 
 /// Steps between two checks of a deadline.
 const DEADLINE_CHECK_STEPS: u64 = 1_000_000;
+
+/// Steps that parsing costs for each JSON value or member name.
+const PARSED_VALUE_STEPS: usize = 24;
+
+/// Documents up to this size are charged by their length, which saves counting their values.
+const UNCOUNTED_BYTES_MAX: usize = 4 << 10;
+
+/// Steps that parsing costs for each byte of such a document.
+const UNCOUNTED_BYTE_STEPS: usize = 4;
+
+/// The steps that it costs to parse `document` into values.
+#[inline]
+pub(crate) fn estimate_parse_steps(document: &[u8]) -> usize {
+    if document.len() <= UNCOUNTED_BYTES_MAX {
+        document.len() * UNCOUNTED_BYTE_STEPS
+    } else {
+        document.len() + count_values(document) * PARSED_VALUE_STEPS
+    }
+}
 
 /// The budget is used up, or the deadline has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,6 +133,15 @@ mod tests {
         assert_eq!((meter.spend(10), meter.unless_exceeded(1)), (Ok(()), Ok(1)));
         assert_eq!([meter.spend(1), meter.spend(0)], [Err(WorkExceeded); 2]);
         assert_eq!(meter.unless_exceeded(1), Err(WorkExceeded));
+    }
+
+    #[test]
+    fn the_largest_write_can_be_parsed_for_an_update_and_two_schemas() {
+        let limits = crate::limits::Limits::default();
+        let densest = "0,".repeat(limits.document_bytes_max / 2);
+        let documents = limits.transaction_bytes_max / limits.document_bytes_max;
+        let steps = 3 * documents * estimate_parse_steps(densest.as_bytes());
+        assert!((steps as u64) < WORK_STEPS_MAX / 4 * 3, "{steps}");
     }
 
     #[test]

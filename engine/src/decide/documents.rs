@@ -20,7 +20,7 @@ use crate::limits::Limits;
 use crate::matcher::FilterMatcher;
 use crate::prepare::{self, fields_of};
 use crate::state::record::DocumentRecord;
-use crate::work::{WorkExceeded, WorkMeter};
+use crate::work::{WorkExceeded, WorkMeter, estimate_parse_steps};
 use crate::{body, json, planted};
 
 /// The revision and the time that a command gets if it changes anything.
@@ -264,6 +264,7 @@ impl OverlayWriter<'_> {
             Some(SpliceResult::Same) => None,
             Some(SpliceResult::Changed(fields)) => Some(fields),
             None => {
+                self.meter.spend(estimate_parse_steps(&existing.body))?;
                 let fields = fields_of(parse_stored(&existing)?);
                 // As they are written: 0.0 and -0.0 are equal values.
                 let before = fields.to_bytes();
@@ -425,11 +426,15 @@ impl OverlayWriter<'_> {
         Ok(())
     }
 
-    /// A filter for documents of `to`.
-    pub(super) fn filter(&self, to: &TargetCollection, bytes: &[u8]) -> Result<Filter, Refusal> {
+    /// Parses a filter for documents of `to`, and charges the compilation of its patterns.
+    pub(super) fn filter(
+        &self,
+        to: &TargetCollection,
+        bytes: &[u8],
+    ) -> Result<Filter, DecideError> {
         let value = json::parse(bytes, &prepare::json_limits(self.limits));
         let value = value.map_err(|error| refusal(error.code(), error.to_string()))?;
-        let filter = Filter::parse(&value);
+        let filter = Filter::parse_metered(&value, self.meter)?;
         let filter = filter.map_err(|error| refusal(error.code(), error.to_string()))?;
         Ok(match self.overlay.catalog().by_id(to.id) {
             Some(collection) => filter.in_collection(collection),

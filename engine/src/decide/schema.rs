@@ -21,7 +21,7 @@ use super::{OperationDecision, date_times, indexes, references, refusal};
 use crate::limits::Limits;
 use crate::schema::{Schema, ValidationFailure, integer_references};
 use crate::state::keys::SCHEMA_WALK;
-use crate::work::{WorkExceeded, WorkMeter};
+use crate::work::{WorkExceeded, WorkMeter, estimate_parse_steps};
 
 /// Documents that do not fit a schema and are named.
 const OFFENDERS_MAX: usize = 20;
@@ -39,6 +39,8 @@ pub(super) fn check(
         return Ok(());
     }
     for schema in schemas.binding() {
+        let parsing = meter.spend(estimate_parse_steps(&document.fields));
+        parsing.map_err(|exceeded| DecideError::from(exceeded).of_document(&document.id))?;
         let new = schemas.next.as_ref().is_some_and(|next| Arc::ptr_eq(next, schema));
         let refusal = match schema.violations(&document.fields, meter) {
             Ok(violations) if violations.is_empty() => continue,

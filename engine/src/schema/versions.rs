@@ -10,6 +10,12 @@ use crate::catalog::Catalog;
 use crate::file_fields::{FileField, file_fields};
 use crate::work::{WORK_STEPS_MAX, WorkMeter};
 
+/// The steps that prevalidation may spend on any request: about 2 ms. It runs on a runtime thread
+/// and outside of the caller's share, so expensive validation is left to the leader.
+const PREVALIDATION_BASE_STEPS: u64 = 1_000_000;
+/// The further steps that it may spend for each byte of the documents.
+const PREVALIDATION_BYTE_STEPS: u64 = 16;
+
 /// The schemas of a collection.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SchemaVersions {
@@ -64,13 +70,15 @@ impl SchemaVersions {
 }
 
 impl Catalog {
-    /// The version of a collection's schemas, and the places of those `documents` that were not
-    /// found to fit whatever binds. Decide refuses what does not fit: it knows the schemas that are
-    /// in force there. Version 0 without a schema.
+    /// Prevalidates `documents` within a small budget. Returns the version of the collection's
+    /// schemas (0 without a schema) and the indexes of the documents that the leader must validate,
+    /// because they are invalid or the budget ran out.
     pub fn checked(&self, collection: &str, documents: &[NewDocument]) -> (u64, Vec<u32>) {
         let schemas = self.get(collection).and_then(|collection| self.schemas(collection.id));
         let Some(schemas) = schemas else { return (0, Vec::new()) };
-        let meter = WorkMeter::with_limit(WORK_STEPS_MAX);
+        let bytes: usize = documents.iter().map(|document| document.fields.len()).sum();
+        let steps = PREVALIDATION_BASE_STEPS + bytes as u64 * PREVALIDATION_BYTE_STEPS;
+        let meter = WorkMeter::with_limit(steps.min(WORK_STEPS_MAX));
         let fits = |document: &NewDocument| {
             schemas.binding().all(|schema| schema.is_satisfied_by(&document.fields, &meter))
         };
@@ -100,5 +108,37 @@ impl Catalog {
             .iter()
             .filter_map(|body| schema.first_violation_of(body).unwrap_or_default())
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn expensive_validation_is_left_to_the_leader() {
+        // Only the last branch accepts the value 1.
+        let branches: Vec<_> = (1..=500).rev().map(|least| json!({ "minimum": least })).collect();
+        let schema = json!({ "properties": { "n": { "items": { "anyOf": branches } } } });
+        let schema = proto::Schema {
+            json: schema.to_string().into(),
+            validation: Validation::Strict.into(),
+            ..proto::Schema::default()
+        };
+        let collection = proto::Collection {
+            name: "c".to_owned(),
+            schema: Some(Box::new(schema)),
+            schema_version: 7,
+            ..proto::Collection::default()
+        };
+        let mut catalog = Catalog::default();
+        catalog.insert(collection).unwrap();
+        let documents = [10_usize, 2_000].map(|count| NewDocument {
+            id: count.to_string(),
+            fields: json!({ "n": vec![1; count] }).to_string().into(),
+        });
+        assert_eq!(catalog.checked("c", &documents), (7, vec![1]));
     }
 }

@@ -17,6 +17,7 @@ use crate::error::Error;
 use crate::index::CompiledIndex;
 use crate::maps::DocKey;
 use crate::prepare::fields_of;
+use crate::work::estimate_parse_steps;
 
 /// Ids that a document loses, by the index of the reference.
 type LostReferences = Vec<(Arc<CompiledIndex>, BTreeSet<String>)>;
@@ -132,6 +133,7 @@ fn lose(
     losses: &LostReferences,
 ) -> Result<(), DecideError> {
     let Some(existing) = writer.overlay.document(*collection, id)? else { return Ok(()) };
+    writer.meter.spend(estimate_parse_steps(&existing.body))?;
     let mut fields = fields_of(parse_stored(&existing)?);
     losses.iter().for_each(|(index, ids)| index.remove_ids(&mut fields, ids));
     let of = writer

@@ -117,3 +117,27 @@ fn a_caller_cannot_repeat_expensive_writes() {
     leader.clock_ms += refusal.retry_after_ms;
     assert!(show(&leader.decide(&by("ann", put_long_text()))).starts_with("query_too_expensive"));
 }
+
+#[test]
+fn compiling_the_patterns_of_a_bulk_write_is_charged() {
+    let mut leader = leader_after("");
+    let pattern = format!("(?i){}", r"[\x{20000}-\x{10FFFF}]".repeat(8));
+    let filter = serde_json::json!({ "text": { "$regex": pattern } }).to_string();
+    let bulk = leader.bulk("c", &filter, None);
+    check_refused(&mut leader, &bulk, "query_too_expensive");
+}
+
+#[test]
+fn parsing_is_charged_by_the_number_of_values() {
+    let dense = serde_json::json!({ "values": vec![0; 450_000] }).to_string();
+    let sparse = serde_json::json!({ "text": "x".repeat(900_000) }).to_string();
+    let increment = |id| patch("c", id, r#"{"$inc":{"n":1}}"#);
+    let mut leader = leader_after("");
+    leader.decide(&put("c", "dense", &dense));
+    leader.decide(&put("c", "sparse", &sparse));
+    assert!(show(&leader.decide(&increment("sparse"))).starts_with("changed"));
+    check_refused(&mut leader, &increment("dense"), "query_too_expensive");
+
+    let mut leader = leader_after(r#"schema c {"type":"object"}"#);
+    check_refused(&mut leader, &put("c", "dense", &dense), "query_too_expensive");
+}

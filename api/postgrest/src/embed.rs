@@ -36,6 +36,10 @@ pub(super) const FETCHED_MAX: usize = 32;
 /// Documents of a page that an index gives in its own order. Up to about as many the planner takes
 /// such an index without counting its entries.
 const REFERRING_MAX: usize = 500;
+/// Memory that a row needs for each embedded resource, besides its name and content.
+const EMBEDDED_SLOT_BYTES: usize = 64;
+/// Bytes of an empty column besides its name: `"":null,`.
+const EMPTY_COLUMN_BYTES: usize = 8;
 
 /// Reads what is embedded, at the revision of the rows.
 pub(super) struct Embedder<'a> {
@@ -132,6 +136,7 @@ impl<'a> Embedder<'a> {
             if !wanted.is_shown() {
                 continue;
             }
+            self.admit_names(rows.len(), wanted).await?;
             let place = below(place, wanted);
             if has_aggregates(&wanted.items) {
                 let related = (target, relation);
@@ -320,6 +325,22 @@ impl<'a> Embedder<'a> {
     pub(super) async fn admit_copies(&mut self, bytes: usize) -> Result<(), RestFailure> {
         self.left.take(0, bytes)?;
         self.reserve_with(0).await
+    }
+
+    /// Counts what `wanted` adds to each of `rows` even if it is empty: its name or, in a spread,
+    /// the names of its columns.
+    async fn admit_names(
+        &mut self,
+        rows: usize,
+        wanted: &EmbeddedResource,
+    ) -> Result<(), RestFailure> {
+        let mut row_bytes = EMBEDDED_SLOT_BYTES;
+        if wanted.spread {
+            let names = wanted.column_names();
+            row_bytes += names.iter().map(|name| name.len() + EMPTY_COLUMN_BYTES).sum::<usize>();
+        }
+        self.left.add_other(rows * row_bytes);
+        self.admit_copies(rows * wanted.name.len()).await
     }
 
     /// Counts documents that were read to be embedded.

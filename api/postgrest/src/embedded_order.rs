@@ -30,18 +30,23 @@ pub(super) fn too_many_to_sort() -> RestError {
 pub(super) async fn sorted_by_embedded(
     mut rows: Vec<DocumentRow>,
     order: &EmbeddedOrder,
-    embedder: &Embedder<'_>,
+    embedder: &mut Embedder<'_>,
     collection: &str,
     types: &TableSchema,
 ) -> Result<Vec<DocumentRow>, RestFailure> {
+    let invalid = |error: OrderError| Problem::new(Code::InvalidOrder, error.to_string());
+    let text = postgrest_query::order(&order.text, types).map_err(|error| error.within("order"))?;
+    // First, because it limits the number of keys, and each embedded one costs a lookup.
+    let sort_order = SortOrder::parse(&text).map_err(invalid)?;
     let selected = embedder.query;
     // The values of the embedded columns, for each row.
     let mut added: Vec<Vec<(String, Value)>> = vec![Vec::new(); rows.len()];
     let mut date_times = date_time_fields(embedder.state, collection);
     for column in &order.columns {
-        // What another column has read is gone by now, and does not count.
+        // The documents that were read for another column have been freed, and do not count.
         let Embedder { state, caller, revision, query, .. } = *embedder;
-        let mut embedder = Embedder::new(state, caller, revision, query);
+        let mut lookup = Embedder::new(state, caller, revision, query);
+        lookup.left.add_other(embedder.left.used_bytes());
         let wanted = selected.items.iter().find_map(|item| match item {
             SelectItem::Embedded(wanted) if wanted.name == column.resource => Some(wanted),
             _ => None,
@@ -59,31 +64,51 @@ pub(super) async fn sorted_by_embedded(
         let mut items = conditions_within(&wanted.items);
         items.push(SelectItem::Column(only));
         let wanted = EmbeddedResource { items, spread: false, ..wanted.clone() };
-        embedder.embed(collection, &mut rows, &[SelectItem::Embedded(wanted)], "").await?;
+        lookup.embed(collection, &mut rows, &[SelectItem::Embedded(wanted)], "").await?;
         for (row, members) in rows.iter_mut().zip(&mut added) {
             let found = json::parse(&row.embedded_as(&column.resource).into_bytes(), &json::STORED);
             let found = found.map_err(Problem::internal)?;
             if let Some(value) = found.get(&column.name) {
+                let bytes = measure_memory(value);
+                lookup.admit_rows(bytes).await?;
+                embedder.left.add_other(bytes);
                 members.push((column.name.clone(), value.clone()));
             }
             // What the answer shows is embedded once the rows are chosen.
             row.embedded.clear();
         }
     }
-    let invalid = |error: OrderError| Problem::new(Code::InvalidOrder, error.to_string());
-    let text = postgrest_query::order(&order.text, types).map_err(|error| error.within("order"))?;
-    let order = SortOrder::parse(&text).map_err(invalid)?.comparing_date_times(&date_times);
+    let sort_order = sort_order.comparing_date_times(&date_times);
     let mut sorted = Vec::with_capacity(rows.len());
     for (row, added) in rows.into_iter().zip(added) {
         // One at a time: a parsed document takes up to sixteen times the memory of its text.
         let mut document = row.parsed()?;
+        let reserved: usize = added.iter().map(|(_, value)| measure_memory(value)).sum();
         if let Value::Object(members) = &mut document {
             members.extend(added);
         }
-        sorted.push(((order.key(&document).map_err(invalid)?, row.id()), row));
+        let key = sort_order.key(&document).map_err(invalid)?;
+        drop(document);
+        let bytes: usize = key.iter().map(measure_memory).sum();
+        embedder.admit_rows(bytes.saturating_sub(reserved)).await?;
+        sorted.push(((key, row.id()), row));
     }
-    sorted.sort_by(|(a, _), (b, _)| order.compare(a, b));
+    sorted.sort_by(|(a, _), (b, _)| sort_order.compare(a, b));
     Ok(sorted.into_iter().map(|(_, row)| row).collect())
+}
+
+/// The memory of a parsed value, in bytes.
+fn measure_memory(value: &Value) -> usize {
+    let content: usize = match value {
+        Value::String(text) => text.len(),
+        Value::Array(items) => items.iter().map(measure_memory).sum(),
+        Value::Object(members) => members
+            .iter()
+            .map(|(name, value)| size_of::<String>() + name.len() + measure_memory(value))
+            .sum(),
+        _ => 0,
+    };
+    size_of::<Value>() + content
 }
 
 /// What `items` embed, at any depth, without columns: it decides which rows there are, and is not
@@ -113,4 +138,15 @@ fn not_to_one(collection: &str, target: &str, resource: &str) -> RestError {
         .details(format!(
             "'{collection}' and '{target}' do not form a many-to-one or one-to-one relationship"
         ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sort_key_is_measured_as_parsed() {
+        let key = json::parse(br#"[0,0,{"ab":"cde"}]"#, &json::STORED).unwrap();
+        assert_eq!(measure_memory(&key), 5 * size_of::<Value>() + size_of::<String>() + 5);
+    }
 }

@@ -194,7 +194,7 @@ impl<'a> RowReader<'a> {
             if ends_early || rows.len() > SORTED_ROWS_MAX {
                 return Err(too_many_to_sort().into());
             }
-            rows = sorted_by_embedded(rows, order, &embedder, collection, &types).await?;
+            rows = sorted_by_embedded(rows, order, &mut embedder, collection, &types).await?;
             rows.drain(..offset.min(rows.len()));
         }
         rows.truncate(limit);

@@ -213,3 +213,39 @@ async fn embedded_rows_equal_separate_reads() {
     assert!(embedded > 100, "few rows had others embedded: {embedded}");
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn aliases_and_sort_keys_are_limited_before_rows_are_embedded() {
+    let api = TestApi::start().await;
+    let references = json!([{ "field": "post_id", "collection": "posts" }]);
+    for settings in
+        [json!({ "name": "posts" }), json!({ "name": "comments", "references": references })]
+    {
+        api.done("POST", "/admin/collections", Some(KEY), &settings).await;
+    }
+    api.done("POST", "/rest/v1/posts", Some(KEY), &json!({ "id": "p" })).await;
+    let comments = Value::Array(vec![json!({ "post_id": "p" }); 1_000]);
+    for _ in 0..5 {
+        api.done("POST", "/rest/v1/comments", Some(KEY), &comments).await;
+    }
+    let read_refusal = async |query: String| {
+        let request = Request::builder().uri(format!("/rest/v1/posts?{query}"));
+        let request = request.header("authorization", format!("Bearer {KEY}"));
+        let response = api.service.answer(request.body(Body::empty()).unwrap()).await;
+        assert_eq!(response.status(), 400);
+        let body = axum::body::to_bytes(response.into_body(), ANSWER_BYTES_MAX).await.unwrap();
+        serde_json::from_slice::<Value>(&body).unwrap()
+    };
+
+    // 5,000 copies of the alias are 300 MB.
+    let alias = "a".repeat(60_000);
+    let refusal = read_refusal(format!("select=id,comments(id,{alias}:posts(id))")).await;
+    assert_eq!(refusal["code"], "54000", "{refusal}");
+
+    // The lookup for the first key would fail with another error, because it is a list.
+    let order = ["comments(id)"; 9].join(",");
+    let refusal = read_refusal(format!("select=id,comments(id)&order={order}")).await;
+    let expected = aerodb_engine::order::Error::TooManyKeys.to_string();
+    assert!(refusal.to_string().contains(&expected), "{refusal}");
+    api.end().await;
+}

@@ -60,7 +60,7 @@ impl ChangeSource {
         let wanted = ChangesRequest {
             mode: FreshnessMode::Stale { max_staleness: None },
             since,
-            filter: parsed(filter.as_ref())?,
+            filter: parsed(filter.as_ref(), aerodb_engine::filter::Filter::parse_stored)?,
             images: EventImages::Both,
             follows: true,
             limit: None,

@@ -242,7 +242,7 @@ pub(super) fn check_among(
                         "expected at least one of insert, update and delete".to_owned(),
                     );
                 }
-                parsed(filter.as_ref())
+                parsed(filter.as_ref(), Filter::parse)
                     .map_err(|problem| problem.under_path(&format!("/triggers/{at}/filter")))?;
                 if let Some(filter) = filter {
                     Filter::check_syntax_level(&to_document(filter)?, feature_level)
@@ -264,7 +264,10 @@ fn to_document(filter: &Value) -> Result<json::Value, Problem> {
     json::parse(filter.to_string().as_bytes(), &json::STORED).map_err(Problem::internal)
 }
 
-pub(super) fn parsed(filter: Option<&Value>) -> Result<Option<Filter>, Problem> {
+pub(super) fn parsed(
+    filter: Option<&Value>,
+    parse: fn(&json::Value) -> Result<Filter, aerodb_engine::filter::Error>,
+) -> Result<Option<Filter>, Problem> {
     let Some(filter) = filter else { return Ok(None) };
     let read = Filter::parse(&to_document(filter)?);
     read.map(Some)

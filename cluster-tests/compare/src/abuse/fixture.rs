@@ -48,6 +48,9 @@ impl AbusedCluster {
         if args.abuse.is_empty() || args.abuse.contains(&Abuse::EmbeddedRows) {
             create_album(&client).await?;
         }
+        if args.abuse.is_empty() || args.abuse.contains(&Abuse::EmbeddedNames) {
+            create_comments(&client).await?;
+        }
         let (_, abuser) = sign_up(&client, "abuser").await?;
         let (_, writer) = sign_up(&client, "writer").await?;
         let abuser_without_quota = create_files(&client).await?;
@@ -133,7 +136,7 @@ async fn open_to_all(client: &TestClient, collection: &str) -> Result<()> {
 }
 
 async fn create_collections(client: &TestClient) -> Result<()> {
-    for name in ["writes", "notes", "texts"] {
+    for name in ["writes", "notes", "texts", "counters"] {
         client.post("/admin/collections", &json!({ "name": name })).await?.ok()?;
         open_to_all(client, name).await?;
     }
@@ -148,6 +151,8 @@ async fn create_collections(client: &TestClient) -> Result<()> {
         .await?
         .ok()?;
     open_to_all(client, "series").await?;
+    let dense = json!({ "id": "dense", "values": vec![0; 500_000] });
+    client.post("/api/counters", &dense).await?.ok()?;
     // A page of 15 MB.
     for _ in 0..10 {
         let notes = (0..50).map(|_| json!({ "text": random_text(30_000) }));
@@ -178,6 +183,22 @@ async fn create_album(client: &TestClient) -> Result<()> {
     }
     let likes = vec![json!({ "photo": "0" }); EMBEDDED_DOCUMENTS];
     client.post("/api/likes", &Value::Array(likes)).await?.ok()?;
+    Ok(())
+}
+
+/// Creates a post with 20,000 comments.
+async fn create_comments(client: &TestClient) -> Result<()> {
+    let to_post = json!([{ "field": "post", "collection": "posts" }]);
+    for (name, references) in [("posts", json!([])), ("comments", to_post)] {
+        let collection = json!({ "name": name, "references": references });
+        client.post("/admin/collections", &collection).await?.ok()?;
+        open_to_all(client, name).await?;
+    }
+    client.post("/api/posts", &json!({ "id": "popular" })).await?.ok()?;
+    let comments = Value::Array(vec![json!({ "post": "popular" }); 1_000]);
+    for _ in 0..20 {
+        client.post("/api/comments", &comments).await?.ok()?;
+    }
     Ok(())
 }
 

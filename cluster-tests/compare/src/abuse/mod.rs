@@ -99,7 +99,7 @@ async fn run_scenarios(
         let loaded = traffic::measure_writes(&cluster, time).await?;
         let responses = abusers.stop().await;
         let (exited, peak_bytes) = (cluster.count_exited(), cluster.peak_bytes());
-        let (abuse, target) = (scenario.abuse.name(), scenario.line);
+        let (abuse, target) = (scenario.abuse.name(), scenario.abbreviate_line());
         let mut check = |is_met: bool, failure: String| {
             if !is_met {
                 report.differ(format!("{abuse} at {target}: {failure}"));
@@ -112,7 +112,7 @@ async fn run_scenarios(
         check(loaded.p99_ms < p99_max, format!("write p99 of {:.0} ms", loaded.p99_ms));
         table.row(vec![
             abuse,
-            target.to_owned(),
+            target,
             responses,
             exited.to_string(),
             (peak_bytes >> 20).to_string(),

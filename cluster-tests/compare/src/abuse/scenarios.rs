@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use serde_json::json;
 
 const MB: usize = 1_000_000;
+const SHOWN_LINE_BYTES_MAX: usize = 80;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Abuse {
@@ -25,6 +26,12 @@ pub(super) enum Abuse {
     ExpensiveWrites,
     /// A regex that takes seconds for one document
     Regex,
+    /// Case-insensitive patterns that are slow to compile, above and just below the limit
+    RegexCompilation,
+    /// An alias of 60,000 letters for a resource that is embedded in 20,000 rows
+    EmbeddedNames,
+    /// Small updates of a document that has 500,000 values
+    DenseUpdates,
     /// OAuth sign-ins that are never finished
     Authorize,
     /// Empty files with 40 KB of metadata each, beyond the bucket's or the user's quota
@@ -40,6 +47,16 @@ pub(super) struct Scenario {
     /// Header lines, each with its line break.
     pub(super) headers: String,
     pub(super) body: Vec<u8>,
+}
+
+impl Scenario {
+    /// The request line for reports. A long one is cut, and followed by its length.
+    pub(super) fn abbreviate_line(&self) -> String {
+        match self.line.get(..SHOWN_LINE_BYTES_MAX).filter(|start| *start != self.line) {
+            Some(start) => format!("{start}… ({} bytes)", self.line.len()),
+            None => self.line.to_owned(),
+        }
+    }
 }
 
 impl Abuse {
@@ -128,6 +145,29 @@ impl Abuse {
                     at("api", "POST /api/texts/query", query.to_string()),
                     at("rest", line, String::new()),
                 ]
+            }
+            Self::RegexCompilation => {
+                // `^z[\p{Any}\p{Any}…]`, which matches no document.
+                let line = |method: &str, classes: usize| -> &'static str {
+                    let classes = "%5Cp%7BAny%7D".repeat(classes);
+                    format!("{method} /rest/v1/texts?text=imatch.%5Ez%5B{classes}%5D").leak()
+                };
+                vec![
+                    at("rest", line("GET", 140), String::new()),
+                    at("rest", line("GET", 9), String::new()),
+                    at("rest", line("DELETE", 140), String::new()),
+                    at("rest", line("DELETE", 9), String::new()),
+                ]
+            }
+            Self::EmbeddedNames => {
+                let alias = "a".repeat(60_000);
+                let line = format!("GET /rest/v1/posts?select=id,comments(id,{alias}:posts(id))");
+                let line: &'static str = line.leak();
+                vec![at("rest", line, String::new())]
+            }
+            Self::DenseUpdates => {
+                let update = json!({ "$inc": { "count": 1 } });
+                vec![at("api", "PATCH /api/counters/dense", update.to_string())]
             }
             Self::Authorize => {
                 vec![at("auth", "GET /auth/v1/authorize?provider=github", String::new())]

@@ -269,7 +269,7 @@ pub(super) fn parsed(
     parse: fn(&json::Value) -> Result<Filter, aerodb_engine::filter::Error>,
 ) -> Result<Option<Filter>, Problem> {
     let Some(filter) = filter else { return Ok(None) };
-    let read = Filter::parse(&to_document(filter)?);
+    let read = parse(&to_document(filter)?);
     read.map(Some)
         .map_err(|error| Problem::new(Code::InvalidFilter, format!("invalid filter: {error}")))
 }

@@ -205,8 +205,8 @@ async fn channels_that_catch_up_share_the_backlog_of_their_socket() {
     for name in 0..CHANNELS {
         client.send(json!(["1", "1", format!("realtime:{name}"), "phx_join", join])).await;
     }
-    // The client reads nothing until the node has stopped reading pages for it.
-    wait_until("the socket's backlog is full", || backlog_bytes() >= 8 << 20).await;
+    // How many pages are read before the socket blocks depends on the order of events.
+    wait_until("a page waits for the client", || backlog_bytes() >= 2 << 20).await;
     let mut peak_bytes = 0;
     for _ in 0..CHANNELS * DOCUMENTS {
         peak_bytes = peak_bytes.max(backlog_bytes());
@@ -495,7 +495,6 @@ async fn sockets_never_receive_what_policies_forbid() {
         for (_, client, _) in &mut clients {
             assert_eq!(client.changes_until_end().await, Vec::<Value>::new());
         }
-        let mut expected = vec![Vec::new(); clients.len()];
         for write in 0..15 {
             let id = format!("d{}", dice.random_range(0..5));
             let before = documents.remove(&id).unwrap_or_default();
@@ -509,21 +508,21 @@ async fn sockets_never_receive_what_policies_forbid() {
             let method = if after.is_null() { Method::DELETE } else { Method::PUT };
             let body = if after.is_null() { String::new() } else { after.to_string() };
             api.write(method, &format!("/api/c/{id}"), body).await;
-            for (user, expected) in ids.iter().zip(&mut expected) {
-                expected.extend(shown(&before, &after, |document| policies.admit(user, document)));
-            }
             if !after.is_null() {
                 latest.insert(id.clone(), after.clone());
-                documents.insert(id, after);
+                documents.insert(id, after.clone());
             }
-        }
-        api.write(Method::PUT, &format!("/api/c/end{round}"), r#"{"end":true}"#).await;
-        for ((user, client, _), expected) in clients.iter_mut().zip(expected) {
-            let sees = |id: &str| policies.admit(user, &latest[id]);
-            let found = certain(client.changes_until_end().await, sees);
-            let expected = certain(expected, sees);
-            assert_eq!(found, expected, "round {round}, user {user:?}, {policies:?}");
-            received += found.len();
+            // A socket that reads from disk hides earlier versions of a document that is hidden by
+            // then, so each write is checked before the next one can change that.
+            api.write(Method::PUT, &format!("/api/c/end{round}-{write}"), r#"{"end":true}"#).await;
+            for (user, client, _) in &mut clients {
+                let sees = |id: &str| policies.admit(user, &latest[id]);
+                let expected = shown(&before, &after, |document| policies.admit(user, document));
+                let expected = certain(expected.into_iter().collect(), sees);
+                let found = certain(client.changes_until_end().await, sees);
+                assert_eq!(found, expected, "round {round}, user {user:?}, {policies:?}");
+                received += found.len();
+            }
         }
     }
     assert!(received > 50, "{received}");

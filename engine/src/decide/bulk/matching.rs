@@ -172,7 +172,8 @@ fn since_the_look(
         let before = meter.spent();
         let result = matcher.matches_within(body, &meter);
         // The command pays too, so that the work counts against its caller's share.
-        writer.meter.spend(usize::try_from(meter.spent() - before).unwrap_or(usize::MAX))?;
+        let steps = meter.spent().min(steps_max + 1).saturating_sub(before);
+        writer.meter.spend(usize::try_from(steps).unwrap_or(usize::MAX))?;
         Ok::<_, WorkExceeded>(result)
     };
     let mut matches = |body: &[u8]| match matches_counted(body)? {

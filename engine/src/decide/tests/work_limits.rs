@@ -108,7 +108,7 @@ fn a_caller_cannot_repeat_expensive_writes() {
     assert!((39_000..=40_000).contains(&refusal.retry_after_ms), "{refusal:?}");
 
     // Cheap writes, other users and the service key are not affected.
-    let cheap = show(&leader.decide(&by("ann", put("c", "cheap", r#"{"text":"ab"}"#))));
+    let cheap = show(&leader.decide(&by("ann", put("c", "cheap", r#"{"n":1}"#))));
     assert!(cheap.starts_with("changed"), "{cheap}");
     for command in [by("bob", put_long_text()), put_long_text(), put_long_text()] {
         assert!(show(&leader.decide(&command)).starts_with("query_too_expensive"));

@@ -245,17 +245,26 @@ impl Schema {
     /// # Errors
     /// When no verdict is reached: the reason.
     pub(crate) fn first_violation_of(&self, body: &[u8]) -> Result<Option<Violation>, String> {
+        self.first_violation_within(body, &WorkMeter::with_limit(WORK_STEPS_MAX))
+    }
+
+    /// Like [`Self::first_violation_of`], within the budget of `meter`.
+    fn first_violation_within(
+        &self,
+        body: &[u8],
+        meter: &WorkMeter<'_>,
+    ) -> Result<Option<Violation>, String> {
         let mut document = self.read(body)?;
         if let Value::Object(members) = &mut document {
             members.retain(|name, _| name != "id" && !SYSTEM_FIELDS.contains(&name.as_str()));
         }
-        let (validator, meter) = (self.validator()?, WorkMeter::with_limit(WORK_STEPS_MAX));
-        let is_valid = validator.is_valid(&document, &meter);
+        let validator = self.validator()?;
+        let is_valid = validator.is_valid(&document, meter);
         let is_valid = is_valid.map_err(|_| {
             "validating the document against the schema exceeds the work limit: simplify the \
              schema or reduce the size of the document"
         })?;
-        Ok((!is_valid).then(|| validator.first_violation(&document, &meter)))
+        Ok((!is_valid).then(|| validator.first_violation(&document, meter)))
     }
 
     fn validator(&self) -> Result<&BoundedValidator, String> {

@@ -2,12 +2,14 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::Value;
 use aerodb_engine::order::{DISTANCE, RELEVANCE, SortOrder};
 use aerodb_engine::view::ListQuery;
+use aerodb_engine::work::WorkMeter;
 use bytes::Bytes;
 
 use super::embedded_lists::{EmbeddedLists, ListForm, add};
@@ -26,6 +28,7 @@ use aerodb_api_core::postgrest_query::{
     self, EmbeddedResource, RowCondition, SelectItem, TableSchema, has_aggregates,
 };
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
+use aerodb_api_http::budget::isolate_handler;
 use aerodb_api_http::error::{Code, Problem};
 
 /// Ids of one lookup: as many as a list in a filter takes.
@@ -36,6 +39,10 @@ pub(super) const FETCHED_MAX: usize = 32;
 /// Documents of a page that an index gives in its own order. Up to about as many the planner takes
 /// such an index without counting its entries.
 const REFERRING_MAX: usize = 500;
+/// Steps for compiling the patterns of all embedded resources of a request.
+const COMPILE_STEPS_MAX: u64 = 100_000_000;
+/// Beyond this many of those steps, the request moves to where it delays no others.
+const UNISOLATED_COMPILE_STEPS_MAX: u64 = 1_000_000;
 /// Memory that a row needs for each embedded resource, besides its name and content.
 const EMBEDDED_SLOT_BYTES: usize = 64;
 /// Bytes of an empty column besides its name: `"":null,`.
@@ -50,6 +57,8 @@ pub(super) struct Embedder<'a> {
     pub(super) query: &'a UrlQuery,
     /// What may still be embedded.
     pub(super) left: EmbeddingBudget,
+    /// Steps that compiling the patterns of embedded resources has taken.
+    compile_steps: AtomicU64,
 }
 
 impl<'a> Embedder<'a> {
@@ -59,7 +68,27 @@ impl<'a> Embedder<'a> {
         revision: u64,
         query: &'a UrlQuery,
     ) -> Self {
-        Self { state, caller, revision, query, left: EmbeddingBudget::default() }
+        let (left, compile_steps) = (EmbeddingBudget::default(), AtomicU64::new(0));
+        Self { state, caller, revision, query, left, compile_steps }
+    }
+
+    /// Like [`query`], for one of the many queries of a request, which share one budget for
+    /// compiling their patterns.
+    pub(super) async fn build_query(
+        &self,
+        conditions: &[RowCondition],
+        order: Option<&str>,
+        types: &TableSchema,
+        others: Vec<Value>,
+    ) -> Result<ListQuery, RestFailure> {
+        let spent = self.compile_steps.load(Ordering::Relaxed);
+        if spent > UNISOLATED_COMPILE_STEPS_MAX {
+            isolate_handler().await;
+        }
+        let meter = WorkMeter::with_limit(COMPILE_STEPS_MAX.saturating_sub(spent));
+        let query = build_query_within(conditions, order, types, others, &meter);
+        self.compile_steps.fetch_add(meter.spent(), Ordering::Relaxed);
+        query
     }
 
     /// Refuses what [`Self::embed`] would refuse whatever the rows are. It reads no document: a
@@ -84,7 +113,8 @@ impl<'a> Embedder<'a> {
                 self.check_grouping(&grouped, &types)?;
             }
             if let Some(rows) = self.rows_of(&place) {
-                query(&rows.conditions, rows.order.as_deref(), &types, Vec::new())?;
+                self.build_query(&rows.conditions, rows.order.as_deref(), &types, Vec::new())
+                    .await?;
             }
             let junction = match &relation {
                 CollectionRelation::Through { junction, .. } => Some(junction),
@@ -438,8 +468,9 @@ impl<'a> Embedder<'a> {
         let freshness = self.freshness();
         let documents =
             DocumentReader::open_table(self.state, self.caller, freshness, target).await?;
+        let types = self.types(target);
         let mut query =
-            query(&rows.conditions, rows.order.as_deref(), &self.types(target), others)?;
+            self.build_query(&rows.conditions, rows.order.as_deref(), &types, others).await?;
         query.as_of = Some(self.revision);
         // The index of a reference then gives the documents as it finds them: nothing is sorted.
         if let Some(order) =
@@ -623,6 +654,16 @@ pub(super) fn query(
     types: &TableSchema,
     others: Vec<Value>,
 ) -> Result<ListQuery, RestFailure> {
+    build_query_within(conditions, order, types, others, &WorkMeter::with_limit(COMPILE_STEPS_MAX))
+}
+
+fn build_query_within(
+    conditions: &[RowCondition],
+    order: Option<&str>,
+    types: &TableSchema,
+    others: Vec<Value>,
+    meter: &WorkMeter<'_>,
+) -> Result<ListQuery, RestFailure> {
     let is_lacking = |rank: &&str| RowCondition::lack_search(conditions, rank);
     let lacking = [RELEVANCE, DISTANCE].into_iter().filter(is_lacking);
     let conditions = conditions.iter().map(|condition| condition.filter(types, false));
@@ -636,7 +677,13 @@ pub(super) fn query(
     let refused = |code: &str, message: String| {
         Problem::new(Code::from_name(code).unwrap_or(Code::InvalidFilter), message)
     };
-    let filter = filter.map(|filter| Filter::parse(&filter)).transpose();
+    let too_expensive = |_| {
+        let detail = "the patterns of the request are too expensive to compile: use fewer or \
+                      simpler patterns";
+        Problem::new(Code::QueryTooExpensive, detail)
+    };
+    let filter = filter.map(|filter| Filter::parse_metered(&filter, meter)).transpose();
+    let filter = filter.map_err(too_expensive)?.transpose();
     let order = order
         .map(|order| postgrest_query::order(order, types).map_err(|error| error.within("order")))
         .transpose()?;

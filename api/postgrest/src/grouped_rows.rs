@@ -214,7 +214,7 @@ impl Embedder<'_> {
             let own = within.zip(ids).map(|((column, _), ids)| one_of(column, ids));
             apart += ids.map_or(0, <[String]>::len);
             let others = joined.iter().cloned().chain(own).collect();
-            let mut query = query(conditions, None, &types, others)?;
+            let mut query = self.build_query(conditions, None, &types, others).await?;
             query.as_of = Some(self.revision);
             if plan.only_counts() {
                 // All rows of a collection are counted already.

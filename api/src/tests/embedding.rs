@@ -215,7 +215,7 @@ async fn embedded_rows_equal_separate_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn aliases_and_sort_keys_are_limited_before_rows_are_embedded() {
+async fn aliases_sort_keys_and_patterns_of_embedded_rows_are_limited() {
     let api = TestApi::start().await;
     let references = json!([{ "field": "post_id", "collection": "posts" }]);
     for settings in
@@ -247,5 +247,12 @@ async fn aliases_and_sort_keys_are_limited_before_rows_are_embedded() {
     let refusal = read_refusal(format!("select=id,comments(id)&order={order}")).await;
     let expected = aerodb_engine::order::Error::TooManyKeys.to_string();
     assert!(refusal.to_string().contains(&expected), "{refusal}");
+
+    // Each pattern is within the limit of one filter.
+    let pattern = "%5B%5Cx%7B20000%7D-%5Cx%7B10FFFF%7D%5D";
+    let aliases: Vec<_> = (0..60).map(|n| format!("a{n}:comments(id)")).collect();
+    let filters: String = (0..60).map(|n| format!("&a{n}.id=imatch.{pattern}")).collect();
+    let refusal = read_refusal(format!("select=id,{}{filters}", aliases.join(","))).await;
+    assert!(refusal.to_string().contains("too expensive to compile"), "{refusal}");
     api.end().await;
 }

@@ -41,3 +41,18 @@ async fn an_expensive_pattern_ends_only_its_own_subscription() {
     drop((expensive, other));
     served.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscription_refuses_a_pattern_that_is_expensive_to_compile() {
+    let served = SocketServer::start(ApiOptions::default()).await;
+    served.api.create("c").await;
+    let (mut client, mut config) = (served.client(KEY).await, everything("c"));
+    config["config"]["postgres_changes"][0]["filter"] = r"text=imatch.[\s\S]".into();
+    let mut refusal = client.join("a", config).await;
+    if refusal["status"] == "ok" {
+        refusal = client.event("system").await;
+    }
+    assert!(refusal.to_string().contains("too expensive to compile"), "{refusal}");
+    drop(client);
+    served.end().await;
+}

@@ -51,6 +51,12 @@ pub(super) fn write(
         )
         .into());
     }
+    if let Some(collection) = collection {
+        // An older node may have prepared the request with an older tokenizer.
+        filter
+            .check_bulk_level(collection, writer.overlay.feature_level())
+            .map_err(|detail| refusal(crate::levels::UPGRADE_UNFINISHED, detail))?;
+    }
     let filter = writer.with_policies(&to, filter, operation)?;
     let MatchingIds { ids: matching, more } = matching::matching_ids(writer, &to, bulk, &filter)?;
     let matching = writer.keep_permitted(&to, matching, operation)?;

@@ -69,6 +69,9 @@ impl SchemaVersions {
     }
 }
 
+/// Steps for each byte of the documents that one request checks against a schema that only warns.
+const WARNING_BYTE_STEPS: u64 = 50;
+
 impl Catalog {
     /// Prevalidates `documents` within a small budget. Returns the version of the collection's
     /// schemas (0 without a schema) and the indexes of the documents that the leader must validate,
@@ -104,9 +107,12 @@ impl Catalog {
         let schema = self.schemas(collection).and_then(|schemas| schemas.current.as_ref());
         let warning = schema.filter(|schema| schema.definition.validation() == Validation::Warn);
         let Some(schema) = warning else { return Vec::new() };
+        let bytes: usize = bodies.iter().map(Bytes::len).sum();
+        let meter =
+            WorkMeter::with_limit(PREVALIDATION_BASE_STEPS + bytes as u64 * WARNING_BYTE_STEPS);
         bodies
             .iter()
-            .filter_map(|body| schema.first_violation_of(body).unwrap_or_default())
+            .filter_map(|body| schema.first_violation_within(body, &meter).unwrap_or_default())
             .collect()
     }
 }

@@ -8,6 +8,7 @@ use aerodb_engine::credential::{AccessOperation, CLIENT_KEYS, SERVICE_KEYS, SESS
 use aerodb_engine::filter::Filter;
 use aerodb_engine::policy::{DocumentAccess, PolicySide};
 use aerodb_engine::view::StateView;
+use aerodb_engine::work::WorkMeter;
 use aerodb_proto::Collection;
 use aerodb_raft::ReadConsistency;
 use tokio::sync::Notify;
@@ -219,12 +220,18 @@ pub fn system_access_may_change(
     Ok(caller.is_bound_by_policies() && view.system_collection(name).is_some_and(may_change))
 }
 
+/// Steps for compiling the pattern of one subscription. A channel can have many.
+const CONDITION_COMPILE_STEPS_MAX: u64 = 1_500_000;
+
 fn compile_condition(condition: &RowCondition, types: &TableSchema) -> Result<Filter, Problem> {
     let malformed = |QuerySyntaxError { at, message, .. }| {
         Problem::new(Code::InvalidFilter, format!("{at:?}: {message}"))
     };
     let filter = condition.filter(types, false).map_err(malformed)?;
-    Filter::parse(&filter).map_err(|error| Problem::new(Code::InvalidFilter, error.to_string()))
+    let invalid = |detail: String| Problem::new(Code::InvalidFilter, detail);
+    Filter::parse_metered(&filter, &WorkMeter::with_limit(CONDITION_COMPILE_STEPS_MAX))
+        .map_err(|_| invalid("the pattern is too expensive to compile: simplify it".to_owned()))?
+        .map_err(|error| invalid(error.to_string()))
 }
 
 /// A counter that changes whenever keys, sessions or users do, which can affect permissions.

@@ -48,7 +48,10 @@ impl Filter {
     }
 
     /// Like [`Filter::parse`], and charges the compilation of patterns to `meter`.
-    pub(crate) fn parse_metered(
+    ///
+    /// # Errors
+    /// When the meter's budget runs out.
+    pub fn parse_metered(
         value: &Value,
         meter: &WorkMeter<'_>,
     ) -> Result<FilterResult<Self>, WorkExceeded> {

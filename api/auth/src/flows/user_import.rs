@@ -17,8 +17,8 @@ use super::service::{
     ATTEMPTS, AuthService, contended, find_account, find_by_email, find_by_identity, secrets_of,
 };
 use crate::model::account::{
-    AUTHENTICATED, SECRETS, UserAccount, UserSecrets, fill, identity_key, invalid_email,
-    normal_email, takes_mails,
+    AUTHENTICATED, SECRETS, UserAccount, fill, identity_key, invalid_email, normal_email,
+    takes_mails,
 };
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::import_marks::{ImportMark, account_digest, digest};

@@ -253,7 +253,7 @@ fn check_peers(config: &ServerConfig) -> Result<(), UserError> {
     }
     let Some(own) = config.peers.get(&config.node_id) else {
         return Err(UserError::usage(format!(
-            "peers does not list node {}, which is this node",
+            "peers does not list this node (ID {})",
             config.node_id
         ))
         .why("every initial member must start with the same list, which includes itself")

@@ -1,0 +1,292 @@
+//! Binds calls of functions and operators, with PostgreSQL's rules for choosing an overload.
+
+use std::sync::Arc;
+
+use super::QueryBinder;
+use super::expr::{build_row, compare, convert, make_array_type, share, unify};
+use crate::builtins::{self, BuiltInFunction, FunctionBody, TypePattern};
+use crate::plan::*;
+use crate::syntax::tree::{CallSyntax, QualifiedName};
+use crate::value::types::{CastContext, TypeCategory};
+use crate::{SortDirection, SqlFunction, SqlResult, SqlType, SqlValue};
+
+enum CallTarget {
+    BuiltIn(&'static BuiltInFunction),
+    Defined(Arc<SqlFunction>),
+}
+
+/// An overload that accepts the arguments.
+struct CallCandidate {
+    target: CallTarget,
+    /// For each argument: the parameter's position, its type, and whether that type is declared.
+    parameters: Vec<(usize, SqlType, bool)>,
+    result: SqlType,
+}
+
+/// The position of each argument among `parameters`, which are names and whether each is optional.
+fn place_arguments(count: usize, names: &[String], parameters: &[(&str, bool)]) -> Option<Vec<usize>> {
+    let mut positions: Vec<_> = (0..count - names.len()).collect();
+    for name in names {
+        positions.push(parameters.iter().position(|it| it.0 == name).filter(|at| !positions.contains(at))?);
+    }
+    let is_complete = parameters.iter().enumerate().all(|(at, it)| it.1 || positions.contains(&at));
+    (is_complete && count <= parameters.len()).then_some(positions)
+}
+
+fn match_built_in(function: &'static BuiltInFunction, types: &[&SqlType], names: &[String]) -> Option<CallCandidate> {
+    let declared = &function.parameters;
+    let positions = if function.is_variadic {
+        (names.is_empty() && types.len() + 1 >= declared.len()).then(|| (0..types.len()).collect())?
+    } else {
+        let parameters: Vec<_> = declared.iter().map(|it| (it.name, it.default.is_some())).collect();
+        place_arguments(types.len(), names, &parameters)?
+    };
+    let pattern_at = |at: usize| &declared[at.min(declared.len() - 1)].pattern;
+    let mut elements = Vec::new();
+    for (&at, &given) in positions.iter().zip(types) {
+        match pattern_at(at) {
+            TypePattern::Element => elements.push(given),
+            TypePattern::Array => elements.push(if given.is_untyped() { given } else { given.element()? }),
+            TypePattern::Exact(_) | TypePattern::Any => {}
+        }
+    }
+    let element = SqlType::unify(elements)?;
+    let instantiate = |pattern: &TypePattern, given: &SqlType| match pattern {
+        TypePattern::Exact(exact) => exact.clone(),
+        TypePattern::Element => element.clone(),
+        TypePattern::Array => element.to_array(),
+        TypePattern::Any => given.or_text(),
+    };
+    let describe = |(&at, &given): (&usize, &&SqlType)| (at, instantiate(pattern_at(at), given), matches!(pattern_at(at), TypePattern::Exact(_)));
+    let parameters = positions.iter().zip(types).map(describe).collect();
+    Some(CallCandidate { target: CallTarget::BuiltIn(function), parameters, result: instantiate(&function.result, &SqlType::Unknown) })
+}
+
+fn match_defined(function: &Arc<SqlFunction>, count: usize, names: &[String]) -> Option<CallCandidate> {
+    let declared: Vec<_> = function.inputs().map(|(name, _, has_default)| (name, has_default)).collect();
+    let positions = place_arguments(count, names, &declared)?.into_iter();
+    let parameters = positions.map(|at| (at, function.parameter_types[function.inputs[at]].clone(), true)).collect();
+    Some(CallCandidate { target: CallTarget::Defined(function.clone()), parameters, result: function.result.clone() })
+}
+
+fn keep_best(candidates: &mut Vec<CallCandidate>, score: impl Fn(&CallCandidate) -> usize) {
+    let best = candidates.iter().map(&score).max();
+    candidates.retain(|candidate| Some(score(candidate)) == best);
+}
+
+fn choose_candidate(mut candidates: Vec<CallCandidate>, types: &[&SqlType], is_operator: bool, name: &str) -> SqlResult<CallCandidate> {
+    let count = |candidate: &CallCandidate, test: &dyn Fn(&SqlType, &SqlType) -> bool| {
+        candidate.parameters.iter().zip(types).filter(|((_, wanted, is_declared), given)| *is_declared && test(given, wanted)).count()
+    };
+    candidates.retain(|it| it.parameters.iter().zip(types).all(|(wanted, given)| given.casts_to(&wanted.1, CastContext::Implicit)));
+    let known = types.iter().find(|given| !given.is_untyped()).map(|given| given.base());
+    let has_only_known = |it: &CallCandidate| count(it, &|given, wanted| {
+        Some(wanted) == known.as_ref() && (given.is_untyped() || given.base() == *wanted)
+    }) == types.len();
+    if is_operator {
+        keep_best(&mut candidates, |it| has_only_known(it).into());
+    }
+    keep_best(&mut candidates, |it| count(it, &|given, wanted| given.base() == *wanted));
+    keep_best(&mut candidates, |it| count(it, &|given, wanted| {
+        given.base() == *wanted || wanted.is_preferred() && given.category().0 == wanted.category().0
+    }));
+    for (at, given) in types.iter().enumerate().filter(|(_, given)| given.is_untyped()) {
+        let mut categories = candidates.iter().map(|it| it.parameters[at].1.category().0);
+        let first = categories.next();
+        let is_one_category = categories.all(|category| Some(category) == first);
+        keep_best(&mut candidates, |it| match &it.parameters[at].1 {
+            SqlType::Text => 3,
+            SqlType::Numeric(_) | SqlType::Jsonb if **given == SqlType::Dynamic => 2,
+            wanted => usize::from(wanted.is_preferred() && (is_one_category || **given == SqlType::Dynamic)),
+        });
+    }
+    keep_best(&mut candidates, |it| has_only_known(it).into());
+    // Built-in functions come first on every search path.
+    keep_best(&mut candidates, |it| matches!(it.target, CallTarget::BuiltIn(_)).into());
+    let described = types.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let what = if is_operator { "operator" } else { "function" };
+    match (candidates.pop(), candidates.is_empty()) {
+        (Some(candidate), true) => Ok(candidate),
+        (Some(_), false) => bail!("42725", "{what} {name}({described}) is not unique"),
+        (None, _) => bail!("42883", "{what} {name}({described}) does not exist"),
+    }
+}
+
+fn resolve_built_in(name: &str, types: &[&SqlType], is_operator: bool) -> SqlResult<CallCandidate> {
+    let candidates = builtins::find_overloads(name).iter().filter_map(|it| match_built_in(it, types, &[]));
+    choose_candidate(candidates.collect(), types, is_operator, name)
+}
+
+/// An operator such as `LIKE`, for use with `ANY` or `ALL`.
+pub(super) fn find_text_predicate(symbol: &str, left: &SqlType, right: &SqlType) -> SqlResult<&'static BuiltInFunction> {
+    let candidate = resolve_built_in(symbol, &[left, right], true)?;
+    let is_textual = candidate.parameters.iter().all(|parameter| parameter.1 == SqlType::Text);
+    match candidate.target {
+        CallTarget::BuiltIn(function) if is_textual && candidate.result == SqlType::Bool => Ok(function),
+        _ => refuse!(format!("{symbol} with ANY or ALL"), "Use EXISTS over unnest."),
+    }
+}
+
+impl CallCandidate {
+    /// The call, and whether it returns a set.
+    fn apply(self, arguments: Vec<BoundExpr>) -> SqlResult<(BoundExpr, bool)> {
+        let arguments = arguments.into_iter().zip(&self.parameters).map(|(argument, it)| convert(argument, &it.1));
+        let mut arguments = arguments.collect::<SqlResult<Vec<_>>>()?;
+        let positions: Vec<_> = self.parameters.iter().map(|parameter| parameter.0).collect();
+        self.result.element().map(make_array_type).transpose()?;
+        let (kind, returns_set) = match self.target {
+            CallTarget::Defined(function) if function.syntax.options.is_trigger => bail!("0A000", "trigger functions can only be called as triggers"),
+            CallTarget::Defined(function) => (ExprKind::Call(ByIdentity(function.clone()), positions), function.returns_set()),
+            CallTarget::BuiltIn(function) => {
+                let mut placed: Vec<_> = positions.iter().copied().zip(arguments).collect();
+                for (at, parameter) in function.parameters.iter().enumerate().filter(|(at, _)| !positions.contains(at)) {
+                    if let (Some(default), TypePattern::Exact(result)) = (&parameter.default, &parameter.pattern) {
+                        placed.push((at, BoundExpr::constant(default.clone(), result.clone())));
+                    }
+                }
+                placed.sort_by_key(|(at, _)| *at);
+                arguments = placed.into_iter().map(|(_, argument)| argument).collect();
+                (ExprKind::BuiltIn(function), function.returns_set)
+            }
+        };
+        Ok((BoundExpr::new(kind, arguments, self.result), returns_set))
+    }
+}
+
+fn list_types(arguments: &[BoundExpr]) -> Vec<&SqlType> {
+    arguments.iter().map(|argument| &argument.result).collect()
+}
+
+impl QueryBinder<'_> {
+    pub(super) fn call_built_in(&mut self, name: &str, arguments: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
+        Ok(resolve_built_in(name, &list_types(&arguments), false)?.apply(arguments)?.0)
+    }
+
+    pub(super) fn bind_built_in_operator(&mut self, symbol: &str, mut operands: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
+        let types = list_types(&operands);
+        let is_number = |it: &&SqlType| it.is_untyped() || it.category().0 == TypeCategory::Number;
+        let is_string = |it: &&SqlType| it.is_untyped() || it.category().0 == TypeCategory::String;
+        let is_json_or_bytes = |it: &&SqlType| it.is_untyped() || matches!(it, SqlType::Jsonb | SqlType::Bytea);
+        let mut common = None;
+        match (symbol, &types[..]) {
+            ("||", [a, b]) if a.element().is_some() || b.element().is_some() => {
+                let is_element = |it: &SqlType| it.element().is_none() && !it.is_untyped();
+                let name = if is_element(a) { "array_prepend" } else if is_element(b) { "array_append" } else { "array_cat" };
+                return self.call_built_in(name, operands);
+            }
+            ("||", _) if types.iter().any(is_string) && !types.iter().all(is_json_or_bytes) => common = Some(SqlType::Text),
+            ("+" | "-" | "*" | "/" | "%", _) if types.contains(&&SqlType::Dynamic) && types.iter().all(is_number) => common = Some(SqlType::NUMERIC),
+            _ => {}
+        }
+        if let Some(common) = common {
+            operands = operands.into_iter().map(|operand| convert(operand, &common)).collect::<SqlResult<_>>()?;
+        }
+        Ok(resolve_built_in(symbol, &list_types(&operands), true)?.apply(operands)?.0)
+    }
+
+    /// Binds the name and arguments of a call. Also tells whether it returns a set.
+    pub(super) fn resolve_call(&mut self, call: &CallSyntax) -> SqlResult<(BoundExpr, bool)> {
+        let mut arguments = self.bind_all(&call.arguments)?;
+        let QualifiedName { schema, name } = &call.name;
+        if schema.is_none() && call.argument_names.is_empty() {
+            match (name.as_str(), arguments.len()) {
+                ("row", _) => return Ok((build_row(arguments)?, false)),
+                ("coalesce", 1..) => {
+                    let (operands, result) = unify(arguments, "COALESCE")?;
+                    return Ok((BoundExpr::new(ExprKind::Coalesce, operands, result), false));
+                }
+                ("greatest" | "least", 1..) => arguments = unify(arguments, name)?.0,
+                ("nullif", 2) => {
+                    let (value, other) = (arguments.remove(0), arguments.remove(0));
+                    let call = share(value, |value| {
+                        let test = compare("=", value.clone(), other)?;
+                        let is_kept = value.result.is_integer() && test.operands[0].result.is_integer() || value.result == SqlType::Float4;
+                        let value = if is_kept { value } else { test.operands[0].clone() };
+                        let result = value.result.clone();
+                        Ok(BoundExpr::new(ExprKind::Case, vec![test, BoundExpr::constant(SqlValue::Null, result.clone()), value], result))
+                    });
+                    return Ok((call?, false));
+                }
+                ("pg_typeof", 1) => return Ok((BoundExpr::constant(SqlValue::text(arguments[0].result.to_string()), SqlType::Text), false)),
+                _ => {}
+            }
+        }
+        let (types, names) = (list_types(&arguments), &call.argument_names);
+        let built_in = builtins::find_function(&call.name).iter().filter_map(|it| match_built_in(it, &types, names));
+        let defined = self.catalog.find_functions(&call.name, self.path).into_iter().filter_map(|it| match_defined(it, types.len(), names));
+        let candidate = choose_candidate(built_in.chain(defined).collect(), &types, false, &call.name.to_string())?;
+        if let CallTarget::Defined(function) = &candidate.target {
+            self.calls_writer = self.calls_writer || self.catalog.can_call_write(function);
+        }
+        candidate.apply(arguments)
+    }
+
+    pub(super) fn bind_call(&mut self, call: &CallSyntax) -> SqlResult<BoundExpr> {
+        let count_calls = |this: &Self| [&this.pending.aggregates, &this.pending.windows].map(|it| it.as_ref().map_or(0, Vec::len));
+        let (calls_before, first_read) = (count_calls(self), self.read_slots.len());
+        let (bound, returns_set) = self.resolve_call(call)?;
+        if let ExprKind::BuiltIn(function) = bound.kind && !matches!(function.body, FunctionBody::Scalar(_)) {
+            let mut aggregate = self.describe_aggregate(call, function, bound)?;
+            let inputs = || aggregate.arguments.iter().chain(&aggregate.filter).chain(&aggregate.order);
+            let reads_call = |calls: &Option<Vec<AggregateCall>>| inputs().any(|it| it.reads(|slot| calls.iter().flatten().any(|call| call.slot == slot)));
+            if reads_call(&self.pending.windows) || count_calls(self)[1] > calls_before[1] {
+                bail!(if call.window.is_some() { "42P20" } else { "42803" }, "a window function call cannot be nested here");
+            }
+            if call.window.is_none() && reads_call(&self.pending.aggregates) {
+                bail!("42803", "aggregate function calls cannot be nested");
+            }
+            if inputs().any(|it| it.reads(|slot| self.pending.sets.iter().flatten().any(|set| set.slots.contains(&slot)))) {
+                bail!("0A000", "aggregate function calls cannot contain set-returning function calls");
+            }
+            let reads = &self.read_slots[first_read..];
+            if call.window.is_none() && !reads.is_empty() && reads.iter().all(|slot| *slot < self.pending.first_slot) {
+                refuse!("an aggregate over only the columns of an outer query", "Compute it in the outer query.");
+            }
+            let slot = self.allocate_slots(1)?;
+            let (calls, code) = if call.window.is_some() { (&mut self.pending.windows, "42P20") } else { (&mut self.pending.aggregates, "42803") };
+            let Some(calls) = calls else { bail!(code, "{} is not allowed in this clause", call.name) };
+            let is_repeated = calls.iter().any(|earlier| {
+                aggregate.slot = earlier.slot;
+                *earlier == aggregate
+            });
+            let output = BoundExpr::slot(if is_repeated { aggregate.slot } else { slot }, aggregate.result.clone());
+            calls.extend((!is_repeated).then_some(AggregateCall { slot, ..aggregate }));
+            return Ok(output);
+        }
+        if call.is_star || call.is_distinct || !call.order.is_empty() || call.filter.is_some() || call.window.is_some() {
+            bail!("42809", "{} is not an aggregate or window function", call.name);
+        }
+        if !returns_set {
+            return Ok(bound);
+        }
+        let slot = self.allocate_slots(1)?;
+        let Some(sets) = &mut self.pending.sets else { bail!("0A000", "set-returning functions are not allowed in this clause") };
+        if bound.reads(|slot| sets.iter().any(|set| set.slots.contains(&slot))) {
+            refuse!("nesting set-returning functions", "Move the inner one to FROM.");
+        }
+        let output = BoundExpr::slot(slot, bound.result.clone());
+        sets.push(SetCall { call: bound, returns_set, slots: slot..slot + 1, is_spread: false });
+        Ok(output)
+    }
+
+    fn describe_aggregate(&mut self, call: &CallSyntax, function: &'static BuiltInFunction, bound: BoundExpr) -> SqlResult<AggregateCall> {
+        let (partition, sorted) = match &call.window {
+            None if matches!(function.body, FunctionBody::Window(_)) => bail!("42809", "window function {} requires an OVER clause", call.name),
+            None => (&[][..], &call.order),
+            Some(_) if call.is_distinct || !call.order.is_empty() => bail!("0A000", "DISTINCT and ORDER BY are not implemented for window functions"),
+            Some(window) => (&window.partition[..], &window.order),
+        };
+        let directions = partition.iter().map(|_| SortDirection::default()).chain(sorted.iter().map(|key| key.1));
+        Ok(AggregateCall {
+            function,
+            arguments: bound.operands,
+            result: bound.result,
+            is_distinct: call.is_distinct,
+            filter: self.bind_condition(call.filter.as_ref(), "argument of FILTER")?.pop(),
+            order: self.bind_all(partition.iter().chain(sorted.iter().map(|key| &key.0)))?,
+            directions: directions.enumerate().collect(),
+            window: call.window.as_ref().map(|window| (partition.len(), window.frame)),
+            slot: 0,
+        })
+    }
+}

@@ -1,0 +1,301 @@
+//! Binding: resolves the names and types of a syntax tree and turns it into a plan.
+
+mod call;
+mod expr;
+mod from;
+mod modify;
+mod optimize;
+mod query;
+
+use std::sync::Arc;
+
+use crate::catalog::SearchPath;
+use crate::limits::{PLAN_NODES_MAX, too_complex};
+use crate::plan::*;
+use crate::syntax::program::{NameConflict, ProgramSyntax, QueryId};
+use crate::syntax::tree::{QueryBody, QuerySyntax};
+use crate::{RowType, SqlCatalog, SqlResult, SqlTable, SqlType, SqlValue, UNDECLARED_FIELDS};
+
+/// An item of `FROM`.
+#[derive(Clone)]
+struct BoundRelation {
+    name: String,
+    row_type: Arc<RowType>,
+    base: usize,
+    /// A slot that is null only when an outer join found no row.
+    marker: usize,
+    table: Option<Arc<SqlTable>>,
+    /// Whether its name stands for its only column, as for a function that returns no row type.
+    is_scalar: bool,
+}
+
+/// The names that one `FROM` clause provides.
+#[derive(Clone, Default)]
+struct NameScope {
+    relations: Vec<BoundRelation>,
+    /// What unqualified names and `*` refer to.
+    columns: Vec<(String, BoundExpr)>,
+}
+
+struct VisibleCte {
+    name: String,
+    row_type: Arc<RowType>,
+    buffer: usize,
+    /// `None` inside its own recursive term.
+    cte: Option<Arc<BoundCte>>,
+    outer_slots: Vec<usize>,
+}
+
+/// The calls that one `SELECT` computes before its projection. `None` forbids that kind of call.
+#[derive(Default)]
+struct PendingCalls {
+    aggregates: Option<Vec<AggregateCall>>,
+    windows: Option<Vec<AggregateCall>>,
+    sets: Option<Vec<SetCall>>,
+    first_slot: usize,
+}
+
+/// A bound query: its plan, and the name and slot of each column.
+struct QueryOutput {
+    plan: PlanNode,
+    columns: Vec<(String, BoundExpr)>,
+}
+
+struct QueryBinder<'a> {
+    catalog: &'a SqlCatalog,
+    path: SearchPath<'a>,
+    program: &'a ProgramSyntax,
+    variable_scope: Option<usize>,
+    variable_types: &'a [SqlType],
+    assumptions: Vec<(usize, SqlType)>,
+    scopes: Vec<NameScope>,
+    ctes: Vec<VisibleCte>,
+    pending: PendingCalls,
+    /// Every slot that a name resolved to, which shows what a subquery is correlated with.
+    read_slots: Vec<usize>,
+    /// The ids of the tables in `FROM` clauses, and of those that are written.
+    read_tables: Vec<u32>,
+    written_tables: Vec<u32>,
+    calls_writer: bool,
+    is_locking: bool,
+    slot_count: usize,
+    buffer_count: usize,
+    node_count: usize,
+}
+
+/// Binds a query of `program`, whose variables currently have `variable_types`. Also returns the
+/// number of nodes, as a measure of the work.
+pub(crate) fn bind_query(catalog: &SqlCatalog, path: SearchPath<'_>, program: &ProgramSyntax, id: QueryId, variable_types: &[SqlType]) -> (SqlResult<BoundQuery>, usize) {
+    let (syntax, variable_scope) = &program.queries[id];
+    let mut binder = QueryBinder {
+        catalog,
+        path,
+        program,
+        variable_scope: *variable_scope,
+        variable_types,
+        assumptions: Vec::new(),
+        scopes: Vec::new(),
+        ctes: Vec::new(),
+        pending: PendingCalls::default(),
+        read_slots: Vec::new(),
+        read_tables: Vec::new(),
+        written_tables: Vec::new(),
+        calls_writer: false,
+        is_locking: false,
+        slot_count: 0,
+        buffer_count: 0,
+        node_count: 0,
+    };
+    (finish_query(&mut binder, syntax), binder.node_count + 1)
+}
+
+fn finish_query(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlResult<BoundQuery> {
+    let QueryOutput { plan, columns } = binder.bind_statement(syntax, true)?;
+    let row_type = describe_columns(&columns)?;
+    let (plan, outputs) = match optimize::optimize(plan, Vec::new()) {
+        // An expression needs no slots.
+        PlanNode::Project(input, outputs, _) if matches!(*input, PlanNode::Unit) => (*input, outputs),
+        plan => (plan, columns.into_iter().map(|(_, column)| column).collect()),
+    };
+    let writing_ctes = syntax.ctes.iter().filter(|(_, cte)| matches!(cte.body, QueryBody::Modify(_))).count();
+    let written = &binder.written_tables;
+    let is_reused = |id: &u32| binder.read_tables.contains(id) || written.iter().filter(|it| *it == id).count() > 1;
+    if written[..writing_ctes].iter().any(is_reused) {
+        // PostgreSQL would hide the CTE's changes from the rest of the statement.
+        refuse!("using a table elsewhere in a statement whose WITH clause modifies it", "Use two statements.");
+    }
+    Ok(BoundQuery {
+        plan,
+        outputs,
+        row_type,
+        returns_rows: !matches!(&syntax.body, QueryBody::Modify(modify) if modify.returning.is_none()),
+        is_write: !written.is_empty(),
+        writes_while_reading: binder.calls_writer,
+        slot_count: binder.slot_count,
+        buffer_count: binder.buffer_count,
+        assumptions: std::mem::take(&mut binder.assumptions),
+    })
+}
+
+fn describe_columns(columns: &[(String, BoundExpr)]) -> SqlResult<Arc<RowType>> {
+    RowType::new(columns.iter().map(|(name, column)| (name.clone(), column.result.or_text())).collect())
+}
+
+fn read_member(object: BoundExpr, name: &str) -> BoundExpr {
+    BoundExpr::new(ExprKind::Member(name.to_owned()), vec![object], SqlType::Dynamic)
+}
+
+/// The only column `name` of `columns`.
+fn find_column<'c>(columns: &'c [(String, BoundExpr)], name: &str) -> SqlResult<Option<&'c BoundExpr>> {
+    let mut matching = columns.iter().filter(|(column, _)| column == name);
+    match (matching.next(), matching.next()) {
+        (Some(_), Some(_)) => bail!("42702", "column reference \"{name}\" is ambiguous"),
+        (first, _) => Ok(first.map(|(_, column)| column)),
+    }
+}
+
+impl BoundRelation {
+    fn list_columns(&self) -> Vec<(String, BoundExpr)> {
+        let fields = self.row_type.fields.iter().zip(self.base..);
+        fields.map(|((name, result), slot)| (name.clone(), BoundExpr::slot(slot, result.clone()))).collect()
+    }
+
+    fn build_row(&self) -> BoundExpr {
+        if self.is_scalar {
+            return self.list_columns().remove(0).1;
+        }
+        let result = SqlType::Row(self.row_type.clone());
+        let fields = self.list_columns().into_iter().map(|(_, column)| column).collect();
+        let row = BoundExpr::new(ExprKind::Row(self.row_type.clone()), fields, result.clone());
+        let null = BoundExpr::constant(SqlValue::Null, result.clone());
+        let is_same = ExprKind::Compare(ValueComparison { nulls: NullHandling::Comparable, ..ValueComparison::EQUAL });
+        let is_missing = BoundExpr::new(is_same, vec![BoundExpr::slot(self.marker, SqlType::Text), null.clone()], SqlType::Bool);
+        BoundExpr::new(ExprKind::Case, vec![is_missing, null, row], result)
+    }
+}
+
+impl NameScope {
+    fn from_relation(relation: BoundRelation) -> Self {
+        Self { columns: relation.list_columns(), relations: vec![relation] }
+    }
+
+    fn list_slots(&self) -> Vec<usize> {
+        let list = |it: &BoundRelation| (it.base..it.base + it.row_type.fields.len()).chain([it.marker]);
+        self.relations.iter().flat_map(list).collect()
+    }
+}
+
+impl QueryBinder<'_> {
+    fn count_nodes(&mut self, count: usize) -> SqlResult<()> {
+        self.node_count += count;
+        if self.node_count > PLAN_NODES_MAX { Err(too_complex("plan_nodes_max", PLAN_NODES_MAX)) } else { Ok(()) }
+    }
+
+    fn allocate_slots(&mut self, count: usize) -> SqlResult<usize> {
+        self.count_nodes(count)?;
+        self.slot_count += count;
+        Ok(self.slot_count - count)
+    }
+
+    fn allocate_buffer(&mut self) -> usize {
+        self.buffer_count += 1;
+        self.buffer_count - 1
+    }
+
+    /// Runs `bind`, and lists the slots from before it that it read.
+    fn track_outer<T>(&mut self, bind: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<(T, Vec<usize>)> {
+        let (first_read, first_slot) = (self.read_slots.len(), self.slot_count);
+        let result = bind(self)?;
+        let mut outer: Vec<_> = self.read_slots.drain(first_read..).filter(|slot| *slot < first_slot).collect();
+        outer.sort_unstable();
+        outer.dedup();
+        self.read_slots.extend(&outer);
+        Ok((result, outer))
+    }
+
+    /// Records a copy of an expression that a name stands for.
+    fn note_use(&mut self, expr: BoundExpr) -> SqlResult<BoundExpr> {
+        let mut count = 0;
+        expr.any(&mut |kind| {
+            count += 1;
+            self.read_slots.extend(if let ExprKind::Slot(slot) = kind { Some(*slot) } else { None });
+            false
+        });
+        self.count_nodes(count).map(|()| expr)
+    }
+
+    fn bind_variable(&mut self, slot: usize) -> BoundExpr {
+        let result = self.variable_types[slot].clone();
+        if !self.assumptions.iter().any(|(assumed, _)| *assumed == slot) {
+            self.assumptions.push((slot, result.clone()));
+        }
+        BoundExpr::new(ExprKind::Variable(slot), Vec::new(), result)
+    }
+
+    /// A column or a whole row of the `FROM` clauses.
+    fn find_in_scopes(&self, path: &[String]) -> SqlResult<Option<BoundExpr>> {
+        let find_relation = |name: &str| self.scopes.iter().rev().flat_map(|it| &it.relations).find(|it| it.name == name);
+        match path {
+            [name] => {
+                for scope in self.scopes.iter().rev() {
+                    if let Some(column) = find_column(&scope.columns, name)? {
+                        return Ok(Some(column.clone()));
+                    }
+                }
+                Ok(find_relation(name).map(BoundRelation::build_row))
+            }
+            [schema @ .., table, name] => {
+                let is_in_schema = |it: &&BoundRelation| match schema {
+                    [] => true,
+                    [schema] => it.table.as_ref().is_some_and(|table| table.definition.schema == *schema),
+                    _ => false,
+                };
+                let Some(relation) = find_relation(table).filter(is_in_schema) else { return Ok(None) };
+                let columns = relation.list_columns();
+                Ok(match find_column(&columns, name)? {
+                    Some(column) => Some(column.clone()),
+                    None => find_column(&columns, UNDECLARED_FIELDS)?.map(|rest| read_member(rest.clone(), name)),
+                })
+            }
+            [] => Ok(None),
+        }
+    }
+
+    fn bind_name(&mut self, path: &[String]) -> SqlResult<BoundExpr> {
+        let (variable, name) = (self.program.resolve_path(self.variable_scope, path), path.join("."));
+        let conflict = self.program.name_conflict;
+        if (variable.is_none() || conflict != NameConflict::UseVariable) && let Some(column) = self.find_in_scopes(path)? {
+            // `a.b` cannot mean a variable `a` that has no fields.
+            let is_possible = |(slot, fields): (usize, &[String])| fields.is_empty() || self.variable_types[slot].is_row();
+            if conflict == NameConflict::Error && variable.is_some_and(is_possible) {
+                bail!("42702", "column reference \"{name}\" is ambiguous: it is also a variable");
+            }
+            return self.note_use(column);
+        }
+        if let Some((slot, fields)) = variable {
+            let variable = self.bind_variable(slot);
+            return fields.iter().try_fold(variable, |row, field| expr::read_field(row, field));
+        }
+        match path {
+            [_] => self.bind_undeclared(&name),
+            [.., table, _] if !self.scopes.iter().flat_map(|it| &it.relations).any(|it| it.name == *table) => {
+                bail!("42P01", "missing FROM-clause entry for table \"{table}\"")
+            }
+            _ => bail!("42703", "column {name} does not exist"),
+        }
+    }
+
+    /// A name that is nothing else is a field of the nearest schemaless collection.
+    fn bind_undeclared(&mut self, name: &str) -> SqlResult<BoundExpr> {
+        for scope in self.scopes.iter().rev() {
+            let ambiguous = |_| error!("42702", "field \"{name}\" could be in several schemaless collections; qualify it");
+            if let Some(rest) = find_column(&scope.columns, UNDECLARED_FIELDS).map_err(ambiguous)? {
+                return self.note_use(read_member(rest.clone(), name));
+            }
+        }
+        match self.program.find_variable(self.variable_scope, None, UNDECLARED_FIELDS) {
+            Some(slot) => Ok(read_member(self.bind_variable(slot), name)),
+            None => bail!("42703", "column \"{name}\" does not exist"),
+        }
+    }
+}

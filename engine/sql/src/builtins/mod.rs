@@ -1,0 +1,266 @@
+//! The registry of built-in functions, operators and aggregates.
+//!
+//! A signature reads `text, int4 -> text`, and `;` separates overloads. `T` is any one type, `T[]`
+//! an array of it, and `any` any type. `name: type = default` can be named and omitted, and `...`
+//! repeats a parameter. Every call is charged for the size of its arguments and result. A function
+//! whose work or output can exceed that charges for it beforehand.
+
+mod arrays;
+mod context;
+mod datetime;
+mod json;
+mod math;
+mod patterns;
+mod strings;
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+pub(crate) use math::add_values;
+pub(crate) use patterns::{ActiveRegex, RegexCache};
+
+use crate::catalog::SearchPath;
+use crate::plan::ValueComparison;
+use crate::syntax::tree::QualifiedName;
+use crate::{RowType, SqlMeter, SqlResult, SqlSession, SqlType, SqlValue};
+
+pub(crate) struct CallContext<'c, 'a> {
+    pub(crate) session: &'c mut SqlSession<'a>,
+    pub(crate) result: &'c SqlType,
+    pub(crate) path: SearchPath<'c>,
+}
+
+impl CallContext<'_, '_> {
+    fn meter(&mut self) -> &mut SqlMeter {
+        &mut self.session.meter
+    }
+
+    /// The text form of `value`, charged for.
+    fn format(&mut self, value: &SqlValue) -> SqlResult<String> {
+        crate::value::cast::charge_formatting(value, self.meter()).map(|()| value.to_string())
+    }
+
+    /// An array of `items`, each of which is charged for before the next is made.
+    fn collect(&mut self, items: impl Iterator<Item = SqlResult<SqlValue>>) -> SqlResult<SqlValue> {
+        let (mut all, held) = (Vec::new(), self.meter().statement_bytes);
+        for item in items {
+            let item = item?;
+            self.meter().retain(SqlValue::count_bytes(std::slice::from_ref(&item)))?;
+            all.push(item);
+        }
+        self.meter().statement_bytes = held;
+        Ok(SqlValue::array(all))
+    }
+}
+
+/// A function that returns a set returns it as an array.
+pub(crate) type ScalarBody = fn(&mut CallContext<'_, '_>, &[SqlValue]) -> SqlResult<SqlValue>;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FunctionBody {
+    Scalar(ScalarBody),
+    Aggregate(AggregateKind),
+    Window(WindowKind),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum AggregateKind {
+    Count,
+    Sum,
+    Average,
+    Extreme(Ordering),
+    /// Builds the result from the arguments of all rows.
+    Collect(ScalarBody),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum WindowKind {
+    RowNumber,
+    Rank,
+    DenseRank,
+    PercentRank,
+    CumulativeShare,
+    /// `lag` is -1 and `lead` is 1.
+    Shift(i64),
+    First,
+    Last,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum TypePattern {
+    Exact(SqlType),
+    Element,
+    Array,
+    Any,
+}
+
+#[derive(Debug)]
+pub(crate) struct BuiltInParameter {
+    pub(crate) name: &'static str,
+    pub(crate) pattern: TypePattern,
+    pub(crate) default: Option<SqlValue>,
+}
+
+#[derive(Debug)]
+pub(crate) struct BuiltInFunction {
+    pub(crate) parameters: Vec<BuiltInParameter>,
+    pub(crate) result: TypePattern,
+    pub(crate) body: FunctionBody,
+    pub(crate) is_variadic: bool,
+    pub(crate) returns_set: bool,
+    /// Whether a null argument gives null. An aggregate then skips the row.
+    pub(crate) is_strict: bool,
+    pub(crate) is_volatile: bool,
+    is_writing: bool,
+    /// False if the work does not depend on the size of the arguments.
+    pub(crate) reads_arguments: bool,
+    /// The fixed cost of a call.
+    pub(crate) steps: usize,
+}
+
+impl PartialEq for BuiltInFunction {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+impl BuiltInFunction {
+    /// The declared integer type whose range the result must be in.
+    pub(crate) fn integer_result(&self) -> Option<&SqlType> {
+        if let TypePattern::Exact(result) = &self.result { Some(result) } else { None }
+    }
+}
+
+fn parse_pattern(text: &str) -> TypePattern {
+    let name = text.trim_end_matches("[]");
+    match (text, SqlType::from_name(name)) {
+        ("T", _) => TypePattern::Element,
+        ("T[]", _) => TypePattern::Array,
+        ("any", _) => TypePattern::Any,
+        (_, Some(exact)) => TypePattern::Exact(if name == text { exact } else { exact.to_array() }),
+        _ => {
+            let value = text.strip_prefix("entry ").and_then(SqlType::from_name).expect("a known type");
+            let entry = RowType::new(vec![("key".to_owned(), SqlType::Text), ("value".to_owned(), value)]);
+            TypePattern::Exact(SqlType::Row(entry.expect("a small row type")))
+        }
+    }
+}
+
+fn parse_parameter(text: &'static str) -> BuiltInParameter {
+    let (name, rest) = text.split_once(": ").unwrap_or(("", text));
+    let (pattern, default) = rest.split_once(" = ").map_or((rest, None), |(pattern, default)| (pattern, Some(default)));
+    let pattern = parse_pattern(pattern.trim_end_matches("..."));
+    let default = default.map(|text| match &pattern {
+        TypePattern::Exact(exact) => SqlValue::parse(text.trim_matches('\''), exact).expect("a valid default"),
+        _ => SqlValue::Null,
+    });
+    BuiltInParameter { name, pattern, default }
+}
+
+#[derive(Default)]
+struct FunctionRegistry(BTreeMap<String, Vec<BuiltInFunction>>);
+
+impl FunctionRegistry {
+    /// Registers each signature under each name. A name that contains `json*` is registered for
+    /// `json` and for `jsonb`, and `jsonb` in its signatures follows.
+    fn register(&mut self, names: &str, signatures: &'static str, body: FunctionBody, adjust: fn(&mut BuiltInFunction)) {
+        for name in names.split(' ').map(|name| name.replace('_', if name.starts_with("is_") { " " } else { "_" })) {
+            let variants: &[_] = if name.contains("json*") { &["jsonb", "json"] } else { &["jsonb"] };
+            for (variant, signature) in variants.iter().flat_map(|it| signatures.split("; ").map(move |signature| (*it, signature))) {
+                let (parameters, result) = signature.split_once("-> ").expect("a result type");
+                let mut function = BuiltInFunction {
+                    parameters: parameters.trim().split(", ").filter(|it| !it.is_empty()).map(parse_parameter).collect(),
+                    result: parse_pattern(result.trim_start_matches("setof ")),
+                    body,
+                    is_variadic: parameters.contains("..."),
+                    returns_set: result.starts_with("setof "),
+                    is_strict: true,
+                    is_volatile: false,
+                    is_writing: false,
+                    reads_arguments: true,
+                    steps: if name.starts_with(char::is_alphabetic) { 6 } else { 1 },
+                };
+                for pattern in function.parameters.iter_mut().map(|it| &mut it.pattern).chain([&mut function.result]) {
+                    if variant == "json" && matches!(pattern, TypePattern::Exact(SqlType::Jsonb)) {
+                        *pattern = TypePattern::Exact(SqlType::Json);
+                    }
+                }
+                adjust(&mut function);
+                self.0.entry(name.replace("json*", variant)).or_default().push(function);
+            }
+        }
+    }
+
+    /// A function that returns null if an argument is null.
+    fn add(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
+        self.register(names, signatures, FunctionBody::Scalar(body), |_| {});
+    }
+
+    /// A function that handles null arguments itself.
+    fn add_lenient(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
+        self.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_strict = false);
+    }
+
+    /// A function that picks one part of a large value.
+    fn add_accessor(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
+        self.register(names, signatures, FunctionBody::Scalar(body), |it| (it.reads_arguments, it.steps) = (false, 4));
+    }
+
+    fn add_aggregate(&mut self, names: &str, signatures: &'static str, kind: AggregateKind) {
+        self.register(names, signatures, FunctionBody::Aggregate(kind), |_| {});
+    }
+
+    /// An aggregate that keeps nulls.
+    fn add_collector(&mut self, names: &str, signatures: &'static str, build: ScalarBody) {
+        self.register(names, signatures, FunctionBody::Aggregate(AggregateKind::Collect(build)), |it| it.is_strict = false);
+    }
+}
+
+static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
+    let mut registry = FunctionRegistry::default();
+    let modules = [arrays::register, context::register, datetime::register, json::register, math::register, patterns::register, strings::register];
+    modules.iter().for_each(|register| register(&mut registry));
+    registry
+});
+
+pub(crate) fn find_overloads(name: &str) -> &'static [BuiltInFunction] {
+    REGISTRY.0.get(name).map_or(&[], Vec::as_slice)
+}
+
+/// Extensions are installed in `extensions` or `public`, so those schemas have all plain names.
+pub(crate) fn find_function(name: &QualifiedName) -> &'static [BuiltInFunction] {
+    match name.schema.as_deref() {
+        None | Some("pg_catalog" | "extensions" | "public") if name.name.contains('.') => &[],
+        None | Some("pg_catalog" | "extensions" | "public") => find_overloads(&name.name),
+        Some(_) => find_overloads(&name.to_string()),
+    }
+}
+
+pub(crate) fn is_function(name: &QualifiedName) -> bool {
+    !find_function(name).is_empty() || matches!(name.name.as_str(), "coalesce" | "nullif" | "row" | "pg_typeof")
+}
+
+pub(crate) fn is_writing(name: &QualifiedName) -> bool {
+    find_function(name).iter().any(|function| function.is_writing)
+}
+
+pub(crate) fn is_operator(symbol: &str) -> bool {
+    ValueComparison::from_symbol(symbol).is_some() || !find_overloads(symbol).is_empty()
+}
+
+/// Refuses functions of PostgreSQL that are known to be missing, so that a definition fails and
+/// not its first call.
+pub(crate) fn refuse_known_gap(name: &QualifiedName) -> SqlResult<()> {
+    let alternative = match (name.schema.as_deref(), name.name.as_str()) {
+        (Some("vault" | "pgsodium"), _) | (_, "crypt" | "gen_salt" | "pgp_sym_encrypt" | "pgp_sym_decrypt") => "Handle secrets in a JavaScript function.",
+        (_, "to_tsvector" | "to_tsquery" | "plainto_tsquery" | "websearch_to_tsquery" | "ts_rank") => "Use a search index through the API.",
+        (_, "pg_notify") => "Subscribe to the collection's changes.",
+        (_, "set_config") => "Pass the value as an argument.",
+        (_, "pg_sleep") => "Wait in the client.",
+        (_, "to_date" | "to_number") => "Cast an ISO 8601 string or a plain number.",
+        (_, other) if other.starts_with("jsonb_path_") => "Use -> and jsonb_array_elements.",
+        _ => return Ok(()),
+    };
+    refuse!(format!("the function {name}"), alternative)
+}

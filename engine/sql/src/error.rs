@@ -1,0 +1,138 @@
+//! Errors, identified by PostgreSQL's SQLSTATEs.
+
+use std::fmt;
+use std::ops::{Deref, DerefMut};
+
+/// The result of an operation of this crate.
+pub type SqlResult<T> = Result<T, SqlError>;
+
+/// A failed definition, statement or call. Boxed, so that results stay small.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SqlError(Box<ErrorReport>);
+
+/// The fields of a [`SqlError`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ErrorReport {
+    /// The SQLSTATE.
+    pub code: String,
+    /// What failed.
+    pub message: String,
+    /// Further facts.
+    pub detail: Option<String>,
+    /// What to do instead.
+    pub hint: Option<String>,
+    /// Where in the source the error is.
+    pub position: Option<SourcePosition>,
+    /// Whether SQL can catch the error.
+    pub kind: ErrorKind,
+}
+
+/// Who has to handle an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// An exception block can catch it.
+    Ordinary,
+    /// The SQL needs a feature that the interpreter lacks. The call fails.
+    Unsupported,
+    /// A limit was exceeded. The call fails.
+    Limit,
+    /// The host failed, for example in storage. The call fails and the host knows the cause.
+    Host,
+    /// The interpreter panicked. The call fails.
+    Panic,
+}
+
+/// A position in SQL source, counted from 1.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SourcePosition {
+    /// The line.
+    pub line: u64,
+    /// The character in the line.
+    pub column: u64,
+}
+
+impl SqlError {
+    /// An error that SQL can catch.
+    pub fn new(code: &str, message: impl Into<String>) -> Self {
+        Self(Box::new(ErrorReport {
+            code: code.to_owned(),
+            message: message.into(),
+            detail: None,
+            hint: None,
+            position: None,
+            kind: ErrorKind::Ordinary,
+        }))
+    }
+
+    /// Sets who has to handle the error.
+    #[must_use]
+    pub fn with_kind(mut self, kind: ErrorKind) -> Self {
+        self.kind = kind;
+        self
+    }
+
+    /// A refusal of valid PostgreSQL. `WHEN OTHERS` cannot catch it, because that would turn a
+    /// missing feature into a different result.
+    pub(crate) fn unsupported(what: impl fmt::Display, alternative: &str) -> Self {
+        let mut error = Self::new("0A000", format!("{what} is not supported"));
+        error.hint = Some(alternative.to_owned());
+        error.with_kind(ErrorKind::Unsupported)
+    }
+
+    pub(crate) fn limit(code: &str, name: &str, limit: impl fmt::Display) -> Self {
+        let mut error = Self::new(code, format!("the call exceeded {name} ({limit})"));
+        error.hint = Some("Add an index, or split the work into smaller calls.".to_owned());
+        error.with_kind(ErrorKind::Limit)
+    }
+
+    /// Sets the position, unless a more exact one is known.
+    pub(crate) fn at(mut self, position: SourcePosition) -> Self {
+        if position.line > 0 {
+            self.position.get_or_insert(position);
+        }
+        self
+    }
+}
+
+impl Deref for SqlError {
+    type Target = ErrorReport;
+
+    fn deref(&self) -> &ErrorReport {
+        &self.0
+    }
+}
+
+impl DerefMut for SqlError {
+    fn deref_mut(&mut self) -> &mut ErrorReport {
+        &mut self.0
+    }
+}
+
+impl fmt::Display for SqlError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.code, self.message)?;
+        if let Some(SourcePosition { line, column }) = self.position {
+            write!(f, " (line {line}, column {column})")?;
+        }
+        self.hint.iter().try_for_each(|hint| write!(f, ". {hint}"))
+    }
+}
+
+impl std::error::Error for SqlError {}
+
+/// Builds an error from a SQLSTATE and a format string.
+macro_rules! error {
+    ($code:expr, $($message:tt)+) => { $crate::SqlError::new($code, format!($($message)+)) };
+}
+
+/// Returns an error with a SQLSTATE and a format string.
+macro_rules! bail {
+    ($($error:tt)+) => { return Err(error!($($error)+)) };
+}
+
+/// Returns a refusal that names an alternative.
+macro_rules! refuse {
+    ($what:expr, $alternative:expr) => {
+        return Err($crate::SqlError::unsupported($what, $alternative))
+    };
+}

@@ -1,0 +1,239 @@
+//! What the interpreter needs from its surroundings. The leader's overlay can implement all of it.
+//! A read-only view implements the required methods, and the others then fail with `25006`.
+
+use std::sync::Arc;
+
+use crate::{JsonValue, SortDirection, SqlError, SqlMeter, SqlResult, SqlTable, SqlValue};
+
+/// Who made the request.
+#[derive(Clone, Debug)]
+pub struct SqlCaller {
+    /// The role that grants apply to, such as `anon` or `authenticated`.
+    pub role: String,
+    /// The claims of the caller's JWT, if there is one.
+    pub claims: Option<JsonValue>,
+    /// Whether the caller can execute every function, regardless of grants.
+    pub is_owner: bool,
+}
+
+/// A kind of write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowOperation {
+    /// `INSERT`.
+    Insert,
+    /// `UPDATE`.
+    Update,
+    /// `DELETE`.
+    Delete,
+}
+
+/// A column, or a field of a schemaless collection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TableField {
+    /// A declared column, by position.
+    Column(usize),
+    /// A top-level field that is not declared. Its values are [`SqlValue::Json`].
+    Undeclared(String),
+}
+
+/// A row and its identity.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredRow {
+    /// The id of its document.
+    pub key: Arc<str>,
+    /// One value for each field of [`SqlTable::row_type`], of that field's type.
+    pub values: Vec<SqlValue>,
+}
+
+/// How a [`ScanCondition`] compares, in the order of [`SqlValue`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScanOperator {
+    /// `=`.
+    Equal,
+    /// `<`.
+    Less,
+    /// `<=`.
+    LessOrEqual,
+    /// `>`.
+    Greater,
+    /// `>=`.
+    GreaterOrEqual,
+    /// Equal to an element of an array.
+    In,
+}
+
+/// A condition that every wanted row meets.
+#[derive(Clone, Debug)]
+pub struct ScanCondition<'a> {
+    /// The left operand.
+    pub field: &'a TableField,
+    /// The comparison.
+    pub operator: ScanOperator,
+    /// The right operand. It has the field's representation and is not `NULL`.
+    pub value: SqlValue,
+}
+
+/// An order that would save a sort.
+#[derive(Clone, Debug)]
+pub struct ScanOrder {
+    /// The columns that the scan's conditions fix to one value.
+    pub fixed_columns: Vec<usize>,
+    /// The columns to order by.
+    pub keys: Vec<(usize, SortDirection)>,
+}
+
+/// A request for one page of a table's rows.
+#[derive(Debug)]
+pub struct ScanRequest<'a> {
+    /// The table.
+    pub table: &'a SqlTable,
+    /// The write that the rows are read for, whose policies apply too. `FOR UPDATE` is an update.
+    pub purpose: Option<RowOperation>,
+    /// Conditions to narrow the scan with. The host can ignore any; the interpreter checks them.
+    pub conditions: &'a [ScanCondition<'a>],
+    /// The required order. It is set only if [`SqlHost::can_order`] accepted it.
+    pub order: Option<&'a ScanOrder>,
+    /// How many rows are likely to be needed. The page can have more or fewer.
+    pub rows_wanted: usize,
+    /// [`ScanPage::next`] of the previous page.
+    pub cursor: Option<Vec<u8>>,
+}
+
+/// Rows of a scan.
+#[derive(Debug)]
+pub struct ScanPage {
+    /// The rows.
+    pub rows: Vec<StoredRow>,
+    /// Where the scan continues, unless it is complete.
+    pub next: Option<Vec<u8>>,
+}
+
+/// A write that a foreign key requires. The interpreter performs it, so that triggers fire.
+#[derive(Debug)]
+pub struct CascadeAction {
+    /// The referencing table.
+    pub table: Arc<SqlTable>,
+    /// The referencing row, as it is now.
+    pub row: StoredRow,
+    /// New values by column, or `None` to delete the row.
+    pub assignments: Option<Vec<(usize, SqlValue)>>,
+}
+
+/// A request of `net.http_post` or a database webhook.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpRequest {
+    /// The method.
+    pub method: String,
+    /// The URL. The host must apply the private-network guard.
+    pub url: String,
+    /// Query parameters, as an object.
+    pub parameters: JsonValue,
+    /// Headers, as an object.
+    pub headers: JsonValue,
+    /// The body.
+    pub body: JsonValue,
+    /// How long to wait for a response.
+    pub timeout_ms: i64,
+}
+
+fn read_only() -> SqlError {
+    error!("25006", "cannot write in a read-only transaction")
+}
+
+/// The data and context of one call. Reads see all earlier writes of the call.
+///
+/// The host enforces policies, unique indexes and foreign keys. It charges its own work to the
+/// meter, and marks failures that SQL must not catch as [`crate::ErrorKind::Host`].
+pub trait SqlHost {
+    /// The time of the transaction, in microseconds since 1970.
+    fn now_micros(&self) -> i64;
+
+    /// Fills `bytes` from a secret seed. The results are used as tokens.
+    fn fill_random(&mut self, bytes: &mut [u8]);
+
+    /// The caller, which stays the same inside `security definer` functions.
+    fn caller(&self) -> &SqlCaller;
+
+    /// Fails if the caller must not call `security definer` functions, as a scoped key must not.
+    /// Triggers do not ask.
+    fn authorize_definer(&self) -> SqlResult<()>;
+
+    /// Turns policies off for the code of a definer and for cascades, or on again.
+    fn set_definer(&mut self, is_definer: bool);
+
+    /// Whether an index returns the rows in this order, with SQL's comparison of values and nulls.
+    fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool;
+
+    /// Reads rows that the policies allow. Calls [`SqlMeter::count_read`] for each row examined.
+    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage>;
+
+    /// The value of `current_setting(name)`, such as `request.headers`.
+    fn read_setting(&self, _name: &str) -> Option<String> {
+        None
+    }
+
+    /// Receives the message of `RAISE NOTICE` and the other levels that do not fail.
+    fn report_notice(&mut self, _level: &str, _message: &str) {}
+
+    /// The row with this key, regardless of policies.
+    fn read_row(&mut self, _table: &SqlTable, _key: &str) -> SqlResult<Option<StoredRow>> {
+        Err(read_only())
+    }
+
+    /// The row that `values` collides with in the table's unique index at position `index`,
+    /// regardless of policies.
+    fn find_conflict(&mut self, _table: &SqlTable, _index: usize, _values: &[SqlValue], _meter: &mut SqlMeter) -> SqlResult<Option<StoredRow>> {
+        Err(read_only())
+    }
+
+    /// Fails with `42501` unless the policies let the caller read and update this existing row.
+    /// `ON CONFLICT DO UPDATE` asks before it evaluates anything on the row.
+    fn authorize_conflict(&mut self, _table: &SqlTable, _row: &StoredRow, _meter: &mut SqlMeter) -> SqlResult<()> {
+        Err(read_only())
+    }
+
+    /// Fails with `42501` unless the policies allow the new row, as BEFORE triggers left it. If it
+    /// `is_returned`, the caller must also be allowed to read it.
+    fn authorize_write(&mut self, _table: &SqlTable, _operation: RowOperation, _values: &[SqlValue], _is_returned: bool, _meter: &mut SqlMeter) -> SqlResult<()> {
+        Err(read_only())
+    }
+
+    /// Inserts (no `old`), updates or deletes (no `new`) a row. An update can change the primary
+    /// key. The host replaces values in `new` that it stores differently.
+    fn write_row(&mut self, _table: &SqlTable, _old: Option<&StoredRow>, _new: Option<&mut [SqlValue]>, _meter: &mut SqlMeter) -> SqlResult<()> {
+        Err(read_only())
+    }
+
+    /// A position in the sequence of writes. Statements nest through triggers and functions, and
+    /// each settles only the writes since its own mark.
+    fn mark_writes(&self) -> usize {
+        0
+    }
+
+    /// The next action that the writes since `mark` require. Each is returned once.
+    fn next_cascade(&mut self, _mark: usize, _meter: &mut SqlMeter) -> SqlResult<Option<CascadeAction>> {
+        Ok(None)
+    }
+
+    /// Checks unique indexes (`23505`) and foreign keys (`23503`) for the writes since `mark`.
+    fn check_constraints(&mut self, _mark: usize, _meter: &mut SqlMeter) -> SqlResult<()> {
+        Ok(())
+    }
+
+    /// Opens a savepoint inside the current one.
+    fn open_savepoint(&mut self) {}
+
+    /// Closes the innermost savepoint. Unless it `is_kept`, its writes and requests are undone.
+    fn close_savepoint(&mut self, _is_kept: bool) {}
+
+    /// Advances the sequence `schema.name`, or sets it so that `restart` is its next value.
+    /// Savepoints do not undo this.
+    fn advance_sequence(&mut self, _sequence: &str, _restart: Option<i64>) -> SqlResult<i64> {
+        Err(read_only())
+    }
+
+    /// Puts a request into the outbox, to be sent after the commit, and returns its id.
+    fn enqueue_request(&mut self, _request: HttpRequest) -> SqlResult<i64> {
+        Err(read_only())
+    }
+}

@@ -1,0 +1,40 @@
+//! An interpreter for a subset of PostgreSQL's SQL and PL/pgSQL. It is deterministic and
+//! synchronous: time, randomness, the caller and all data come from a [`SqlHost`].
+//!
+//! A [`SqlCatalog`] holds tables, functions and triggers, and caches their plans. A [`SqlSession`]
+//! runs one call against a host, under [`SqlLimits`]. `docs/design/sql.md` describes the design.
+
+#[macro_use]
+mod error;
+
+mod bind;
+mod builtins;
+mod catalog;
+pub mod fuzzing;
+mod host;
+mod limits;
+mod plan;
+mod run;
+mod session;
+mod syntax;
+mod table;
+pub mod testing;
+mod value;
+
+pub use catalog::{SqlCatalog, SqlFunction, SqlTrigger};
+pub use error::{ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
+pub use host::{
+    CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanOrder, ScanPage,
+    ScanRequest, SqlCaller, SqlHost, StoredRow, TableField,
+};
+pub use limits::{SqlLimits, SqlMeter};
+pub use session::{QueryResult, RowWrite, SqlSession};
+pub use syntax::definitions::SqlStatement;
+pub use syntax::tokens::split_script;
+pub use syntax::tree::SortDirection;
+pub use table::{ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, SqlTable, TableDefinition};
+pub use value::decimal::ExactDecimal;
+pub use value::json::JsonValue;
+pub use value::time::TimeInterval;
+pub use value::types::{EnumType, RowType, SqlType, UNDECLARED_FIELDS};
+pub use value::{SharedList, SqlValue};

@@ -1,0 +1,198 @@
+//! Limits, and the meter that enforces them. Work is counted, never timed, so a call meets the
+//! same limit on every machine.
+
+use crate::{SqlError, SqlResult, SqlValue};
+
+/// The size of one script or definition.
+pub(crate) const SOURCE_BYTES_MAX: usize = 1 << 20;
+/// Tokens on one path through a statement. Bounds the trees that `sqlparser` builds in loops.
+pub(crate) const CHAIN_TOKENS_MAX: usize = 2_000;
+/// Nesting of expressions, queries, joins and blocks.
+pub(crate) const SYNTAX_DEPTH_MAX: usize = 100;
+/// Tables, subqueries and functions in the `FROM` clauses of one statement.
+pub(crate) const RELATIONS_MAX: usize = 200;
+/// Expressions that `sqlparser` may try for each token. Its backtracking can be exponential.
+pub(crate) const PARSE_ATTEMPTS_PER_TOKEN_MAX: usize = 32;
+/// Expressions and columns that one statement expands to.
+pub(crate) const PLAN_NODES_MAX: usize = 100_000;
+/// Columns of a table or result, and arguments of a function.
+pub(crate) const COLUMNS_MAX: usize = 1_600;
+/// The size of a row type. A nested row type counts twice, which also bounds the nesting.
+pub(crate) const ROW_TYPE_WEIGHT_MAX: usize = 10_000;
+/// Nesting of JSON values, arrays and rows.
+pub(crate) const VALUE_DEPTH_MAX: usize = 100;
+/// Digits of a `numeric` on each side of the decimal point.
+pub(crate) const NUMERIC_DIGITS_MAX: u32 = 1_000;
+/// The length of a regular expression.
+pub(crate) const PATTERN_BYTES_MAX: usize = 2_048;
+/// The size of a compiled regular expression.
+pub(crate) const REGEX_BYTES_MAX: usize = 256 << 10;
+/// Compiled regular expressions that a catalog keeps.
+pub(crate) const CACHED_REGEXES_MAX: usize = 128;
+/// Rows in one page of a scan.
+pub(crate) const PAGE_ROWS_MAX: usize = 256;
+/// Bytes that count as one step when they are read or written.
+pub(crate) const BYTES_PER_STEP: usize = 16;
+/// Values above this size count as memory until their statement ends.
+const TRANSIENT_BYTES_MAX: usize = 4_096;
+/// Free stack below which a new segment is allocated. It covers the recursion over values and
+/// syntax trees that does not pass through [`with_stack`].
+const STACK_RESERVE_BYTES: usize = 512 << 10;
+const STACK_SEGMENT_BYTES: usize = 4 << 20;
+
+/// Runs one level of a recursion, on a new stack segment if the current one is nearly full.
+#[inline]
+pub(crate) fn with_stack<T>(run: impl FnOnce() -> T) -> T {
+    stacker::maybe_grow(STACK_RESERVE_BYTES, STACK_SEGMENT_BYTES, run)
+}
+
+/// The limits of one call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SqlLimits {
+    /// Steps. A step is about the work of evaluating one operator.
+    pub steps_max: u64,
+    /// Rows read from the host.
+    pub read_rows_max: u64,
+    /// Rows written and HTTP requests queued.
+    pub written_rows_max: u64,
+    /// Memory held in variables, buffers, results and written rows.
+    pub memory_bytes_max: usize,
+    /// Nested function and trigger calls.
+    pub call_depth_max: usize,
+}
+
+impl SqlLimits {
+    /// For calls that can write, which delay all other writes.
+    pub const WRITING: Self = Self {
+        steps_max: 400_000,
+        read_rows_max: 10_000,
+        written_rows_max: 2_000,
+        memory_bytes_max: 16 << 20,
+        call_depth_max: 64,
+    };
+    /// For calls that only read.
+    pub const READING: Self = Self {
+        steps_max: 40_000_000,
+        read_rows_max: 1_000_000,
+        written_rows_max: 0,
+        memory_bytes_max: 64 << 20,
+        call_depth_max: 64,
+    };
+}
+
+/// Counts the work of one call against its limits.
+#[derive(Debug)]
+pub struct SqlMeter {
+    pub(crate) limits: SqlLimits,
+    steps: u64,
+    read_rows: u64,
+    written_rows: u64,
+    /// Memory that is released when the running statement ends.
+    pub(crate) statement_bytes: usize,
+    /// Memory that is released when the running function returns.
+    pub(crate) function_bytes: usize,
+    session_bytes: usize,
+}
+
+impl SqlMeter {
+    pub(crate) fn new(limits: SqlLimits) -> Self {
+        Self {
+            limits,
+            steps: 0,
+            read_rows: 0,
+            written_rows: 0,
+            statement_bytes: 0,
+            function_bytes: 0,
+            session_bytes: 0,
+        }
+    }
+
+    /// The steps counted so far, including those of failed statements.
+    pub fn steps(&self) -> u64 {
+        self.steps
+    }
+
+    /// Counts steps, and fails beyond the limit.
+    #[inline]
+    pub fn spend(&mut self, steps: usize) -> SqlResult<()> {
+        self.steps = self.steps.saturating_add(steps as u64);
+        if self.steps > self.limits.steps_max {
+            return Err(SqlError::limit("54000", "steps_max", self.limits.steps_max));
+        }
+        Ok(())
+    }
+
+    /// Counts a row of `bytes` that the host examined, whether or not it matched.
+    pub fn count_read(&mut self, bytes: usize) -> SqlResult<()> {
+        self.read_rows += 1;
+        if self.read_rows > self.limits.read_rows_max {
+            return Err(SqlError::limit("54000", "read_rows_max", self.limits.read_rows_max));
+        }
+        self.spend(4 + bytes / BYTES_PER_STEP)
+    }
+
+    pub(crate) fn count_write(&mut self, bytes: usize) -> SqlResult<()> {
+        self.written_rows += 1;
+        if self.written_rows > self.limits.written_rows_max {
+            return Err(SqlError::limit("54000", "written_rows_max", self.limits.written_rows_max));
+        }
+        self.hold_for_session(bytes)?;
+        self.spend(64)
+    }
+
+    /// Counts memory that is never released.
+    pub(crate) fn hold_for_session(&mut self, bytes: usize) -> SqlResult<()> {
+        self.reserve(bytes)?;
+        self.session_bytes += bytes;
+        Ok(())
+    }
+
+    /// Fails unless `bytes` more can be allocated, and charges for filling them.
+    pub(crate) fn reserve(&mut self, bytes: usize) -> SqlResult<()> {
+        let held = self.statement_bytes + self.function_bytes + self.session_bytes;
+        if held.saturating_add(bytes) > self.limits.memory_bytes_max {
+            return Err(SqlError::limit("53200", "memory_bytes_max", self.limits.memory_bytes_max));
+        }
+        self.spend(bytes / BYTES_PER_STEP)
+    }
+
+    /// Counts memory that is held until the statement ends.
+    pub(crate) fn retain(&mut self, bytes: usize) -> SqlResult<()> {
+        self.reserve(bytes)?;
+        self.statement_bytes += bytes;
+        Ok(())
+    }
+
+    /// Charges for a newly computed value.
+    #[inline]
+    pub(crate) fn admit(&mut self, value: SqlValue) -> SqlResult<SqlValue> {
+        let (bytes, depth) = value.measure();
+        check_value_depth(depth)?;
+        if bytes > TRANSIENT_BYTES_MAX {
+            self.retain(bytes)?;
+        } else {
+            self.spend(bytes / BYTES_PER_STEP)?;
+        }
+        Ok(value)
+    }
+}
+
+pub(crate) fn check_value_depth(depth: usize) -> SqlResult<()> {
+    if depth > VALUE_DEPTH_MAX {
+        return Err(SqlError::limit("54001", "value_depth_max", VALUE_DEPTH_MAX));
+    }
+    Ok(())
+}
+
+pub(crate) fn check_syntax_depth(depth: usize) -> SqlResult<()> {
+    if depth > SYNTAX_DEPTH_MAX {
+        return Err(too_complex("syntax_depth_max", SYNTAX_DEPTH_MAX));
+    }
+    Ok(())
+}
+
+pub(crate) fn too_complex(name: &str, limit: usize) -> SqlError {
+    let mut error = error!("54001", "the statement exceeds {name} ({limit})");
+    error.hint = Some("Split it into smaller statements or functions.".to_owned());
+    error.with_kind(crate::ErrorKind::Limit)
+}

@@ -1,0 +1,323 @@
+//! Bound expressions and plans. Names are resolved and types are checked.
+//!
+//! A statement has one array of slots. Each relation and each computed column has its own, so a
+//! correlated subquery or the inner side of a join reads outer values directly.
+
+use std::cmp::Ordering;
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::builtins::BuiltInFunction;
+use crate::limits::with_stack;
+use crate::syntax::tree::{JoinKind, SetOperator, SubqueryKind, WindowFrame};
+use crate::{RowOperation, RowType, ScanOperator, ScanOrder, SortDirection, SqlFunction, SqlTable, SqlType, SqlValue, TableField};
+
+/// A shared value that is equal only to itself.
+#[derive(Debug)]
+pub(crate) struct ByIdentity<T>(pub(crate) Arc<T>);
+
+impl<T> Clone for ByIdentity<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<T> PartialEq for ByIdentity<T> {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct BoundExpr {
+    pub(crate) kind: ExprKind,
+    pub(crate) operands: Vec<BoundExpr>,
+    pub(crate) result: SqlType,
+}
+
+/// Conversions that do not change a value only change `result`, so it is not compared.
+impl PartialEq for BoundExpr {
+    fn eq(&self, other: &Self) -> bool {
+        self.kind == other.kind && with_stack(|| self.operands == other.operands)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum ExprKind {
+    Constant(SqlValue),
+    Slot(usize),
+    Variable(usize),
+    /// Evaluates the first operand once, for the [`ExprKind::Subject`]s in the second.
+    Let,
+    Subject,
+    Field(usize),
+    /// A member of the object that holds undeclared fields.
+    Member(String),
+    Cast(SqlType, SqlType),
+    BuiltIn(&'static BuiltInFunction),
+    /// The operands are the inputs at these positions. The others take their defaults.
+    Call(ByIdentity<SqlFunction>, Vec<usize>),
+    Compare(ValueComparison),
+    /// `ANY` or `ALL` over an array.
+    Quantified { test: ElementTest, is_all: bool },
+    And,
+    Or,
+    Not,
+    /// Conditions and results in pairs, then the result of `ELSE`.
+    Case,
+    Coalesce,
+    Array,
+    Row(Arc<RowType>),
+    Subquery(ByIdentity<BoundSubquery>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum ElementTest {
+    Compare(ValueComparison),
+    /// Equality, by binary search in the sorted rows of a subquery.
+    Search,
+    BuiltIn(&'static BuiltInFunction),
+}
+
+/// A comparison operator, as the orderings that it accepts.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct ValueComparison {
+    /// For less, equal and greater.
+    pub(crate) accepts: [bool; 3],
+    pub(crate) nulls: NullHandling,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum NullHandling {
+    /// A null operand gives null.
+    Strict,
+    /// So does a null field that decides, as between row constructors.
+    Fieldwise,
+    /// Nulls are values, as in `IS DISTINCT FROM`.
+    Comparable,
+}
+
+impl ValueComparison {
+    pub(crate) const EQUAL: Self = Self { accepts: [false, true, false], nulls: NullHandling::Strict };
+
+    pub(crate) fn from_symbol(symbol: &str) -> Option<Self> {
+        let accepts = match symbol {
+            "=" | "is not distinct from" => [false, true, false],
+            "<>" | "is distinct from" => [true, false, true],
+            "<" => [true, false, false],
+            "<=" => [true, true, false],
+            ">" => [false, false, true],
+            ">=" => [false, true, true],
+            _ => return None,
+        };
+        let nulls = if symbol.starts_with("is") { NullHandling::Comparable } else { NullHandling::Strict };
+        Some(Self { accepts, nulls })
+    }
+
+    pub(crate) fn test(self, a: &SqlValue, b: &SqlValue) -> Option<bool> {
+        let accepts = |ordering: Ordering| self.accepts[(ordering as i8 + 1) as usize];
+        match self.nulls {
+            NullHandling::Comparable => Some(accepts(a.cmp(b))),
+            _ if a.is_null() || b.is_null() => None,
+            NullHandling::Strict => Some(accepts(a.cmp(b))),
+            NullHandling::Fieldwise => {
+                let (is_equality, mut has_null) = (self.accepts[0] == self.accepts[2], false);
+                for (a, b) in a.items().iter().zip(b.items()) {
+                    if a.is_null() || b.is_null() {
+                        has_null = true;
+                    } else if a != b {
+                        return (is_equality || !has_null).then(|| accepts(a.cmp(b)));
+                    }
+                }
+                (!has_null).then_some(self.accepts[1])
+            }
+        }
+    }
+}
+
+impl BoundExpr {
+    pub(crate) fn new(kind: ExprKind, operands: Vec<Self>, result: SqlType) -> Self {
+        Self { kind, operands, result }
+    }
+
+    pub(crate) fn constant(value: SqlValue, result: SqlType) -> Self {
+        Self::new(ExprKind::Constant(value), Vec::new(), result)
+    }
+
+    pub(crate) fn slot(slot: usize, result: SqlType) -> Self {
+        Self::new(ExprKind::Slot(slot), Vec::new(), result)
+    }
+
+    pub(crate) fn as_slot(&self) -> Option<usize> {
+        if let ExprKind::Slot(slot) = self.kind { Some(slot) } else { None }
+    }
+
+    pub(crate) fn any(&self, test: &mut impl FnMut(&ExprKind) -> bool) -> bool {
+        test(&self.kind) || with_stack(|| self.operands.iter().any(|operand| operand.any(test)))
+    }
+
+    /// Whether it reads a slot that passes `test`, itself or in a subquery.
+    pub(crate) fn reads(&self, mut test: impl FnMut(usize) -> bool) -> bool {
+        self.any(&mut |kind| match kind {
+            ExprKind::Slot(slot) => test(*slot),
+            ExprKind::Subquery(subquery) => subquery.0.outer_slots.iter().any(|slot| test(*slot)),
+            _ => false,
+        })
+    }
+
+    pub(crate) fn is_volatile(&self) -> bool {
+        self.any(&mut |kind| match kind {
+            ExprKind::BuiltIn(function) => function.is_volatile,
+            ExprKind::Call(function, _) => !function.0.syntax.options.is_stable,
+            _ => false,
+        })
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct BoundSubquery {
+    pub(crate) kind: SubqueryKind,
+    pub(crate) plan: PlanNode,
+    /// The value of each row.
+    pub(crate) output: BoundExpr,
+    pub(crate) outer_slots: Vec<usize>,
+    /// The buffer that keeps the result, if it is not correlated.
+    pub(crate) buffer: usize,
+}
+
+/// A statement or expression that is ready to run.
+#[derive(Debug)]
+pub(crate) struct BoundQuery {
+    pub(crate) plan: PlanNode,
+    pub(crate) outputs: Vec<BoundExpr>,
+    pub(crate) row_type: Arc<RowType>,
+    /// False for a write without `RETURNING`.
+    pub(crate) returns_rows: bool,
+    pub(crate) is_write: bool,
+    /// Whether a function or CTE can write while a scan is open.
+    pub(crate) writes_while_reading: bool,
+    pub(crate) slot_count: usize,
+    pub(crate) buffer_count: usize,
+    /// The types of record variables that the plan assumes.
+    pub(crate) assumptions: Vec<(usize, SqlType)>,
+}
+
+#[derive(Debug)]
+pub(crate) enum PlanNode {
+    /// One row without columns.
+    Unit,
+    Scan(Box<ScanPlan>),
+    Filter(Box<PlanNode>, Vec<BoundExpr>),
+    /// Computes the slots from the given one on.
+    Project(Box<PlanNode>, Vec<BoundExpr>, usize),
+    Values(Vec<Vec<BoundExpr>>, usize),
+    /// For each input row, the rows of several functions side by side.
+    Expand { input: Box<PlanNode>, calls: Vec<SetCall>, ordinal_slot: usize },
+    Join(Box<JoinPlan>),
+    /// `carried` are the input slots that are still needed. They come from a group's first row.
+    Aggregate { input: Box<PlanNode>, keys: Vec<BoundExpr>, calls: Vec<AggregateCall>, carried: Vec<usize> },
+    Window { input: Box<PlanNode>, calls: Vec<AggregateCall>, carried: Vec<usize> },
+    Sort(Box<SortPlan>),
+    Distinct(Box<PlanNode>, Vec<usize>),
+    Limit { input: Box<PlanNode>, limit: Option<Box<BoundExpr>>, offset: Option<Box<BoundExpr>> },
+    /// Both sides write `slots`. With a `work_buffer`, the right side is a recursive term.
+    SetOperation { operator: SetOperator, is_all: bool, sides: Box<[PlanNode; 2]>, slots: Range<usize>, work_buffer: Option<usize> },
+    With(Vec<Arc<BoundCte>>, Box<PlanNode>),
+    /// Reads a CTE, or the work buffer of a recursive one, into the slots from `base` on.
+    Buffered { buffer: usize, cte: Option<Arc<BoundCte>>, base: usize },
+    Modify(Box<ModifyPlan>),
+}
+
+#[derive(Debug)]
+pub(crate) struct BoundCte {
+    pub(crate) plan: PlanNode,
+    pub(crate) slots: Vec<usize>,
+    pub(crate) buffer: usize,
+    pub(crate) is_write: bool,
+}
+
+/// Writes a table's fields into the slots from `base` on, and the row's key after them.
+#[derive(Debug)]
+pub(crate) struct ScanPlan {
+    pub(crate) table: Arc<SqlTable>,
+    pub(crate) base: usize,
+    pub(crate) purpose: Option<RowOperation>,
+    pub(crate) conditions: Vec<(TableField, ScanOperator, BoundExpr)>,
+    pub(crate) order: Option<ScanOrder>,
+}
+
+#[derive(Debug)]
+pub(crate) struct SetCall {
+    /// If it returns a set, its value is an array of the rows.
+    pub(crate) call: BoundExpr,
+    pub(crate) returns_set: bool,
+    pub(crate) slots: Range<usize>,
+    /// Whether each row is spread over the slots.
+    pub(crate) is_spread: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct JoinPlan {
+    /// Never `Right`: the binder swaps the sides.
+    pub(crate) kind: JoinKind,
+    pub(crate) sides: [PlanNode; 2],
+    pub(crate) slots: [Vec<usize>; 2],
+    pub(crate) conditions: Vec<BoundExpr>,
+    /// Values of the left and the right side that must be equal.
+    pub(crate) keys: [Vec<BoundExpr>; 2],
+    /// Whether the right side runs again for each left row. Otherwise it is buffered by its keys.
+    pub(crate) is_lateral: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct SortPlan {
+    pub(crate) input: PlanNode,
+    pub(crate) slots: Range<usize>,
+    /// Positions in `slots`.
+    pub(crate) keys: Vec<(usize, SortDirection)>,
+    /// The order of the scan below that makes sorting unnecessary.
+    pub(crate) scan_order: Option<(Arc<SqlTable>, ScanOrder)>,
+}
+
+/// A call of an aggregate or window function.
+#[derive(Debug, PartialEq)]
+pub(crate) struct AggregateCall {
+    pub(crate) function: &'static BuiltInFunction,
+    pub(crate) arguments: Vec<BoundExpr>,
+    pub(crate) result: SqlType,
+    pub(crate) is_distinct: bool,
+    pub(crate) filter: Option<BoundExpr>,
+    /// For a window, the partition keys come first.
+    pub(crate) order: Vec<BoundExpr>,
+    pub(crate) directions: Vec<(usize, SortDirection)>,
+    /// The number of partition keys, and the frame.
+    pub(crate) window: Option<(usize, WindowFrame)>,
+    pub(crate) slot: usize,
+}
+
+/// Values for fields. `None` is `DEFAULT`.
+pub(crate) type FieldAssignments = Vec<(TableField, Option<BoundExpr>)>;
+
+/// Writes rows, and leaves each in the slots from `base` on.
+#[derive(Debug)]
+pub(crate) struct ModifyPlan {
+    pub(crate) table: Arc<SqlTable>,
+    pub(crate) operation: RowOperation,
+    pub(crate) input: PlanNode,
+    pub(crate) base: usize,
+    /// What to write for each input row. Only `INSERT ... VALUES` has more than one entry.
+    pub(crate) rows: Vec<FieldAssignments>,
+    /// The slots of joined tables, for `RETURNING`.
+    pub(crate) carried: Vec<usize>,
+    pub(crate) conflict: Option<ConflictPlan>,
+    pub(crate) is_returned: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct ConflictPlan {
+    pub(crate) indexes: Vec<usize>,
+    pub(crate) excluded_base: usize,
+    /// `None` is `DO NOTHING`.
+    pub(crate) assignments: Option<FieldAssignments>,
+    pub(crate) conditions: Vec<BoundExpr>,
+}

@@ -1,0 +1,197 @@
+//! Runs aggregates and window functions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::rows::compare_rows;
+use super::{QueryFrame, RowList, RowSink, count_row_bytes};
+use crate::builtins::{AggregateKind, CallContext, FunctionBody, WindowKind, add_values};
+use crate::limits::BYTES_PER_STEP;
+use crate::plan::{AggregateCall, BoundExpr, PlanNode};
+use crate::{SqlResult, SqlSession, SqlType, SqlValue};
+
+#[derive(Clone, Default)]
+struct AggregateState {
+    count: i64,
+    value: SqlValue,
+    /// The arguments of all rows, for aggregates that build one value from them.
+    collected: Vec<SqlValue>,
+    /// Inputs that wait for `DISTINCT` or `ORDER BY`.
+    deferred: RowList,
+}
+
+impl<'a> SqlSession<'a> {
+    /// The call's sort keys, then whether the row passes `FILTER`, then its arguments.
+    fn read_input(&mut self, frame: &mut QueryFrame<'_>, call: &AggregateCall) -> SqlResult<Vec<SqlValue>> {
+        let is_included = self.test_all(frame, call.filter.as_slice())?;
+        if !is_included && call.window.is_none() {
+            return Ok(Vec::new());
+        }
+        let mut input = self.eval_all(frame, &call.order)?;
+        input.push(SqlValue::Bool(is_included));
+        if is_included {
+            input.extend(self.eval_all(frame, &call.arguments)?);
+        }
+        Ok(input)
+    }
+
+    fn accumulate(&mut self, call: &AggregateCall, state: &mut AggregateState, input: &[SqlValue]) -> SqlResult<()> {
+        self.meter.spend(1)?;
+        let (FunctionBody::Aggregate(kind), Some([SqlValue::Bool(true), arguments @ ..])) = (call.function.body, input.get(call.order.len()..)) else {
+            return Ok(());
+        };
+        let value = match arguments.first() {
+            Some(SqlValue::Null) if call.function.is_strict => return Ok(()),
+            first => first.cloned().unwrap_or_default(),
+        };
+        state.count += 1;
+        self.meter.spend(value.measure().0 / BYTES_PER_STEP)?;
+        match kind {
+            AggregateKind::Count => {}
+            AggregateKind::Collect(_) => {
+                self.meter.retain(SqlValue::count_bytes(arguments))?;
+                state.collected.extend_from_slice(arguments);
+            }
+            AggregateKind::Sum | AggregateKind::Average => {
+                let value = value.cast(&call.arguments[0].result, &call.result, &mut self.meter)?;
+                state.value = if state.count == 1 { value } else { add_values(&state.value, &value)? };
+            }
+            AggregateKind::Extreme(wanted) => {
+                if state.count == 1 || value.cmp(&state.value) != wanted.reverse() {
+                    self.meter.retain(value.measure().0.saturating_sub(state.value.measure().0))?;
+                    state.value = value;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn finish_aggregate(&mut self, call: &AggregateCall, state: &mut AggregateState) -> SqlResult<SqlValue> {
+        let mut inputs = std::mem::take(&mut state.deferred);
+        self.charge_sort(inputs.len(), inputs.iter().map(|input| count_row_bytes(input)).sum())?;
+        let arguments = call.order.len()..;
+        if call.is_distinct {
+            let mut seen = BTreeSet::new();
+            inputs.retain(|input| seen.insert(input[arguments.clone()].to_vec()));
+            inputs.sort_by(|a, b| a[arguments.clone()].cmp(&b[arguments.clone()]));
+        }
+        inputs.sort_by(|a, b| compare_rows(&call.directions, a, b));
+        inputs.iter().try_for_each(|input| self.accumulate(call, state, input))?;
+        let value = match (call.function.body, &state.value) {
+            (FunctionBody::Aggregate(AggregateKind::Count), _) => SqlValue::Int(state.count),
+            _ if state.count == 0 => SqlValue::Null,
+            (FunctionBody::Aggregate(AggregateKind::Collect(build)), _) => {
+                self.meter.reserve(SqlValue::count_bytes(&state.collected))?;
+                build(&mut CallContext { session: self, result: &SqlType::Unknown, path: None }, &state.collected)?
+            }
+            (FunctionBody::Aggregate(AggregateKind::Average), sum) => match sum {
+                SqlValue::Numeric(sum) => SqlValue::Numeric(sum.divide(&state.count.into())?),
+                SqlValue::Interval(sum) => SqlValue::Interval(sum.scale(|part| part / state.count as f64)?),
+                sum => SqlValue::Float(sum.float() / state.count as f64),
+            },
+            (_, value) => value.clone(),
+        };
+        self.meter.admit(value)
+    }
+
+    pub(super) fn run_aggregate(&mut self, frame: &mut QueryFrame<'_>, input: &PlanNode, keys: &[BoundExpr], calls: &[AggregateCall], carried: &[usize], sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+        let mut groups = BTreeMap::new();
+        let new_states = || vec![AggregateState::default(); calls.len()];
+        frame.rows_wanted = None;
+        self.run_plan(frame, input, &mut |session, frame| {
+            let key = session.eval_all(frame, keys)?;
+            session.charge_lookup(&key)?;
+            let (_, states) = match groups.entry(key) {
+                std::collections::btree_map::Entry::Occupied(group) => group.into_mut(),
+                std::collections::btree_map::Entry::Vacant(group) => {
+                    session.meter.retain(count_row_bytes(group.key()) + calls.len() * size_of::<AggregateState>())?;
+                    group.insert((session.retain_row(frame.save(carried.iter().copied()))?, new_states()))
+                }
+            };
+            for (call, state) in calls.iter().zip(states) {
+                let input = session.read_input(frame, call)?;
+                if !input.is_empty() && (call.is_distinct || !call.order.is_empty()) {
+                    state.deferred.push(session.retain_row(input)?);
+                } else {
+                    session.accumulate(call, state, &input)?;
+                }
+            }
+            Ok(true)
+        })?;
+        if keys.is_empty() && groups.is_empty() {
+            groups.insert(Vec::new(), (Vec::new(), new_states()));
+        }
+        for (row, states) in groups.into_values() {
+            for (call, mut state) in calls.iter().zip(states) {
+                frame.slots[call.slot] = self.finish_aggregate(call, &mut state)?;
+            }
+            if !self.emit_rows(frame, [row], carried.iter().copied(), sink)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(super) fn run_window(&mut self, frame: &mut QueryFrame<'_>, input: &PlanNode, calls: &[AggregateCall], carried: &[usize], sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+        let mut inputs = vec![RowList::new(); calls.len()];
+        let mut rows = self.collect_rows(frame, input, |session, frame| {
+            for (call, inputs) in calls.iter().zip(&mut inputs) {
+                let input = session.read_input(frame, call)?;
+                inputs.push(session.retain_row(input)?);
+            }
+            Ok(frame.save(carried.iter().copied()))
+        })?;
+        let mut order: Vec<_> = (0..rows.len()).collect();
+        for (call, inputs) in calls.iter().zip(&inputs) {
+            self.charge_sort(inputs.len(), inputs.iter().map(|input| count_row_bytes(input)).sum())?;
+            order.sort_by(|a, b| compare_rows(&call.directions, &inputs[*a], &inputs[*b]));
+            let width = call.window.map_or(0, |(width, _)| width);
+            for partition in order.chunk_by(|a, b| inputs[*a][..width] == inputs[*b][..width]) {
+                let members: Vec<_> = partition.iter().map(|at| &inputs[*at][..]).collect();
+                for (at, value) in partition.iter().zip(self.compute_window(call, &members)?) {
+                    rows[*at].push(value);
+                }
+            }
+        }
+        let slots = carried.iter().copied().chain(calls.iter().map(|call| call.slot));
+        self.emit_rows(frame, order.iter().map(|at| std::mem::take(&mut rows[*at])), slots, sink)
+    }
+
+    /// The value of `call` for each row of a sorted partition.
+    fn compute_window(&mut self, call: &AggregateCall, rows: &[&[SqlValue]]) -> SqlResult<Vec<SqlValue>> {
+        let (Some((_, bounds)), keys, count) = (call.window, call.order.len(), rows.len() as i64) else { return Ok(Vec::new()) };
+        let argument = |row: i64, index: usize| rows.get(usize::try_from(row).ok()?)?.get(keys + 1 + index).cloned();
+        let (mut values, mut state, mut folded) = (Vec::new(), AggregateState::default(), 0..0);
+        for (dense_rank, peers) in (1..).zip(rows.chunk_by(|a, b| a[..keys] == b[..keys])) {
+            let (first, last) = (values.len() as i64, (values.len() + peers.len()) as i64 - 1);
+            for row in first..=last {
+                let (low, high) = if bounds.includes_peers { (first, last) } else { (row, row) };
+                let start = bounds.start.map_or(0, |offset| (low + offset).clamp(0, count));
+                let end = bounds.end.map_or(count, |offset| (high + offset + 1).clamp(start, count));
+                let value = match call.function.body {
+                    FunctionBody::Window(WindowKind::RowNumber) => SqlValue::Int(row + 1),
+                    FunctionBody::Window(WindowKind::Rank) => SqlValue::Int(first + 1),
+                    FunctionBody::Window(WindowKind::DenseRank) => SqlValue::Int(dense_rank),
+                    FunctionBody::Window(WindowKind::PercentRank) => SqlValue::Float(first as f64 / (count - 1).max(1) as f64),
+                    FunctionBody::Window(WindowKind::CumulativeShare) => SqlValue::Float((last + 1) as f64 / count as f64),
+                    FunctionBody::Window(WindowKind::Shift(direction)) => match argument(row, 1).unwrap_or(SqlValue::Int(1)) {
+                        SqlValue::Int(offset) => argument(row + direction * offset, 0).or_else(|| argument(row, 2)).unwrap_or_default(),
+                        _ => SqlValue::Null,
+                    },
+                    FunctionBody::Window(WindowKind::First) => argument(start, 0).filter(|_| start < end).unwrap_or_default(),
+                    FunctionBody::Window(WindowKind::Last) => argument(end - 1, 0).filter(|_| start < end).unwrap_or_default(),
+                    FunctionBody::Aggregate(_) | FunctionBody::Scalar(_) => {
+                        if folded.start != start {
+                            (state, folded) = (AggregateState::default(), start..start);
+                        }
+                        (folded.end..end).try_for_each(|at| self.accumulate(call, &mut state, rows[at as usize]))?;
+                        folded.end = end;
+                        self.finish_aggregate(call, &mut state)?
+                    }
+                };
+                self.meter.retain(size_of::<SqlValue>() + value.measure().0)?;
+                values.push(value);
+            }
+        }
+        Ok(values)
+    }
+}

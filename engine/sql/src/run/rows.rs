@@ -1,0 +1,343 @@
+//! Runs plans: scans, joins, sorting, set operations and CTEs.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use super::{QueryFrame, RowList, RowSink, count_row_bytes};
+use crate::limits::{BYTES_PER_STEP, PAGE_ROWS_MAX, with_stack};
+use crate::plan::*;
+use crate::syntax::tree::{JoinKind, SetOperator};
+use crate::{ScanCondition, ScanRequest, SortDirection, SqlResult, SqlSession, SqlType, SqlValue};
+
+pub(crate) fn compare_rows(keys: &[(usize, SortDirection)], a: &[SqlValue], b: &[SqlValue]) -> Ordering {
+    let compare = |&(at, direction): &(usize, SortDirection)| {
+        let is_reversed = if a[at].is_null() || b[at].is_null() { direction.nulls_first } else { direction.is_descending };
+        if is_reversed { b[at].cmp(&a[at]) } else { a[at].cmp(&b[at]) }
+    };
+    keys.iter().map(compare).find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
+}
+
+/// The rows of a join's right side.
+#[derive(Default)]
+struct JoinBuffer {
+    rows: RowList,
+    by_key: BTreeMap<Vec<SqlValue>, Vec<usize>>,
+    is_matched: Vec<bool>,
+}
+
+impl<'a> SqlSession<'a> {
+    /// Sends the rows of `plan` to `sink`. Returns false if the sink stopped it.
+    pub(super) fn run_plan(&mut self, frame: &mut QueryFrame<'_>, plan: &PlanNode, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+        self.meter.spend(1)?;
+        with_stack(|| match plan {
+            PlanNode::Unit => sink(self, frame),
+            PlanNode::Scan(scan) => self.run_scan(frame, scan, sink),
+            PlanNode::Filter(input, conditions) => self.run_plan(frame, input, &mut |session, frame| {
+                if session.test_all(frame, conditions)? { sink(session, frame) } else { Ok(true) }
+            }),
+            PlanNode::Project(input, outputs, base) => self.run_plan(frame, input, &mut |session, frame| {
+                session.fill_slots(frame, outputs, *base)?;
+                sink(session, frame)
+            }),
+            PlanNode::Values(rows, base) => {
+                for row in rows {
+                    self.fill_slots(frame, row, *base)?;
+                    if !sink(self, frame)? {
+                        return Ok(false);
+                    }
+                }
+                Ok(true)
+            }
+            PlanNode::Expand { input, calls, ordinal_slot } => {
+                self.run_plan(frame, input, &mut |session, frame| session.run_calls(frame, calls, *ordinal_slot, sink))
+            }
+            PlanNode::Join(join) => self.run_join(frame, join, sink),
+            PlanNode::Aggregate { input, keys, calls, carried } => self.run_aggregate(frame, input, keys, calls, carried, sink),
+            PlanNode::Window { input, calls, carried } => self.run_window(frame, input, calls, carried, sink),
+            PlanNode::Sort(sort) => self.run_sort(frame, sort, None, sink),
+            PlanNode::Distinct(input, slots) => {
+                let mut seen = BTreeSet::new();
+                self.run_plan(frame, input, &mut |session, frame| {
+                    if session.remember(&mut seen, frame.save(slots.iter().copied()))? { sink(session, frame) } else { Ok(true) }
+                })
+            }
+            PlanNode::Limit { input, limit, offset } => self.run_limit(frame, input, limit.as_deref(), offset.as_deref(), sink),
+            PlanNode::SetOperation { operator, is_all, sides, slots, work_buffer } => match operator {
+                SetOperator::Union => self.run_union(frame, sides, *is_all, slots, *work_buffer, sink),
+                _ => self.run_difference(frame, sides, *operator == SetOperator::Intersect, *is_all, slots, sink),
+            },
+            PlanNode::With(ctes, input) => {
+                ctes.iter().for_each(|cte| frame.buffers[cte.buffer] = None);
+                for cte in ctes.iter().filter(|cte| cte.is_write) {
+                    self.load_cte(frame, cte)?;
+                }
+                self.run_plan(frame, input, sink)
+            }
+            PlanNode::Buffered { buffer, cte, base } => {
+                cte.as_ref().map(|cte| self.load_cte(frame, cte)).transpose()?;
+                let rows = frame.buffers[*buffer].clone().unwrap_or_default();
+                self.emit_rows(frame, rows.iter().cloned(), *base.., sink)
+            }
+            PlanNode::Modify(modify) => self.run_modify(frame, modify, sink),
+        })
+    }
+
+    fn fill_slots(&mut self, frame: &mut QueryFrame<'_>, outputs: &[BoundExpr], base: usize) -> SqlResult<()> {
+        for (output, slot) in outputs.iter().zip(base..) {
+            frame.slots[slot] = self.eval(frame, output)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn emit_rows(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        rows: impl IntoIterator<Item = Vec<SqlValue>>,
+        slots: impl Iterator<Item = usize> + Clone,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        for row in rows {
+            self.meter.spend(1 + row.len() / 4)?;
+            frame.restore(slots.clone(), row);
+            if !sink(self, frame)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(super) fn collect_rows(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plan: &PlanNode,
+        mut read: impl FnMut(&mut Self, &mut QueryFrame<'_>) -> SqlResult<Vec<SqlValue>>,
+    ) -> SqlResult<RowList> {
+        let mut rows = Vec::new();
+        frame.rows_wanted = None;
+        self.run_plan(frame, plan, &mut |session, frame| {
+            let row = read(session, frame)?;
+            rows.push(session.retain_row(row)?);
+            Ok(true)
+        })?;
+        Ok(rows)
+    }
+
+    /// Charges for finding `key` in an ordered map.
+    pub(super) fn charge_lookup(&mut self, key: &[SqlValue]) -> SqlResult<()> {
+        self.meter.spend(4 + SqlValue::count_bytes(key) / BYTES_PER_STEP)
+    }
+
+    pub(super) fn charge_sort(&mut self, count: usize, bytes: usize) -> SqlResult<()> {
+        self.meter.spend((count + bytes / (16 * BYTES_PER_STEP)) * count.max(1).ilog2() as usize)
+    }
+
+    /// Adds `row` to `seen`, and returns whether it is new.
+    fn remember(&mut self, seen: &mut BTreeSet<Vec<SqlValue>>, row: Vec<SqlValue>) -> SqlResult<bool> {
+        self.charge_lookup(&row)?;
+        Ok(!seen.contains(&row) && seen.insert(self.retain_row(row)?))
+    }
+
+    fn load_cte(&mut self, frame: &mut QueryFrame<'_>, cte: &BoundCte) -> SqlResult<()> {
+        if frame.buffers[cte.buffer].is_none() {
+            let rows = self.collect_rows(frame, &cte.plan, |_, frame| Ok(frame.save(cte.slots.iter().copied())))?;
+            frame.buffers[cte.buffer] = Some(Rc::new(rows));
+        }
+        Ok(())
+    }
+
+    fn run_scan(&mut self, frame: &mut QueryFrame<'_>, scan: &ScanPlan, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+        let rows_wanted = frame.rows_wanted.take().unwrap_or(PAGE_ROWS_MAX).clamp(1, PAGE_ROWS_MAX);
+        let mut conditions = Vec::with_capacity(scan.conditions.len());
+        for (field, operator, value) in &scan.conditions {
+            let value = self.eval(frame, value)?;
+            if value.is_null() {
+                return Ok(true);
+            }
+            conditions.push(ScanCondition { field, operator: *operator, value });
+        }
+        let order = scan.order.as_ref().filter(|order| self.host.can_order(&scan.table, order));
+        let mut request = ScanRequest { table: &scan.table, purpose: scan.purpose, conditions: &conditions, order, rows_wanted, cursor: None };
+        let mut rows = Vec::new();
+        loop {
+            self.meter.spend(16)?;
+            let page = self.host.scan(&request, &mut self.meter)?;
+            for mut row in page.rows {
+                row.values.push(SqlValue::Text(row.key));
+                rows.push(if frame.drains_scans { self.retain_row(row.values)? } else { row.values });
+            }
+            if (!frame.drains_scans || page.next.is_none()) && !self.emit_rows(frame, rows.drain(..), scan.base.., sink)? {
+                return Ok(false);
+            }
+            if page.next.is_none() {
+                return Ok(true);
+            }
+            (request.cursor, request.rows_wanted) = (page.next, PAGE_ROWS_MAX.min(request.rows_wanted * 4));
+        }
+    }
+
+    fn run_calls(&mut self, frame: &mut QueryFrame<'_>, calls: &[SetCall], ordinal_slot: usize, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+        let mut results = Vec::new();
+        for call in calls {
+            let value = self.eval(frame, &call.call)?;
+            results.push(if call.returns_set { value } else { SqlValue::array(vec![value]) });
+        }
+        for ordinal in 0..results.iter().map(|rows| rows.items().len()).max().unwrap_or(0) {
+            for (call, rows) in calls.iter().zip(&results) {
+                self.meter.spend(1 + call.slots.len() / 4)?;
+                let row = rows.items().get(ordinal).cloned().unwrap_or_default();
+                if call.is_spread {
+                    // A function that returns `record` has its columns declared by the query.
+                    let row = row.cast(&SqlType::Record, &call.call.result, &mut self.meter)?;
+                    frame.restore(call.slots.clone(), row.items().iter().cloned().chain(std::iter::repeat(SqlValue::Null)));
+                } else {
+                    frame.slots[call.slots.start] = row;
+                }
+            }
+            frame.slots[ordinal_slot] = SqlValue::Int(ordinal as i64 + 1);
+            if !sink(self, frame)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn buffer_join(&mut self, frame: &mut QueryFrame<'_>, join: &JoinPlan) -> SqlResult<JoinBuffer> {
+        let mut buffer = JoinBuffer::default();
+        buffer.rows = self.collect_rows(frame, &join.sides[1], |session, frame| {
+            let key = session.eval_all(frame, &join.keys[1])?;
+            if !key.iter().any(SqlValue::is_null) {
+                buffer.by_key.entry(session.retain_row(key)?).or_default().push(buffer.is_matched.len());
+            }
+            buffer.is_matched.push(false);
+            Ok(frame.save(join.slots[1].iter().copied()))
+        })?;
+        Ok(buffer)
+    }
+
+    fn run_join(&mut self, frame: &mut QueryFrame<'_>, join: &JoinPlan, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+        let slots = |side: usize| join.slots[side].iter().copied();
+        let mut buffer = None;
+        let is_complete = self.run_plan(frame, &join.sides[0], &mut |session, frame| {
+            let mut has_match = false;
+            if join.is_lateral {
+                let is_complete = session.run_plan(frame, &join.sides[1], &mut |session, frame| {
+                    let is_match = session.test_all(frame, &join.conditions)?;
+                    has_match |= is_match;
+                    if is_match { sink(session, frame) } else { Ok(true) }
+                })?;
+                if !is_complete {
+                    return Ok(false);
+                }
+            } else {
+                let JoinBuffer { rows, by_key, is_matched } = match &mut buffer {
+                    Some(buffer) => buffer,
+                    None => buffer.insert(session.buffer_join(frame, join)?),
+                };
+                let key = session.eval_all(frame, &join.keys[0])?;
+                session.charge_lookup(&key)?;
+                for &at in by_key.get(&key).into_iter().flatten() {
+                    session.meter.spend(1 + rows[at].len() / 2)?;
+                    frame.restore(slots(1), rows[at].iter().cloned());
+                    if session.test_all(frame, &join.conditions)? {
+                        (has_match, is_matched[at]) = (true, true);
+                        if !sink(session, frame)? {
+                            return Ok(false);
+                        }
+                    }
+                }
+            }
+            let padding = (!has_match && join.kind != JoinKind::Inner).then(|| vec![SqlValue::Null; join.slots[1].len()]);
+            session.emit_rows(frame, padding, slots(1), sink)
+        })?;
+        if !is_complete || join.kind != JoinKind::Full {
+            return Ok(is_complete);
+        }
+        let buffer = buffer.map_or_else(|| self.buffer_join(frame, join), Ok)?;
+        frame.restore(slots(0), std::iter::repeat(SqlValue::Null));
+        let unmatched = buffer.rows.into_iter().zip(buffer.is_matched).filter(|(_, is_matched)| !is_matched);
+        self.emit_rows(frame, unmatched.map(|(row, _)| row), slots(1), sink)
+    }
+
+    /// Sorts, and keeps little more than `rows_max` rows while it does.
+    fn run_sort(&mut self, frame: &mut QueryFrame<'_>, sort: &SortPlan, rows_max: Option<usize>, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+        if sort.scan_order.as_ref().is_some_and(|(table, order)| self.host.can_order(table, order)) {
+            return self.run_plan(frame, &sort.input, sink);
+        }
+        let (mut rows, rows_max) = (RowList::new(), rows_max.unwrap_or(usize::MAX));
+        let shrink = |session: &mut Self, rows: &mut RowList| {
+            session.charge_sort(rows.len(), rows.iter().map(|row| count_row_bytes(row)).sum())?;
+            rows.sort_by(|a, b| compare_rows(&sort.keys, a, b));
+            let dropped: usize = rows.drain(rows_max.min(rows.len())..).map(|row| count_row_bytes(&row)).sum();
+            session.meter.statement_bytes -= dropped;
+            Ok(true)
+        };
+        frame.rows_wanted = None;
+        self.run_plan(frame, &sort.input, &mut |session, frame| {
+            rows.push(session.retain_row(frame.save(sort.slots.clone()))?);
+            if rows.len() / 2 > rows_max.max(16) { shrink(session, &mut rows) } else { Ok(true) }
+        })?;
+        shrink(self, &mut rows)?;
+        self.emit_rows(frame, rows, sort.slots.clone(), sink)
+    }
+
+    fn run_limit(&mut self, frame: &mut QueryFrame<'_>, input: &PlanNode, limit: Option<&BoundExpr>, offset: Option<&BoundExpr>, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+        let mut read = |count: Option<&BoundExpr>, code: &str| match count.map(|it| self.eval(frame, it)).transpose()? {
+            Some(SqlValue::Int(count)) => usize::try_from(count).map(Some).map_err(|_| error!(code, "LIMIT and OFFSET must not be negative")),
+            _ => Ok(None),
+        };
+        let (offset, limit) = (read(offset, "2201X")?.unwrap_or(0), read(limit, "2201W")?);
+        if limit == Some(0) {
+            return Ok(true);
+        }
+        let (end, mut count, mut wants_more) = (limit.map(|limit| limit.saturating_add(offset)), 0, true);
+        frame.rows_wanted = end;
+        let limited: RowSink<'_, 'a> = &mut |session, frame| {
+            count += 1;
+            wants_more = count <= offset || sink(session, frame)?;
+            Ok(wants_more && Some(count) != end)
+        };
+        match input {
+            PlanNode::Sort(sort) => self.run_sort(frame, sort, end, limited)?,
+            _ => self.run_plan(frame, input, limited)?,
+        };
+        Ok(wants_more)
+    }
+
+    fn run_union(&mut self, frame: &mut QueryFrame<'_>, sides: &[PlanNode; 2], is_all: bool, slots: &std::ops::Range<usize>, work_buffer: Option<usize>, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+        let (mut seen, mut side) = (BTreeSet::new(), 0);
+        loop {
+            let mut produced = Vec::new();
+            let is_complete = self.run_plan(frame, &sides[side], &mut |session, frame| {
+                if !is_all && !session.remember(&mut seen, frame.save(slots.clone()))? {
+                    return Ok(true);
+                }
+                if work_buffer.is_some() {
+                    produced.push(session.retain_row(frame.save(slots.clone()))?);
+                }
+                sink(session, frame)
+            })?;
+            match work_buffer {
+                Some(buffer) if is_complete && !produced.is_empty() => frame.buffers[buffer] = Some(Rc::new(produced)),
+                None if is_complete && side == 0 => {}
+                _ => return Ok(is_complete),
+            }
+            side = 1;
+        }
+    }
+
+    /// `INTERSECT` if it `keeps_common` rows, otherwise `EXCEPT`.
+    fn run_difference(&mut self, frame: &mut QueryFrame<'_>, sides: &[PlanNode; 2], keeps_common: bool, is_all: bool, slots: &std::ops::Range<usize>, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+        let (mut counts, mut seen) = (BTreeMap::<_, usize>::new(), BTreeSet::new());
+        for row in self.collect_rows(frame, &sides[1], |_, frame| Ok(frame.save(slots.clone())))? {
+            self.charge_lookup(&row)?;
+            *counts.entry(row).or_default() += 1;
+        }
+        self.run_plan(frame, &sides[0], &mut |session, frame| {
+            let row = frame.save(slots.clone());
+            session.charge_lookup(&row)?;
+            let is_common = counts.get_mut(&row).filter(|count| **count > 0).map(|count| *count -= usize::from(is_all)).is_some();
+            if is_common == keeps_common && (is_all || session.remember(&mut seen, row)?) { sink(session, frame) } else { Ok(true) }
+        })
+    }
+}

@@ -1,0 +1,156 @@
+//! The entry points: one call against one host.
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use crate::limits::with_stack;
+use crate::run::QuerySite;
+use crate::syntax::definitions::TopLevelSyntax;
+use crate::{
+    ErrorKind, JsonValue, RowType, SqlCatalog, SqlFunction, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlStatement, SqlTable,
+    SqlType, SqlValue, StoredRow, TableField,
+};
+
+/// The rows that a statement returned.
+#[derive(Clone, Debug)]
+pub struct QueryResult {
+    /// The columns.
+    pub row_type: Arc<RowType>,
+    /// The rows.
+    pub rows: Vec<Vec<SqlValue>>,
+    /// How many rows were selected or written.
+    pub row_count: u64,
+}
+
+/// A write that did not come from SQL, but is subject to defaults, triggers and checks.
+#[derive(Clone, Debug)]
+pub enum RowWrite {
+    /// Inserts a row with these fields. The other columns take their defaults.
+    Insert(Vec<(TableField, SqlValue)>),
+    /// Sets these fields of a row that the caller can update.
+    Update(StoredRow, Vec<(TableField, SqlValue)>),
+    /// Deletes a row that the caller can delete.
+    Delete(StoredRow),
+}
+
+/// Runs SQL for one request. All its calls share one set of limits, and a call that fails leaves
+/// no writes behind.
+pub struct SqlSession<'a> {
+    pub(crate) catalog: &'a SqlCatalog,
+    pub(crate) host: &'a mut dyn SqlHost,
+    pub(crate) meter: SqlMeter,
+    pub(crate) call_depth: usize,
+    pub(crate) trigger_depth: usize,
+    pub(crate) is_definer: bool,
+    /// Counts all writes, so that a statement notices those of its triggers.
+    pub(crate) write_count: u64,
+    /// The last value of each sequence that this session advanced.
+    pub(crate) sequence_values: BTreeMap<String, i64>,
+    /// The regular expressions that this session has been charged for compiling.
+    pub(crate) regexes: BTreeMap<String, crate::builtins::ActiveRegex>,
+    open_savepoints: usize,
+}
+
+/// Turns a panic into an error, so that a bug fails one call and not the node.
+pub(crate) fn contain_panics<T>(run: impl FnOnce() -> SqlResult<T>) -> SqlResult<T> {
+    catch_unwind(AssertUnwindSafe(|| with_stack(run))).unwrap_or_else(|panic| {
+        let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+        Err(error!("XX000", "internal error in the SQL interpreter: {}", message.unwrap_or("panic")).with_kind(ErrorKind::Panic))
+    })
+}
+
+impl<'a> SqlSession<'a> {
+    /// A session with the caller's own rights.
+    pub fn new(catalog: &'a SqlCatalog, host: &'a mut dyn SqlHost, limits: SqlLimits) -> Self {
+        Self {
+            catalog,
+            host,
+            meter: SqlMeter::new(limits),
+            call_depth: 0,
+            trigger_depth: 0,
+            is_definer: false,
+            write_count: 0,
+            sequence_values: BTreeMap::new(),
+            regexes: BTreeMap::new(),
+            open_savepoints: 0,
+        }
+    }
+
+    /// The work done so far.
+    pub fn meter(&self) -> &SqlMeter {
+        &self.meter
+    }
+
+    /// Runs a query, a write or a `DO` block. `parameters` are `$1`, `$2` and so on.
+    pub fn execute(&mut self, statement: &SqlStatement, parameters: &[(SqlValue, SqlType)]) -> SqlResult<QueryResult> {
+        self.enter(|session| match &statement.0 {
+            TopLevelSyntax::Query(program) => {
+                let (values, mut types): (Vec<_>, Vec<_>) = parameters.iter().cloned().unzip();
+                types.resize(program.variables.len(), SqlType::Void);
+                let cache = session.catalog.prepare_program(program, &types, None)?;
+                let site = QuerySite { program, cache: &cache, path: None, values: &values, types: &types, is_stable: false };
+                Ok(session.run_query(&site, 0, usize::MAX)?.0)
+            }
+            TopLevelSyntax::Do(program) => {
+                session.run_anonymous(program)?;
+                Ok(QueryResult { row_type: RowType::new(Vec::new())?, rows: Vec::new(), row_count: 0 })
+            }
+            _ => bail!("42601", "a definition changes the catalog and does not run in a session"),
+        })
+    }
+
+    /// Calls a function of the catalog with the members of the object `arguments`, as `rpc()`
+    /// does. A set is returned as an array.
+    pub fn call(&mut self, function: &Arc<SqlFunction>, arguments: &JsonValue) -> SqlResult<SqlValue> {
+        self.enter(|session| {
+            if !session.catalog.owns_function(function) || function.syntax.options.is_trigger {
+                bail!("42883", "function {} cannot be called", function.syntax.name);
+            }
+            session.meter.spend(arguments.measure().0 / crate::limits::BYTES_PER_STEP)?;
+            let read = |(name, input, _): (&str, &SqlType, bool)| arguments.get(name).map(|it| SqlValue::from_json(it, input)).transpose();
+            let inputs = function.inputs().map(read).collect::<SqlResult<_>>()?;
+            session.call_function(function, inputs)
+        })
+    }
+
+    /// Performs `writes` as one statement. Returns each row as it was stored or deleted, or `None`
+    /// if a BEFORE trigger skipped it. Values must have the types of their columns.
+    pub fn write_rows(&mut self, table: &Arc<SqlTable>, writes: Vec<RowWrite>) -> SqlResult<Vec<Option<Vec<SqlValue>>>> {
+        self.enter(|session| {
+            if !session.catalog.owns_table(table) {
+                bail!("42P01", "relation \"{}\" is not in this catalog", table.definition.name);
+            }
+            session.run_native_writes(table, writes)
+        })
+    }
+
+    fn enter<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
+        let result = contain_panics(|| self.with_savepoint(run));
+        // Only a panic leaves any of this behind.
+        for _ in 0..std::mem::take(&mut self.open_savepoints) {
+            self.host.close_savepoint(false);
+        }
+        self.set_definer(false);
+        (self.call_depth, self.trigger_depth) = (0, 0);
+        (self.meter.statement_bytes, self.meter.function_bytes) = (0, 0);
+        result
+    }
+
+    pub(crate) fn with_savepoint<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
+        self.host.open_savepoint();
+        self.open_savepoints += 1;
+        let result = run(self);
+        self.open_savepoints -= 1;
+        self.host.close_savepoint(result.is_ok());
+        result
+    }
+
+    /// Returns the previous setting.
+    pub(crate) fn set_definer(&mut self, is_definer: bool) -> bool {
+        if is_definer != self.is_definer {
+            self.host.set_definer(is_definer);
+        }
+        std::mem::replace(&mut self.is_definer, is_definer)
+    }
+}

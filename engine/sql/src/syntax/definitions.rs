@@ -1,0 +1,296 @@
+//! Parses top-level statements: queries, `DO`, and the definitions of functions and triggers.
+
+use std::sync::Arc;
+
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::plpgsql::{ProgramParser, ReturnRules, separate_ranges};
+use super::program::{ProgramSyntax, StatementKind};
+use super::tokens::{TokenCursor, parse_expression, tokenize, tokenize_at, with_parser_stack};
+use super::tree::{QualifiedName, TypeSyntax};
+use crate::{RowOperation, SqlResult, SqlType};
+
+/// Parameters that a top-level statement can refer to.
+const STATEMENT_PARAMETERS_MAX: usize = 100;
+
+/// A parsed statement. Its names are not resolved yet.
+#[derive(Debug)]
+pub struct SqlStatement(pub(crate) TopLevelSyntax);
+
+#[derive(Debug)]
+pub(crate) enum TopLevelSyntax {
+    /// A query or a write. Its only query has the id 0.
+    Query(ProgramSyntax),
+    Do(ProgramSyntax),
+    CreateFunction { function: Arc<FunctionSyntax>, replaces: bool },
+    DropFunction { functions: Vec<FunctionSelector>, is_optional: bool, cascades: bool },
+    CreateTrigger { trigger: Arc<TriggerSyntax>, replaces: bool },
+    DropTrigger { name: String, table: QualifiedName, is_optional: bool },
+    /// `GRANT` or `REVOKE`, on the listed functions and on all those in `schemas`.
+    Grant { functions: Vec<FunctionSelector>, schemas: Vec<String>, roles: Vec<String>, is_granted: bool },
+}
+
+/// A function's name, and the types of its inputs if they are given.
+pub(crate) type FunctionSelector = (QualifiedName, Option<Vec<TypeSyntax>>);
+
+#[derive(Debug)]
+pub(crate) struct ParameterSyntax {
+    pub(crate) name: String,
+    pub(crate) declared: TypeSyntax,
+    pub(crate) is_input: bool,
+    pub(crate) is_output: bool,
+    pub(crate) default: Option<ProgramSyntax>,
+}
+
+#[derive(Debug)]
+pub(crate) struct FunctionSyntax {
+    pub(crate) source: String,
+    pub(crate) name: QualifiedName,
+    pub(crate) parameters: Vec<ParameterSyntax>,
+    /// `None` if the output parameters give the result.
+    pub(crate) returns: Option<TypeSyntax>,
+    pub(crate) options: FunctionOptions,
+    pub(crate) program: ProgramSyntax,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct FunctionOptions {
+    pub(crate) returns_set: bool,
+    pub(crate) is_trigger: bool,
+    pub(crate) is_sql: bool,
+    pub(crate) is_definer: bool,
+    pub(crate) is_strict: bool,
+    /// `STABLE` or `IMMUTABLE`.
+    pub(crate) is_stable: bool,
+    pub(crate) search_path: Option<Vec<String>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct TriggerSyntax {
+    pub(crate) source: String,
+    pub(crate) name: String,
+    pub(crate) table: QualifiedName,
+    pub(crate) is_before: bool,
+    pub(crate) operations: Vec<RowOperation>,
+    /// The columns of `UPDATE OF`.
+    pub(crate) columns: Vec<String>,
+    /// `WHEN`, with the variables `new` and `old`.
+    pub(crate) condition: Option<ProgramSyntax>,
+    pub(crate) function: QualifiedName,
+    pub(crate) arguments: Vec<String>,
+}
+
+/// Parses an expression that stands alone and sees `variables`.
+pub(crate) fn parse_standalone(tokens: &[TokenWithSpan], variables: &[&str]) -> SqlResult<ProgramSyntax> {
+    let mut program = ProgramParser::new(&[], "", variables, ReturnRules::default())?.parse_sql(false)?;
+    let query = parse_expression(tokens, &mut program.summary)?;
+    program.queries.push((query, variables.len().checked_sub(1)));
+    program.positional.clear();
+    Ok(program)
+}
+
+impl SqlStatement {
+    /// Parses one statement. Unsupported syntax is refused with its position and an alternative.
+    pub fn parse(source: &str) -> SqlResult<Self> {
+        crate::session::contain_panics(|| {
+            let tokens = tokenize(source)?;
+            let mut cursor = TokenCursor::new(&tokens);
+            let syntax = with_parser_stack(|| read_statement(&mut cursor, source));
+            let syntax = syntax.map_err(|error| error.at(cursor.position()))?;
+            cursor.expect_end().map(|()| Self(syntax))
+        })
+    }
+
+    /// Whether the statement changes a [`crate::SqlCatalog`] instead of running in a session.
+    pub fn is_definition(&self) -> bool {
+        !matches!(self.0, TopLevelSyntax::Query(_) | TopLevelSyntax::Do(_))
+    }
+}
+
+fn read_statement(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TopLevelSyntax> {
+    if let Some(verb) = cursor.eat_any(&["create or replace", "create"]) {
+        let replaces = verb != "create";
+        return Ok(match cursor.eat_any(&["function", "trigger"]) {
+            Some("function") => TopLevelSyntax::CreateFunction { function: Arc::new(read_function(cursor, source)?), replaces },
+            Some(_) => TopLevelSyntax::CreateTrigger { trigger: Arc::new(read_trigger(cursor, source)?), replaces },
+            None => refuse!(format!("CREATE {}", cursor.peek()), "Define a function or a row trigger."),
+        });
+    }
+    Ok(match cursor.eat_any(&["drop function", "drop trigger", "grant", "revoke", "do"]) {
+        Some("drop function") => {
+            let (is_optional, functions) = (cursor.eat("if exists"), cursor.read_list(",", read_selector)?);
+            let cascades = cursor.eat_any(&["cascade", "restrict"]) == Some("cascade");
+            TopLevelSyntax::DropFunction { functions, is_optional, cascades }
+        }
+        Some("drop trigger") => {
+            let (is_optional, name) = (cursor.eat("if exists"), cursor.read_name()?);
+            cursor.expect("on")?;
+            let table = cursor.read_qualified()?;
+            cursor.eat_any(&["cascade", "restrict"]);
+            TopLevelSyntax::DropTrigger { name, table, is_optional }
+        }
+        Some("do") => {
+            cursor.eat("language plpgsql");
+            let body = read_body(cursor)?;
+            cursor.eat("language plpgsql");
+            TopLevelSyntax::Do(ProgramParser::new(&body, "", &[], ReturnRules::default())?.parse_plpgsql(false)?)
+        }
+        Some(verb) => read_grant(cursor, verb == "grant")?,
+        None => {
+            let tokens = cursor.take_until(&[]);
+            let is_parameter = |token: &TokenWithSpan| matches!(token.token, Token::Placeholder(_));
+            let count = if tokens.iter().any(is_parameter) { STATEMENT_PARAMETERS_MAX } else { 0 };
+            let program = ProgramParser::new(tokens, "", &vec![""; count], ReturnRules::default())?.parse_sql(true)?;
+            if !matches!(program.body.first().map(|it| &it.kind), Some(StatementKind::ReturnQuery(_))) {
+                return Err(cursor.reject("a statement"));
+            }
+            TopLevelSyntax::Query(program)
+        }
+    })
+}
+
+fn read_grant(cursor: &mut TokenCursor<'_>, is_granted: bool) -> SqlResult<TopLevelSyntax> {
+    let (mut functions, mut schemas) = (Vec::new(), Vec::new());
+    let has_privilege = cursor.eat_any(&["execute on", "all privileges on", "all on"]).is_some();
+    if has_privilege && cursor.eat_any(&["function", "routine"]).is_some() {
+        functions = cursor.read_list(",", read_selector)?;
+    } else if has_privilege && cursor.eat_any(&["all functions in schema", "all routines in schema"]).is_some() {
+        schemas = cursor.read_list(",", TokenCursor::read_name)?;
+    } else {
+        refuse!("this privilege", "Grant EXECUTE on functions, and use policies for tables.");
+    }
+    cursor.expect(if is_granted { "to" } else { "from" })?;
+    let roles = cursor.read_list(",", TokenCursor::read_name)?;
+    Ok(TopLevelSyntax::Grant { functions, schemas, roles, is_granted })
+}
+
+fn read_selector(cursor: &mut TokenCursor<'_>) -> SqlResult<FunctionSelector> {
+    let name = cursor.read_qualified()?;
+    let parameters = cursor.is_at("(").then(|| cursor.read_group(read_parameter)).transpose()?;
+    let inputs = |all: Vec<ParameterSyntax>| all.into_iter().filter(|it| it.is_input).map(|it| it.declared).collect();
+    Ok((name, parameters.map(inputs)))
+}
+
+fn read_parameter(cursor: &mut TokenCursor<'_>) -> SqlResult<ParameterSyntax> {
+    const MODES: [&str; 5] = ["in out", "inout", "in", "out", "variadic"];
+    let mut mode = cursor.eat_any(&MODES);
+    let mut ahead = cursor.clone();
+    let is_unnamed = ahead.read_type().is_ok() && ahead.eat_any(&[",", ")", "default", "="]).is_some();
+    let name = if is_unnamed { String::new() } else { cursor.read_name()? };
+    mode = mode.or_else(|| cursor.eat_any(&MODES));
+    if mode == Some("variadic") {
+        refuse!("VARIADIC", "Take an array.");
+    }
+    let declared = cursor.read_type()?;
+    let default = cursor.eat_any(&["default", "="]).map(|_| parse_standalone(cursor.take_until(&[",", ")"]), &[]));
+    let (is_input, is_output) = (mode != Some("out"), !matches!(mode, None | Some("in")));
+    Ok(ParameterSyntax { name, declared, is_input, is_output, default: default.transpose()? })
+}
+
+/// The tokens in a string, with their positions in the whole statement.
+fn read_body(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<TokenWithSpan>> {
+    let mut origin = cursor.position();
+    origin.column += match cursor.peek() {
+        Token::DollarQuotedString(quoted) => 2 + quoted.tag.as_ref().map_or(0, String::len) as u64,
+        _ => 1,
+    };
+    tokenize_at(&cursor.read_string()?, origin).map(separate_ranges)
+}
+
+fn read_word_or_string(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
+    cursor.read_string().or_else(|_| cursor.read_number().map(|it| it.to_string())).or_else(|_| cursor.read_name())
+}
+
+fn read_function(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<FunctionSyntax> {
+    let (name, mut parameters) = (cursor.read_qualified()?, cursor.read_group(read_parameter)?);
+    let (mut options, mut returns, mut language, mut body) = (FunctionOptions::default(), None, None, None);
+    while !cursor.is_done() && !cursor.is_at(";") {
+        if cursor.eat_any(&["strict", "returns null on null input"]).is_some() {
+            options.is_strict = true;
+        } else if cursor.eat("returns table") {
+            let columns = cursor.read_group(read_parameter)?.into_iter();
+            parameters.extend(columns.map(|it| ParameterSyntax { is_input: false, is_output: true, ..it }));
+            options.returns_set = true;
+        } else if cursor.eat("returns") {
+            (options.returns_set, options.is_trigger) = (cursor.eat("setof"), false);
+            returns = Some(match cursor.read_type()? {
+                TypeSyntax::Named(named) if named.name == "event_trigger" => refuse!("an event trigger", "Run the statements in the migration."),
+                TypeSyntax::Named(named) if named.name == "trigger" => {
+                    options.is_trigger = true;
+                    TypeSyntax::BuiltIn(SqlType::Record)
+                }
+                other => other,
+            });
+        } else if cursor.eat("language") {
+            language = Some(read_word_or_string(cursor)?.to_lowercase());
+            if !matches!(language.as_deref(), Some("sql" | "plpgsql")) {
+                refuse!("this language", "Use sql or plpgsql, or deploy a JavaScript function.");
+            }
+        } else if cursor.eat("as") {
+            body = Some(read_body(cursor)?);
+        } else if cursor.is_at("return") {
+            (body, language) = (Some(cursor.take_until(&[]).to_vec()), Some("sql".to_owned()));
+        } else if let Some(volatility) = cursor.eat_any(&["immutable", "stable", "volatile"]) {
+            options.is_stable = volatility != "volatile";
+        } else if let Some(security) = cursor.eat_any(&["security definer", "security invoker"]) {
+            options.is_definer = security == "security definer";
+        } else if cursor.eat("set") {
+            let setting = cursor.read_list(".", TokenCursor::read_name)?.join(".");
+            if setting != "search_path" || cursor.eat_any(&["to", "="]).is_none() {
+                refuse!(format!("this SET {setting}"), "Only search_path can be set, to a list of schemas.");
+            }
+            options.search_path = Some(cursor.read_list(",", read_word_or_string)?);
+        } else if cursor.eat_any(&["cost", "rows", "parallel"]).is_some() {
+            // Hints for PostgreSQL's planner, which cannot change a result.
+            cursor.advance();
+        } else if cursor.eat_any(&["called on null input", "leakproof", "not leakproof"]).is_none() {
+            refuse!(format!("the function option {}", cursor.peek()), "Omit it, and give the body as a string.");
+        }
+    }
+    let has_outputs = parameters.iter().any(|parameter| parameter.is_output);
+    let returns = returns.filter(|_| !has_outputs);
+    let (Some(language), Some(body), true) = (language, body, has_outputs || returns.is_some()) else {
+        bail!("42P13", "a function needs a result type, a language and a body");
+    };
+    options.is_sql = language == "sql";
+    if options.is_trigger && (options.is_sql || options.returns_set || !parameters.is_empty()) {
+        bail!("42P13", "a trigger function must be in PL/pgSQL and have no parameters");
+    }
+    let is_void = matches!(returns, Some(TypeSyntax::BuiltIn(SqlType::Void)));
+    let rules = ReturnRules { returns_set: options.returns_set, has_value: !has_outputs && !is_void };
+    let is_visible = |parameter: &ParameterSyntax| parameter.is_input || !options.is_sql;
+    let names: Vec<_> = parameters.iter().map(|it| if is_visible(it) { it.name.as_str() } else { "" }).collect();
+    let parser = ProgramParser::new(&body, &name.name, &names, rules)?;
+    let mut program = if options.is_sql { parser.parse_sql(!is_void)? } else { parser.parse_plpgsql(options.is_trigger)? };
+    program.positional.retain(|&slot| is_visible(&parameters[slot]));
+    Ok(FunctionSyntax { source: source.to_owned(), name, parameters, returns, options, program })
+}
+
+fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TriggerSyntax> {
+    let name = cursor.read_name()?;
+    let Some(timing) = cursor.eat_any(&["before", "after"]) else {
+        refuse!("this timing of a trigger", "Use BEFORE or AFTER.");
+    };
+    let mut columns = Vec::new();
+    let operations = cursor.read_list("or", |cursor| match cursor.eat_any(&["insert", "update", "delete"]) {
+        Some("insert") => Ok(RowOperation::Insert),
+        Some("delete") => Ok(RowOperation::Delete),
+        Some(_) => {
+            if cursor.eat("of") {
+                columns = cursor.read_list(",", TokenCursor::read_name)?;
+            }
+            Ok(RowOperation::Update)
+        }
+        None => refuse!("this trigger event", "Use INSERT, UPDATE or DELETE."),
+    })?;
+    cursor.expect("on")?;
+    let table = cursor.read_qualified()?;
+    if cursor.eat_any(&["for each row", "for row"]).is_none() {
+        refuse!("a statement-level, deferred or transition-table trigger", "Use FOR EACH ROW.");
+    }
+    let condition = cursor.eat("when").then(|| parse_standalone(cursor.take_until(&["execute"]), &["new", "old"])).transpose()?;
+    cursor.eat_any(&["execute function", "execute procedure"]).ok_or_else(|| cursor.reject("EXECUTE FUNCTION"))?;
+    let (function, arguments) = (cursor.read_qualified()?, cursor.read_group(read_word_or_string)?);
+    let (source, is_before) = (source.to_owned(), timing == "before");
+    Ok(TriggerSyntax { source, name, table, is_before, operations, columns, condition, function, arguments })
+}

@@ -1,0 +1,126 @@
+//! `sqlparser`'s PostgreSQL dialect, with a bound on backtracking and PostgreSQL's precedence for
+//! the operators where the two differ.
+
+use std::any::TypeId;
+use std::cell::Cell;
+
+use sqlparser::ast::{Expr, UnaryOperator};
+use sqlparser::dialect::{BindPlaceholderStyle, Dialect, PostgreSqlDialect, Precedence};
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::Token;
+
+#[derive(Debug)]
+pub(super) struct MeteredDialect {
+    /// How many more expressions the parser may start.
+    pub(super) attempts_left: Cell<usize>,
+}
+
+/// Forwards the methods that `PostgreSqlDialect` overrides.
+macro_rules! forward {
+    ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        fn $name(&self, $($argument: $type),*) -> $result {
+            PostgreSqlDialect {}.$name($($argument),*)
+        }
+    )*};
+}
+
+impl Dialect for MeteredDialect {
+    fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+        let Some(left) = self.attempts_left.get().checked_sub(1) else {
+            return Some(Err(ParserError::RecursionLimitExceeded));
+        };
+        self.attempts_left.set(left);
+        let (op, precedence) = match parser.peek_token_ref().token {
+            Token::Minus => (UnaryOperator::Minus, Precedence::AtTz),
+            Token::Tilde => (UnaryOperator::BitwiseNot, Precedence::PgOther),
+            _ => return None,
+        };
+        parser.advance_token();
+        let operand = parser.parse_subexpr(self.prec_value(precedence));
+        Some(operand.map(|operand| Expr::UnaryOp { op, expr: Box::new(operand) }))
+    }
+
+    fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
+        match parser.peek_token_ref().token {
+            Token::Tilde
+            | Token::TildeAsterisk
+            | Token::ExclamationMarkTilde
+            | Token::ExclamationMarkTildeAsterisk
+            | Token::DoubleTilde
+            | Token::DoubleTildeAsterisk
+            | Token::ExclamationMarkDoubleTilde
+            | Token::ExclamationMarkDoubleTildeAsterisk
+            | Token::Spaceship
+            | Token::TwoWayArrow => Some(Ok(self.prec_value(Precedence::PgOther))),
+            _ => PostgreSqlDialect {}.get_next_precedence(parser),
+        }
+    }
+
+    forward! {
+        dialect() -> TypeId;
+        identifier_quote_style(identifier: &str) -> Option<char>;
+        ordered_bind_placeholder_style() -> Option<BindPlaceholderStyle>;
+        is_delimited_identifier_start(character: char) -> bool;
+        is_identifier_start(character: char) -> bool;
+        is_identifier_part(character: char) -> bool;
+        is_reserved_for_identifier(keyword: Keyword) -> bool;
+        is_table_alias(keyword: &Keyword, parser: &mut Parser) -> bool;
+        supports_string_literal_column_alias(is_explicit: bool) -> bool;
+        supports_string_literal_table_alias(is_explicit: bool) -> bool;
+        is_custom_operator_part(character: char) -> bool;
+        prec_value(precedence: Precedence) -> u8;
+        is_interval_qualifier(keyword: Keyword) -> bool;
+        is_custom_type_typed_string(keyword: Keyword, is_qualified: bool) -> bool;
+        supports_cte_materialization() -> bool;
+        supports_unicode_string_literal() -> bool;
+        supports_filter_during_aggregation() -> bool;
+        supports_group_by_expr() -> bool;
+        supports_drop_group() -> bool;
+        supports_alter_user_as_alter_role() -> bool;
+        supports_create_group() -> bool;
+        supports_create_role_if_not_exists() -> bool;
+        allow_extract_custom() -> bool;
+        allow_extract_single_quotes() -> bool;
+        supports_create_index_with_clause() -> bool;
+        supports_sql_option_without_value() -> bool;
+        supports_explain_with_utility_options() -> bool;
+        supports_listen_notify() -> bool;
+        supports_exclude_constraint() -> bool;
+        supports_factorial_operator() -> bool;
+        supports_bitwise_shift_operators() -> bool;
+        supports_tilde_like_match_operator() -> bool;
+        supports_comparison_in_between_low_bound() -> bool;
+        supports_comment_on() -> bool;
+        supports_load_extension() -> bool;
+        supports_named_fn_args_with_colon_operator() -> bool;
+        supports_named_fn_args_with_expr_name() -> bool;
+        supports_named_fn_args_with_assignment_operator() -> bool;
+        supports_empty_projections() -> bool;
+        supports_nested_comments() -> bool;
+        supports_copy_from_stdin_data() -> bool;
+        supports_string_escape_constant() -> bool;
+        supports_numeric_literal_underscores() -> bool;
+        supports_non_decimal_integer_literals() -> bool;
+        supports_array_typedef_with_brackets() -> bool;
+        supports_geometric_types() -> bool;
+        supports_order_by_using_operator() -> bool;
+        supports_set_names() -> bool;
+        supports_alter_column_type_using() -> bool;
+        supports_left_associative_joins_without_parens() -> bool;
+        supports_notnull_operator() -> bool;
+        supports_interval_options() -> bool;
+        supports_insert_table_alias() -> bool;
+        supports_create_table_like_parenthesized() -> bool;
+        supports_select_wildcard_with_alias() -> bool;
+        supports_comma_separated_trim() -> bool;
+        supports_xml_expressions() -> bool;
+        supports_aliased_function_args() -> bool;
+        supports_comment_optimizer_hint() -> bool;
+        supports_add_column_if_not_exists() -> bool;
+        supports_attach_partition_of() -> bool;
+        supports_detach_partition_of() -> bool;
+        supports_table_inheritance_markers() -> bool;
+        supports_column_generic_options() -> bool;
+    }
+}

@@ -1,0 +1,12 @@
+//! Parsing. `sqlparser` reads queries, and its tree is lowered to the smaller one in [`tree`], which
+//! can express only what the interpreter supports. Definitions and PL/pgSQL are parsed here.
+
+pub(crate) mod conditions;
+pub(crate) mod definitions;
+mod dialect;
+mod lower_expr;
+mod lower_query;
+pub(crate) mod plpgsql;
+pub(crate) mod program;
+pub(crate) mod tokens;
+pub(crate) mod tree;

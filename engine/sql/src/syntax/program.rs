@@ -1,0 +1,143 @@
+//! The syntax tree of a function body. SQL functions and single statements use it too.
+
+use std::ops::Range;
+
+use super::tree::{QuerySyntax, SyntaxSummary, TypeSyntax};
+use crate::SourcePosition;
+
+/// The variables that follow the parameters of a trigger function, after `found`.
+pub(crate) const TRIGGER_VARIABLES: [&str; 11] = [
+    "new", "old", "tg_op", "tg_name", "tg_when", "tg_level", "tg_table_name", "tg_relname",
+    "tg_table_schema", "tg_nargs", "tg_argv",
+];
+
+/// An index into [`ProgramSyntax::queries`]. An expression is a query with one column.
+pub(crate) type QueryId = usize;
+
+/// What a name means that is both a column and a variable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum NameConflict {
+    #[default]
+    Error,
+    UseColumn,
+    UseVariable,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ProgramSyntax {
+    /// The parameters come first, then `found`.
+    pub(crate) variables: Vec<VariableSyntax>,
+    /// The variables that `$1`, `$2` and so on refer to.
+    pub(crate) positional: Vec<usize>,
+    pub(crate) found: usize,
+    /// Each query, with the innermost variable that it sees.
+    pub(crate) queries: Vec<(QuerySyntax, Option<usize>)>,
+    pub(crate) body: Vec<ProgramStatement>,
+    pub(crate) name_conflict: NameConflict,
+    pub(crate) summary: SyntaxSummary,
+}
+
+impl ProgramSyntax {
+    /// The variable `name` as seen from `scope`, in the block `label` if one is given.
+    pub(crate) fn find_variable(&self, scope: Option<usize>, label: Option<&str>, name: &str) -> Option<usize> {
+        std::iter::successors(scope, |&slot| self.variables[slot].previous).find(|&slot| {
+            let variable = &self.variables[slot];
+            variable.name == name && (label.is_none() || variable.label.as_deref() == label)
+        })
+    }
+
+    /// The variable that `path` starts with, and the fields that follow it.
+    pub(crate) fn resolve_path<'p>(&self, scope: Option<usize>, path: &'p [String]) -> Option<(usize, &'p [String])> {
+        let labelled = path.get(1).and_then(|name| self.find_variable(scope, Some(&path[0]), name));
+        match labelled {
+            Some(slot) => Some((slot, &path[2..])),
+            None => self.find_variable(scope, None, path.first()?).map(|slot| (slot, &path[1..])),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct VariableSyntax {
+    pub(crate) name: String,
+    /// The label of its block, or the function's name.
+    pub(crate) label: Option<String>,
+    /// The variable that was the innermost before this one.
+    pub(crate) previous: Option<usize>,
+    /// `None` takes the type of whatever is assigned.
+    pub(crate) declared: Option<TypeSyntax>,
+    pub(crate) initial: Option<QueryId>,
+    pub(crate) is_constant: bool,
+    pub(crate) is_not_null: bool,
+}
+
+/// A variable, a field of it, or an element of either.
+#[derive(Debug)]
+pub(crate) struct AssignTarget {
+    pub(crate) variable: usize,
+    pub(crate) field: Option<String>,
+    pub(crate) index: Option<QueryId>,
+}
+
+impl From<usize> for AssignTarget {
+    fn from(variable: usize) -> Self {
+        Self { variable, field: None, index: None }
+    }
+}
+
+pub(crate) type StatementList = Vec<ProgramStatement>;
+
+#[derive(Debug)]
+pub(crate) struct ProgramStatement {
+    pub(crate) kind: StatementKind,
+    pub(crate) position: SourcePosition,
+}
+
+#[derive(Debug)]
+pub(crate) enum StatementKind {
+    Block(Box<BlockSyntax>),
+    Assign(AssignTarget, QueryId),
+    /// `otherwise` is `None` for a `CASE` without `ELSE`.
+    Branch { selector: Option<(usize, QueryId)>, arms: Vec<(QueryId, StatementList)>, otherwise: Option<StatementList> },
+    Loop { label: Option<String>, source: LoopSource, body: StatementList },
+    Exit { label: Option<String>, is_continue: bool, condition: Option<QueryId> },
+    Return(Option<QueryId>),
+    ReturnNext(Option<QueryId>),
+    /// `RETURN QUERY`, or the last statement of an SQL function.
+    ReturnQuery(QueryId),
+    Query { query: QueryId, into: Vec<AssignTarget>, is_strict: bool, discards_rows: bool },
+    Raise(Box<RaiseSyntax>),
+    /// `RAISE` alone, in a handler.
+    Reraise,
+    Assert(QueryId, Option<QueryId>),
+    Diagnostics(Vec<(AssignTarget, &'static str)>),
+}
+
+#[derive(Debug)]
+pub(crate) struct BlockSyntax {
+    pub(crate) label: Option<String>,
+    pub(crate) variables: Range<usize>,
+    pub(crate) body: StatementList,
+    /// The SQLSTATEs or classes that each handler catches. An empty one is `OTHERS`.
+    pub(crate) handlers: Vec<(Vec<String>, StatementList)>,
+    /// The variable `sqlstate`, which `sqlerrm` follows.
+    pub(crate) error_variables: usize,
+}
+
+#[derive(Debug)]
+pub(crate) enum LoopSource {
+    While(Option<QueryId>),
+    Range { variable: usize, from: QueryId, to: QueryId, step: Option<QueryId>, is_reverse: bool },
+    Rows(Vec<AssignTarget>, QueryId),
+    Elements(AssignTarget, QueryId),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct RaiseSyntax {
+    /// `None` is `EXCEPTION`.
+    pub(crate) level: Option<&'static str>,
+    pub(crate) code: Option<String>,
+    /// The parts of the format around its placeholders.
+    pub(crate) format: Vec<String>,
+    pub(crate) arguments: Vec<QueryId>,
+    pub(crate) options: Vec<(&'static str, QueryId)>,
+}

@@ -1,0 +1,360 @@
+//! Tokens, a cursor over them, and the guarded entry to `sqlparser`.
+
+use std::cell::Cell;
+
+use sqlparser::dialect::PostgreSqlDialect;
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
+
+use super::dialect::MeteredDialect;
+use super::lower_expr::TreeLowering;
+use super::tree::{QualifiedName, QuerySyntax, SyntaxSummary, TypeSyntax};
+use crate::limits::{
+    CHAIN_TOKENS_MAX, NUMERIC_DIGITS_MAX, PARSE_ATTEMPTS_PER_TOKEN_MAX, SOURCE_BYTES_MAX,
+    SYNTAX_DEPTH_MAX, too_complex,
+};
+use crate::{SourcePosition, SqlError, SqlResult, SqlType};
+
+/// Stack for `sqlparser`, whose frames are large.
+const PARSER_STACK_BYTES: usize = 16 << 20;
+
+pub(crate) fn with_parser_stack<T>(run: impl FnOnce() -> T) -> T {
+    stacker::maybe_grow(PARSER_STACK_BYTES, 2 * PARSER_STACK_BYTES, run)
+}
+
+pub(super) fn locate(span: Span) -> SourcePosition {
+    SourcePosition { line: span.start.line, column: span.start.column }
+}
+
+/// The tokens of `source`, which starts at `origin`, without white space and comments.
+pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec<TokenWithSpan>> {
+    if source.len() > SOURCE_BYTES_MAX {
+        return Err(too_complex("source_bytes_max", SOURCE_BYTES_MAX));
+    }
+    let shift = |at: Location| {
+        let indent = if at.line == 1 { origin.column - 1 } else { 0 };
+        Location::new(at.line + origin.line - 1, at.column + indent)
+    };
+    let tokens = Tokenizer::new(&PostgreSqlDialect {}, source).tokenize_with_location();
+    let mut tokens = tokens.map_err(|error| {
+        let at = shift(error.location);
+        error!("42601", "syntax error: {}", error.message).at(locate(Span::new(at, at)))
+    })?;
+    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    for token in &mut tokens {
+        token.span = Span::new(shift(token.span.start), shift(token.span.end));
+    }
+    Ok(tokens)
+}
+
+pub(crate) fn tokenize(source: &str) -> SqlResult<Vec<TokenWithSpan>> {
+    tokenize_at(source, SourcePosition { line: 1, column: 1 })
+}
+
+/// Splits a script into its statements, without the semicolons.
+pub fn split_script(source: &str) -> SqlResult<Vec<&str>> {
+    let (mut characters, mut at) = (source.chars(), Location::new(1, 1));
+    let mut find_offset = |target: Location| {
+        while at < target && let Some(character) = characters.next() {
+            at = if character == '\n' { Location::new(at.line + 1, 1) } else { Location::new(at.line, at.column + 1) };
+        }
+        source.len() - characters.as_str().len()
+    };
+    let tokens = tokenize(source)?;
+    let statements = tokens.split(|token| token.token == Token::SemiColon);
+    let bounds = statements.filter_map(|tokens| tokens.first().zip(tokens.last()));
+    Ok(bounds.map(|(first, last)| &source[find_offset(first.span.start)..find_offset(last.span.end)]).collect())
+}
+
+/// Whether `token` is the unquoted word or the symbol `text`.
+pub(super) fn is_token(token: &Token, text: &str) -> bool {
+    match token {
+        Token::Word(word) => word.quote_style.is_none() && word.value.eq_ignore_ascii_case(text),
+        _ => !text.starts_with(char::is_alphabetic) && token.to_string() == text,
+    }
+}
+
+/// `sqlparser` builds chains of operators in a loop, but drops them recursively. This bounds the
+/// depth of any tree that the tokens can form.
+fn check_chain_length(tokens: &[TokenWithSpan]) -> SqlResult<()> {
+    #[derive(Default)]
+    struct BracketLevel {
+        since_comma: usize,
+        set_operations: usize,
+        deepest_child: usize,
+        longest: usize,
+    }
+    let mut levels = vec![BracketLevel::default()];
+    for TokenWithSpan { token, span } in tokens {
+        let is_closing = matches!(token, Token::RParen | Token::RBracket) && levels.len() > 1;
+        let child = levels.pop_if(|_| is_closing).map_or(0, |it| it.longest + it.set_operations);
+        let Some(level) = levels.last_mut() else { break };
+        if *token == Token::Comma {
+            (level.since_comma, level.deepest_child) = (0, 0);
+        }
+        let is_set_operator = matches!(token, Token::Word(_))
+            && ["union", "intersect", "except", "minus"].iter().any(|word| is_token(token, word));
+        level.set_operations += usize::from(is_set_operator);
+        level.since_comma += 1;
+        level.deepest_child = level.deepest_child.max(child);
+        level.longest = level.longest.max(level.since_comma + level.deepest_child);
+        if level.longest + level.set_operations > CHAIN_TOKENS_MAX {
+            return Err(too_complex("chain_tokens_max", CHAIN_TOKENS_MAX).at(locate(*span)));
+        }
+        if matches!(token, Token::LParen | Token::LBracket) {
+            levels.push(BracketLevel::default());
+            crate::limits::check_syntax_depth(levels.len()).map_err(|error| error.at(locate(*span)))?;
+        }
+    }
+    Ok(())
+}
+
+/// Parses `SELECT`, `VALUES`, `INSERT`, `UPDATE` or `DELETE`.
+pub(crate) fn parse_query(tokens: Vec<TokenWithSpan>, summary: &mut SyntaxSummary) -> SqlResult<QuerySyntax> {
+    let cursor = TokenCursor::new(&tokens);
+    let start = cursor.position();
+    if !["select", "with", "values", "insert", "update", "delete", "("].iter().any(|it| cursor.is_at(it)) {
+        let alternative = "Use SELECT, INSERT, UPDATE or DELETE.";
+        return Err(cursor.refuse(&format!("the statement {}", cursor.peek()), alternative));
+    }
+    check_chain_length(&tokens)?;
+    let dialect = MeteredDialect { attempts_left: Cell::new(tokens.len() * PARSE_ATTEMPTS_PER_TOKEN_MAX) };
+    with_parser_stack(|| {
+        let mut parser = Parser::new(&dialect).with_recursion_limit(SYNTAX_DEPTH_MAX).with_tokens_with_locations(tokens);
+        let parsed = parser.parse_statement();
+        let next = parser.peek_token();
+        let error = match parsed {
+            _ if dialect.attempts_left.get() == 0 => {
+                too_complex("parse_attempts_per_token_max", PARSE_ATTEMPTS_PER_TOKEN_MAX)
+            }
+            Ok(statement) if next.token == Token::EOF => {
+                let mut lowering = TreeLowering::new(summary, start);
+                return lowering.lower_statement(&statement).map_err(|error| error.at(lowering.position));
+            }
+            Ok(_) => error!("42601", "syntax error at or near \"{next}\""),
+            Err(ParserError::RecursionLimitExceeded) => too_complex("syntax_depth_max", SYNTAX_DEPTH_MAX),
+            Err(ParserError::ParserError(message) | ParserError::TokenizerError(message)) => {
+                error!("42601", "syntax error: {message}")
+            }
+        };
+        Err(error.at(locate(next.span)).at(start))
+    })
+}
+
+/// Parses an expression as the query `SELECT expression`.
+pub(crate) fn parse_expression(tokens: &[TokenWithSpan], summary: &mut SyntaxSummary) -> SqlResult<QuerySyntax> {
+    let Some(first) = tokens.first() else { bail!("42601", "syntax error: missing expression") };
+    let select = TokenWithSpan::new(Token::make_keyword("SELECT"), first.span);
+    parse_query([&[select], tokens].concat(), summary)
+}
+
+/// Reads tokens from left to right.
+#[derive(Clone)]
+pub(crate) struct TokenCursor<'a> {
+    pub(super) rest: &'a [TokenWithSpan],
+    end: SourcePosition,
+}
+
+impl<'a> TokenCursor<'a> {
+    pub(crate) fn new(tokens: &'a [TokenWithSpan]) -> Self {
+        Self { rest: tokens, end: tokens.last().map(|last| locate(last.span)).unwrap_or_default() }
+    }
+
+    pub(crate) fn peek(&self) -> &'a Token {
+        self.rest.first().map_or(&Token::EOF, |token| &token.token)
+    }
+
+    pub(crate) fn is_done(&self) -> bool {
+        self.rest.is_empty()
+    }
+
+    pub(crate) fn position(&self) -> SourcePosition {
+        self.rest.first().map_or(self.end, |token| locate(token.span))
+    }
+
+    pub(crate) fn advance(&mut self) {
+        self.rest = self.rest.get(1..).unwrap_or_default();
+    }
+
+    /// Whether the next tokens are `phrase`: words and symbols, separated by spaces.
+    pub(crate) fn is_at(&self, phrase: &str) -> bool {
+        let mut tokens = self.rest.iter();
+        phrase.split(' ').all(|text| tokens.next().is_some_and(|next| is_token(&next.token, text)))
+    }
+
+    pub(crate) fn eat(&mut self, phrase: &str) -> bool {
+        let is_present = self.is_at(phrase);
+        if is_present {
+            self.rest = &self.rest[phrase.split(' ').count()..];
+        }
+        is_present
+    }
+
+    pub(crate) fn eat_any(&mut self, phrases: &[&'static str]) -> Option<&'static str> {
+        phrases.iter().copied().find(|phrase| self.eat(phrase))
+    }
+
+    pub(crate) fn expect(&mut self, phrase: &str) -> SqlResult<()> {
+        if self.eat(phrase) { Ok(()) } else { Err(self.reject(&phrase.to_uppercase())) }
+    }
+
+    pub(crate) fn expect_end(&mut self) -> SqlResult<()> {
+        self.eat(";");
+        if self.is_done() { Ok(()) } else { Err(self.reject("the end of the statement")) }
+    }
+
+    pub(crate) fn reject(&self, expected: &str) -> SqlError {
+        error!("42601", "syntax error at or near \"{}\": expected {expected}", self.peek()).at(self.position())
+    }
+
+    pub(crate) fn refuse(&self, what: &str, alternative: &str) -> SqlError {
+        SqlError::unsupported(what, alternative).at(self.position())
+    }
+
+    pub(crate) fn read_name(&mut self) -> SqlResult<String> {
+        let Token::Word(word) = self.peek() else { return Err(self.reject("a name")) };
+        self.advance();
+        Ok(if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() })
+    }
+
+    pub(crate) fn read_list<T>(
+        &mut self,
+        separator: &str,
+        mut read: impl FnMut(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<Vec<T>> {
+        let mut items = vec![read(self)?];
+        while self.eat(separator) {
+            items.push(read(self)?);
+        }
+        Ok(items)
+    }
+
+    /// Reads a list in parentheses, which may be empty.
+    pub(crate) fn read_group<T>(&mut self, read: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
+        self.expect("(")?;
+        let items = if self.is_at(")") { Vec::new() } else { self.read_list(",", read)? };
+        self.expect(")").map(|()| items)
+    }
+
+    pub(crate) fn read_qualified(&mut self) -> SqlResult<QualifiedName> {
+        QualifiedName::from_parts(self.read_list(".", Self::read_name)?)
+    }
+
+    pub(crate) fn eat_string(&mut self) -> Option<&'a str> {
+        let text = match self.peek() {
+            Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => text,
+            Token::DollarQuotedString(quoted) => &quoted.value,
+            _ => return None,
+        };
+        self.advance();
+        Some(text)
+    }
+
+    pub(crate) fn read_string(&mut self) -> SqlResult<String> {
+        self.eat_string().map(str::to_owned).ok_or_else(|| self.reject("a string"))
+    }
+
+    pub(crate) fn read_number(&mut self) -> SqlResult<u32> {
+        let number = self.peek().to_string().parse().map_err(|_| self.reject("an integer"))?;
+        self.advance();
+        Ok(number)
+    }
+
+    /// Takes the tokens before the first of `stops` that is outside brackets and `CASE`.
+    pub(crate) fn take_until(&mut self, stops: &[&str]) -> &'a [TokenWithSpan] {
+        let (start, mut brackets, mut cases, mut is_label) = (self.rest, 0_usize, 0_usize, false);
+        while !self.is_done() && *self.peek() != Token::SemiColon {
+            if brackets + cases == 0 && !is_label && stops.iter().any(|stop| self.is_at(stop)) {
+                break;
+            }
+            match self.peek() {
+                Token::LParen | Token::LBracket => brackets += 1,
+                Token::RParen | Token::RBracket => brackets = brackets.saturating_sub(1),
+                Token::Word(_) if !is_label && self.is_at("case") => cases += 1,
+                Token::Word(_) if !is_label && self.is_at("end") => cases = cases.saturating_sub(1),
+                _ => {}
+            }
+            is_label = *self.peek() == Token::Period || self.is_at("as");
+            self.advance();
+        }
+        &start[..start.len() - self.rest.len()]
+    }
+
+    pub(crate) fn read_type(&mut self) -> SqlResult<TypeSyntax> {
+        let position = self.position();
+        let mut result = self.read_element_type().map_err(|error| error.at(position))?;
+        if self.eat("array") | self.eat("[") {
+            self.read_number().ok();
+            self.eat("]");
+            if self.is_at("[") {
+                return Err(self.refuse("a multidimensional array", "Use jsonb."));
+            }
+            result = TypeSyntax::Array(Box::new(result));
+        }
+        Ok(result)
+    }
+
+    fn read_element_type(&mut self) -> SqlResult<TypeSyntax> {
+        let mut parts = match self.eat_any(&["double precision", "character varying"]) {
+            Some(name) => vec![name.to_owned()],
+            None => self.read_list(".", Self::read_name)?,
+        };
+        if self.eat("% type") {
+            return Ok(TypeSyntax::TypeOf(parts));
+        }
+        if self.eat("% rowtype") {
+            return QualifiedName::from_parts(parts).map(TypeSyntax::Named);
+        }
+        let modifiers = if self.is_at("(") { self.read_group(Self::read_number)? } else { Vec::new() };
+        if let (Some(zone), Some(last)) = (self.eat_any(&["with time zone", "without time zone"]), parts.last_mut()) {
+            *last = format!("{last} {zone}");
+        }
+        let name = QualifiedName::from_parts(parts)?;
+        let is_system = name.name == "vector" || matches!(name.schema.as_deref(), None | Some("pg_catalog"));
+        let built_in = SqlType::from_name(&name.name).filter(|_| is_system);
+        Ok(TypeSyntax::BuiltIn(match (built_in, &modifiers[..]) {
+            (Some(plain), []) => plain,
+            (Some(SqlType::Numeric(_)), &[precision, ref scale @ ..])
+                if (1..=NUMERIC_DIGITS_MAX).contains(&precision) && scale.len() < 2 =>
+            {
+                SqlType::Numeric(Some((precision, scale.first().copied().unwrap_or(0))))
+            }
+            (Some(SqlType::Text), &[length @ (1..)]) => SqlType::Varchar(length),
+            (Some(SqlType::Vector(_)), &[dimensions]) => SqlType::Vector(Some(dimensions)),
+            (Some(time @ (SqlType::Time | SqlType::Timestamp | SqlType::TimestampTz)), [6]) => time,
+            (Some(_), _) => refuse!(format!("this modifier of {name}"), "Omit it, and round explicitly."),
+            (None, _) => {
+                let alternative = match name.name.as_str() {
+                    "char" | "character" | "bpchar" | "citext" | "inet" | "cidr" | "xml" => "Use text.",
+                    "money" => "Use numeric.",
+                    "timetz" | "time with time zone" => "Use time or timestamptz.",
+                    "refcursor" => "Use FOR ... IN query LOOP.",
+                    "regclass" | "oid" | "tsvector" | "tsquery" | "jsonpath" => "Use text or jsonb.",
+                    "int4range" | "int8range" | "numrange" | "daterange" | "tsrange" | "tstzrange" => {
+                        "Use two values for the bounds."
+                    }
+                    "anyelement" | "anyarray" => "Define one overload for each type.",
+                    _ if modifiers.is_empty() => return Ok(TypeSyntax::Named(name)),
+                    _ => "Use a built-in type.",
+                };
+                refuse!(format!("the type {name}"), alternative)
+            }
+        }))
+    }
+}
+
+impl QualifiedName {
+    pub(crate) fn from_parts(mut parts: Vec<String>) -> SqlResult<Self> {
+        match (parts.pop(), parts.pop()) {
+            (Some(name), schema) if parts.is_empty() => Ok(Self { schema, name }),
+            _ => refuse!("a name with a database", "Write schema.name."),
+        }
+    }
+
+    pub(crate) fn parse(text: &str) -> SqlResult<Self> {
+        let tokens = tokenize(text)?;
+        let mut cursor = TokenCursor::new(&tokens);
+        let name = cursor.read_qualified()?;
+        cursor.expect_end().map(|()| name)
+    }
+}

@@ -1,0 +1,218 @@
+//! The syntax tree of queries. Names are case-folded but not resolved.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use crate::{SourcePosition, SqlType, SqlValue};
+
+/// The name of a table, function, type or sequence.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct QualifiedName {
+    pub(crate) schema: Option<String>,
+    pub(crate) name: String,
+}
+
+impl fmt::Display for QualifiedName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.schema.iter().try_for_each(|schema| write!(f, "{schema}."))?;
+        f.write_str(&self.name)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum TypeSyntax {
+    BuiltIn(SqlType),
+    Named(QualifiedName),
+    Array(Box<TypeSyntax>),
+    /// `name%TYPE`, of a variable or column.
+    TypeOf(Vec<String>),
+}
+
+/// What a piece of SQL refers to, as far as its syntax tells.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SyntaxSummary {
+    pub(crate) calls: BTreeSet<QualifiedName>,
+    pub(crate) has_writes: bool,
+}
+
+#[derive(Debug)]
+pub(crate) enum SyntaxExpr {
+    Constant(SqlValue, SqlType),
+    Name(Vec<String>, SourcePosition),
+    Parameter(usize),
+    /// `DEFAULT` in `VALUES` or `SET`.
+    Default,
+    Call(Box<CallSyntax>),
+    /// An operator, including those that are words, such as `and` and `is null`.
+    Operator(String, Vec<SyntaxExpr>, SourcePosition),
+    Cast(Box<SyntaxExpr>, TypeSyntax),
+    Case { operand: Option<Box<SyntaxExpr>>, arms: Vec<(SyntaxExpr, SyntaxExpr)>, otherwise: Box<SyntaxExpr> },
+    Array(Vec<SyntaxExpr>),
+    Row(Vec<SyntaxExpr>),
+    Field(Box<SyntaxExpr>, String),
+    /// `left operator ANY (right)`, where `right` is an array or a [`SubqueryKind::Rows`].
+    Quantified { left: Box<SyntaxExpr>, operator: String, is_all: bool, right: Box<SyntaxExpr> },
+    Subquery(SubqueryKind, Box<QuerySyntax>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SubqueryKind {
+    Scalar,
+    Exists,
+    Array,
+    /// The operand of `IN`, `ANY` or `ALL`.
+    Rows,
+}
+
+#[derive(Debug)]
+pub(crate) struct CallSyntax {
+    pub(crate) name: QualifiedName,
+    pub(crate) arguments: Vec<SyntaxExpr>,
+    /// The names of the last arguments.
+    pub(crate) argument_names: Vec<String>,
+    pub(crate) is_star: bool,
+    pub(crate) is_distinct: bool,
+    pub(crate) order: Vec<OrderSyntax>,
+    pub(crate) filter: Option<SyntaxExpr>,
+    pub(crate) window: Option<WindowSyntax>,
+    pub(crate) position: SourcePosition,
+}
+
+#[derive(Debug)]
+pub(crate) struct WindowSyntax {
+    pub(crate) partition: Vec<SyntaxExpr>,
+    pub(crate) order: Vec<OrderSyntax>,
+    pub(crate) frame: WindowFrame,
+}
+
+/// The bounds of a frame, relative to the current row. `None` is unbounded.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct WindowFrame {
+    pub(crate) start: Option<i64>,
+    pub(crate) end: Option<i64>,
+    /// Whether the current row includes its peers, as with `RANGE`.
+    pub(crate) includes_peers: bool,
+}
+
+/// The direction of one sort key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SortDirection {
+    /// Whether larger values come first.
+    pub is_descending: bool,
+    /// Whether nulls come first.
+    pub nulls_first: bool,
+}
+
+pub(crate) type OrderSyntax = (SyntaxExpr, SortDirection);
+
+/// A query, or a statement that modifies rows.
+#[derive(Debug)]
+pub(crate) struct QuerySyntax {
+    pub(crate) ctes: Vec<(AliasSyntax, QuerySyntax)>,
+    pub(crate) is_recursive: bool,
+    pub(crate) body: QueryBody,
+    pub(crate) order: Vec<OrderSyntax>,
+    pub(crate) limit: Option<SyntaxExpr>,
+    pub(crate) offset: Option<SyntaxExpr>,
+    pub(crate) is_locking: bool,
+}
+
+impl From<QueryBody> for QuerySyntax {
+    fn from(body: QueryBody) -> Self {
+        let (ctes, order) = (Vec::new(), Vec::new());
+        Self { ctes, is_recursive: false, body, order, limit: None, offset: None, is_locking: false }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum QueryBody {
+    Select(Box<SelectSyntax>),
+    Values(Vec<Vec<SyntaxExpr>>),
+    Nested(Box<QuerySyntax>),
+    SetOperation { operator: SetOperator, is_all: bool, sides: Box<[QuerySyntax; 2]> },
+    Modify(Box<ModifySyntax>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SetOperator {
+    Union,
+    Intersect,
+    Except,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct SelectSyntax {
+    /// An empty list is `DISTINCT` without `ON`.
+    pub(crate) distinct: Option<Vec<SyntaxExpr>>,
+    pub(crate) items: Vec<SelectItem>,
+    pub(crate) from: Option<FromSyntax>,
+    pub(crate) filter: Option<SyntaxExpr>,
+    pub(crate) group: Vec<SyntaxExpr>,
+    pub(crate) having: Option<SyntaxExpr>,
+}
+
+#[derive(Debug)]
+pub(crate) enum SelectItem {
+    Expr(SyntaxExpr, Option<String>),
+    /// `*`, or `row.*`.
+    Star(Option<SyntaxExpr>),
+}
+
+#[derive(Debug)]
+pub(crate) struct AliasSyntax {
+    pub(crate) name: String,
+    pub(crate) columns: Vec<(String, Option<TypeSyntax>)>,
+}
+
+#[derive(Debug)]
+pub(crate) enum FromSyntax {
+    Table(QualifiedName, Option<AliasSyntax>, SourcePosition),
+    Subquery { query: Box<QuerySyntax>, alias: Option<AliasSyntax>, is_lateral: bool },
+    /// Several calls are the arguments of one `unnest`.
+    Functions { calls: Vec<CallSyntax>, alias: Option<AliasSyntax>, has_ordinality: bool },
+    Join { sides: Box<[FromSyntax; 2]>, kind: JoinKind, on: Option<SyntaxExpr>, using: Vec<String> },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JoinKind {
+    Inner,
+    Left,
+    Right,
+    Full,
+}
+
+#[derive(Debug)]
+pub(crate) struct ModifySyntax {
+    pub(crate) table: QualifiedName,
+    pub(crate) alias: Option<String>,
+    pub(crate) action: ModifyAction,
+    pub(crate) returning: Option<Vec<SelectItem>>,
+    pub(crate) position: SourcePosition,
+}
+
+#[derive(Debug)]
+pub(crate) enum ModifyAction {
+    Insert {
+        columns: Vec<String>,
+        /// `None` is `DEFAULT VALUES`.
+        source: Option<QuerySyntax>,
+        overrides_identity: bool,
+        conflict: Option<ConflictSyntax>,
+    },
+    /// `UPDATE`, or `DELETE` if there are no assignments.
+    Change { change: ChangeSyntax, from: Option<FromSyntax> },
+}
+
+#[derive(Debug)]
+pub(crate) struct ChangeSyntax {
+    pub(crate) assignments: Vec<(String, SyntaxExpr)>,
+    pub(crate) filter: Option<SyntaxExpr>,
+}
+
+#[derive(Debug)]
+pub(crate) struct ConflictSyntax {
+    pub(crate) columns: Vec<String>,
+    pub(crate) constraint: Option<String>,
+    /// `None` is `DO NOTHING`.
+    pub(crate) update: Option<ChangeSyntax>,
+}

@@ -1,0 +1,64 @@
+//! A database in memory, for tests and fuzzing. It is also the reference for [`crate::SqlHost`].
+
+mod host;
+mod schema;
+
+pub use host::{MemoryHost, RowPolicy};
+
+use crate::{JsonValue, SqlCatalog, SqlLimits, SqlResult, SqlSession, SqlStatement, SqlValue, split_script};
+
+/// A catalog with its data.
+pub struct MemoryDatabase {
+    /// The definitions.
+    pub catalog: SqlCatalog,
+    /// The data and the caller.
+    pub host: MemoryHost,
+    /// The limits of each statement.
+    pub limits: SqlLimits,
+    /// The steps of the last statement or RPC.
+    pub last_steps: u64,
+}
+
+impl Default for MemoryDatabase {
+    fn default() -> Self {
+        Self { catalog: SqlCatalog::default(), host: MemoryHost::default(), limits: SqlLimits::WRITING, last_steps: 0 }
+    }
+}
+
+impl MemoryDatabase {
+    /// Runs a script, and returns the rows of its last statement as PostgreSQL writes records. The
+    /// script can also create tables, enums and sequences.
+    pub fn run(&mut self, script: &str) -> SqlResult<Vec<String>> {
+        let mut rows = Vec::new();
+        for source in split_script(script)? {
+            rows.clear();
+            if schema::apply_schema_change(self, source)? {
+                continue;
+            }
+            let statement = SqlStatement::parse(source)?;
+            if statement.is_definition() {
+                self.catalog.define(&statement)?;
+                continue;
+            }
+            let result = self.with_session(|session| session.execute(&statement, &[]))?;
+            rows.extend(result.rows.into_iter().map(|row| SqlValue::row(&result.row_type, row).to_string()));
+        }
+        Ok(rows)
+    }
+
+    /// Calls a function of the schema `public` with a JSON object, and returns JSON.
+    pub fn call(&mut self, name: &str, arguments: &str) -> SqlResult<String> {
+        let arguments = JsonValue::parse(arguments)?;
+        let names: Vec<_> = arguments.members().iter().map(|(name, _)| &**name).collect();
+        let function = self.catalog.find_rpc("public", name, &names)?.clone();
+        Ok(self.with_session(|session| session.call(&function, &arguments))?.to_json()?.to_string())
+    }
+
+    /// Runs one transaction.
+    pub fn with_session<T>(&mut self, run: impl FnOnce(&mut SqlSession<'_>) -> T) -> T {
+        let mut session = SqlSession::new(&self.catalog, &mut self.host, self.limits);
+        let result = run(&mut session);
+        self.last_steps = session.meter().steps();
+        result
+    }
+}

@@ -1,0 +1,139 @@
+//! Conversions between types at run time.
+
+use super::text::build_vector;
+use super::time::DAY;
+use crate::limits::BYTES_PER_STEP;
+use crate::{ExactDecimal, JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, TimeInterval};
+
+/// The value of an integer of type `target`. `None` stands for an overflow.
+#[inline]
+pub(crate) fn check_integer(number: Option<i64>, target: &SqlType) -> SqlResult<SqlValue> {
+    let fits = |number: &i64| match target {
+        SqlType::Int2 => i16::try_from(*number).is_ok(),
+        SqlType::Int4 => i32::try_from(*number).is_ok(),
+        _ => true,
+    };
+    number.filter(fits).map(SqlValue::Int).ok_or_else(|| error!("22003", "{target} out of range"))
+}
+
+pub(crate) fn narrow_float(number: f64) -> SqlResult<SqlValue> {
+    let narrow = number as f32;
+    if narrow.is_infinite() && number.is_finite() || narrow == 0.0 && number != 0.0 {
+        bail!("22003", "value out of range for type real");
+    }
+    Ok(SqlValue::Real(narrow))
+}
+
+/// Charges for formatting `value` as text, before it is done.
+pub(crate) fn charge_formatting(value: &SqlValue, meter: &mut SqlMeter) -> SqlResult<()> {
+    /// Each level of rows and arrays can double the quotes of the level below.
+    fn count_levels(value: &SqlValue) -> u32 {
+        match value {
+            SqlValue::Array(items) | SqlValue::Row(_, items) => {
+                1 + items.iter().map(count_levels).max().unwrap_or(0)
+            }
+            _ => 0,
+        }
+    }
+    if matches!(value, SqlValue::Text(_)) {
+        return Ok(());
+    }
+    let bytes = value.measure().0;
+    meter.spend(8 + bytes / 4)?;
+    meter.reserve(bytes.saturating_mul(2_usize.saturating_pow(count_levels(value))))
+}
+
+impl SqlValue {
+    /// Converts a value of type `source` to `target`, and charges for it. Pairs without a
+    /// conversion of their own go through text, as assignments in PL/pgSQL do.
+    pub(crate) fn cast(self, source: &SqlType, target: &SqlType, meter: &mut SqlMeter) -> SqlResult<Self> {
+        use {SqlType as To, SqlValue::*};
+        if source == target {
+            return Ok(self);
+        }
+        meter.spend(1 + self.measure().0 / BYTES_PER_STEP)?;
+        Ok(match (&self, target) {
+            (Null, _) | (_, To::Void) => Null,
+            (Json(json), _) if *source == To::Dynamic => {
+                charge_formatting(&self, meter)?;
+                Self::from_json(json, target)?
+            }
+            (_, To::Dynamic) => {
+                charge_formatting(&self, meter)?;
+                Self::from_json(&self.to_json()?, target)?
+            }
+            (Text(_), To::Text) | (Json(_), To::Json | To::Jsonb) | (Row(..), To::Record) => self,
+            (Numeric(_), To::Numeric(None)) | (Float(_), To::Float8) | (Real(_), To::Float4) => self,
+            (Int(number), _) if target.is_integer() => check_integer(Some(*number), target)?,
+            (Int(number), To::Numeric(_)) => Numeric((*number).into()).cast(source, target, meter)?,
+            (Int(number), To::Float4) => Real(*number as f32),
+            (Int(number), To::Float8) => Float(*number as f64),
+            (Int(number), To::Bool) if *source == To::Int4 => Bool(*number != 0),
+            (Bool(value), To::Int4) => Int((*value).into()),
+            (Bool(value), To::Text | To::Varchar(_)) => Self::parse(&value.to_string(), target)?,
+            (Numeric(number), _) if target.is_integer() => check_integer(number.to_integer(), target)?,
+            (Numeric(number), To::Numeric(Some((precision, scale)))) => {
+                Numeric(number.constrain(*precision, *scale)?)
+            }
+            (Real(_) | Float(_), _) if target.is_integer() => {
+                let rounded = self.float().round_ties_even();
+                let fits = (i64::MIN as f64..i64::MAX as f64).contains(&rounded);
+                check_integer(fits.then_some(rounded as i64), target)?
+            }
+            (Real(_) | Float(_), To::Numeric(_)) => {
+                meter.spend(16)?;
+                let digits = if matches!(self, Real(_)) { 6 } else { 15 };
+                Numeric(ExactDecimal::from_float(self.float(), digits)?).cast(source, target, meter)?
+            }
+            (Real(_), To::Float8) => Float(self.float()),
+            (Float(number), To::Float4) => narrow_float(*number)?,
+            (Date(days), To::Timestamp) => Timestamp(days * DAY),
+            (Date(days), To::TimestampTz) => TimestampTz(days * DAY),
+            (Timestamp(at) | TimestampTz(at), To::Timestamp) => Timestamp(*at),
+            (Timestamp(at) | TimestampTz(at), To::TimestampTz) => TimestampTz(*at),
+            (Timestamp(at) | TimestampTz(at), To::Date) => Date(at.div_euclid(DAY)),
+            (Timestamp(at) | TimestampTz(at), To::Time) => Time(at.rem_euclid(DAY)),
+            (Interval(interval), To::Time) => Time(interval.micros.rem_euclid(DAY)),
+            (Time(micros), To::Interval) => Interval(TimeInterval::from_micros(*micros)),
+            (Json(json), To::Bool | To::Int2 | To::Int4 | To::Int8 | To::Numeric(_) | To::Float4 | To::Float8) => {
+                match (json, *target == To::Bool) {
+                    (JsonValue::Bool(value), true) => Bool(*value),
+                    (JsonValue::Number(number), false) => Numeric(number.clone()).cast(source, target, meter)?,
+                    _ => bail!("22023", "cannot cast jsonb {} to type {target}", json.kind().1),
+                }
+            }
+            (Vector(parts), To::Vector(dimensions)) => build_vector(parts.to_vec(), *dimensions)?,
+            (Array(items), To::Vector(dimensions)) => {
+                let convert = |item: &Self| match item.clone().cast(&To::Unknown, &To::Float4, meter)? {
+                    Real(part) => Ok(part),
+                    _ => Err(error!("22004", "array must not contain nulls")),
+                };
+                build_vector(items.iter().map(convert).collect::<SqlResult<_>>()?, *dimensions)?
+            }
+            (Array(items), To::Array(element)) => {
+                let from = source.element().unwrap_or(&To::Unknown);
+                let items = items.iter().map(|item| item.clone().cast(from, element, meter));
+                Self::array(items.collect::<SqlResult<_>>()?)
+            }
+            (Row(from, values), To::Row(to)) => {
+                if from.fields.len() != to.fields.len() {
+                    bail!("42804", "a row has {} fields instead of {}", values.len(), to.fields.len());
+                }
+                let fields = values.iter().zip(from.fields.iter().zip(&to.fields));
+                let values = fields.map(|(value, (a, b))| value.clone().cast(&a.1, &b.1, meter));
+                Self::row(to, values.collect::<SqlResult<_>>()?)
+            }
+            (Text(text), _) => {
+                let is_nested = matches!(target, To::Json | To::Jsonb | To::Array(_) | To::Vector(_));
+                // One byte of text can become a whole element.
+                meter.reserve(text.len() * if is_nested { 32 } else { 1 })?;
+                meter.spend(8)?;
+                Self::parse(text, target)?
+            }
+            _ => {
+                charge_formatting(&self, meter)?;
+                Self::parse(&self.to_string(), target)?
+            }
+        })
+    }
+}

@@ -1,0 +1,241 @@
+//! SQL values, their order and their size.
+
+pub(crate) mod cast;
+pub(crate) mod decimal;
+pub(crate) mod json;
+pub(crate) mod stored;
+pub(crate) mod text;
+pub(crate) mod time;
+pub(crate) mod types;
+
+use std::cmp::Ordering;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use crate::{EnumType, ExactDecimal, JsonValue, RowType, TimeInterval};
+
+/// A value. Clones are cheap. The order is that of `ORDER BY`: nulls are equal and last.
+#[derive(Clone, Debug, Default)]
+pub enum SqlValue {
+    /// `NULL`, of any type.
+    #[default]
+    Null,
+    /// `boolean`.
+    Bool(bool),
+    /// `smallint`, `integer` or `bigint`.
+    Int(i64),
+    /// `real`.
+    Real(f32),
+    /// `double precision`.
+    Float(f64),
+    /// `numeric`.
+    Numeric(ExactDecimal),
+    /// `text` or `varchar`.
+    Text(Arc<str>),
+    /// `bytea`.
+    Bytes(Arc<[u8]>),
+    /// `uuid`.
+    Uuid([u8; 16]),
+    /// `date`, in days since 1970.
+    Date(i64),
+    /// `time`, in microseconds since midnight.
+    Time(i64),
+    /// `timestamp`, in microseconds since 1970.
+    Timestamp(i64),
+    /// `timestamptz`, in microseconds since 1970 UTC.
+    TimestampTz(i64),
+    /// `interval`.
+    Interval(TimeInterval),
+    /// `json`, `jsonb` or a dynamically typed field.
+    Json(JsonValue),
+    /// `vector`.
+    Vector(Arc<[f32]>),
+    /// A label of an enum, by position.
+    Enum(Arc<EnumType>, usize),
+    /// A one-dimensional array.
+    Array(SharedList<SqlValue>),
+    /// A row or record.
+    Row(Arc<RowType>, SharedList<SqlValue>),
+}
+
+/// An immutable list that knows its size and depth, so that charging for it takes constant time.
+#[derive(Clone, Debug)]
+pub struct SharedList<T>(Arc<(Vec<T>, (usize, usize))>);
+
+impl<T> SharedList<T> {
+    fn measured(items: Vec<T>, measure: impl Fn(&T) -> (usize, usize)) -> Self {
+        let size = items.iter().map(measure).fold((16, 1), |(bytes, depth), item| {
+            (item.0.saturating_add(bytes).saturating_add(16), depth.max(item.1 + 1))
+        });
+        Self(Arc::new((items, size)))
+    }
+
+    fn measure(&self) -> (usize, usize) {
+        self.0.1
+    }
+}
+
+impl<T> Deref for SharedList<T> {
+    type Target = [T];
+
+    fn deref(&self) -> &[T] {
+        &self.0.0
+    }
+}
+
+impl SqlValue {
+    /// A `text` value.
+    pub fn text(text: impl Into<Arc<str>>) -> Self {
+        Self::Text(text.into())
+    }
+
+    /// An array.
+    pub fn array(items: Vec<Self>) -> Self {
+        Self::Array(SharedList::measured(items, Self::measure))
+    }
+
+    /// A row with one value for each field of `row_type`.
+    pub fn row(row_type: &Arc<RowType>, values: Vec<Self>) -> Self {
+        let mut list = SharedList::measured(values, Self::measure);
+        // Conversion to JSON copies the names.
+        if let Some((_, (bytes, _))) = Arc::get_mut(&mut list.0) {
+            *bytes += row_type.name_bytes;
+        }
+        Self::Row(row_type.clone(), list)
+    }
+
+    /// Whether the value is `NULL`.
+    pub fn is_null(&self) -> bool {
+        matches!(self, Self::Null)
+    }
+
+    pub(crate) fn is_true(&self) -> bool {
+        matches!(self, Self::Bool(true))
+    }
+
+    /// The approximate bytes that the value refers to, and its depth.
+    #[inline]
+    pub(crate) fn measure(&self) -> (usize, usize) {
+        match self {
+            Self::Text(text) => (text.len(), 0),
+            Self::Bytes(bytes) => (bytes.len(), 0),
+            Self::Numeric(number) => (number.weight(), 0),
+            Self::Vector(vector) => (vector.len() * 4, 0),
+            Self::Json(json) => json.measure(),
+            Self::Array(items) | Self::Row(_, items) => items.measure(),
+            _ => (0, 0),
+        }
+    }
+
+    /// The approximate memory of `values`, for [`crate::SqlMeter::count_read`].
+    pub fn count_bytes(values: &[Self]) -> usize {
+        values.iter().map(|value| size_of::<Self>() + value.measure().0).sum()
+    }
+
+    // The binder guarantees the types of operands, so these accessors need no error path.
+
+    pub(crate) fn int(&self) -> i64 {
+        match self {
+            Self::Int(n) | Self::Date(n) | Self::Time(n) => *n,
+            Self::Timestamp(n) | Self::TimestampTz(n) => *n,
+            other => other.mismatch(),
+        }
+    }
+
+    pub(crate) fn float(&self) -> f64 {
+        match self {
+            Self::Float(number) => *number,
+            Self::Real(number) => f64::from(*number),
+            other => other.mismatch(),
+        }
+    }
+
+    pub(crate) fn str(&self) -> &str {
+        if let Self::Text(text) = self { text } else { self.mismatch() }
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        if let Self::Bytes(bytes) = self { bytes } else { self.str().as_bytes() }
+    }
+
+    pub(crate) fn decimal(&self) -> &ExactDecimal {
+        if let Self::Numeric(number) = self { number } else { self.mismatch() }
+    }
+
+    pub(crate) fn interval(&self) -> TimeInterval {
+        if let Self::Interval(interval) = self { *interval } else { self.mismatch() }
+    }
+
+    pub(crate) fn json(&self) -> &JsonValue {
+        if let Self::Json(json) = self { json } else { self.mismatch() }
+    }
+
+    pub(crate) fn vector(&self) -> &[f32] {
+        if let Self::Vector(vector) = self { vector } else { self.mismatch() }
+    }
+
+    /// The elements of an array or the fields of a row. `NULL` has none.
+    pub(crate) fn items(&self) -> &[Self] {
+        match self {
+            Self::Array(items) | Self::Row(_, items) => items,
+            Self::Null => &[],
+            other => other.mismatch(),
+        }
+    }
+
+    #[cold]
+    fn mismatch(&self) -> ! {
+        panic!("an operand has the unexpected type {}", self.natural_type())
+    }
+}
+
+fn compare_floats(a: f64, b: f64) -> Ordering {
+    a.partial_cmp(&b).unwrap_or_else(|| a.is_nan().cmp(&b.is_nan()))
+}
+
+impl Ord for SqlValue {
+    fn cmp(&self, other: &Self) -> Ordering {
+        use SqlValue::*;
+        match (self, other) {
+            (Int(a), Int(b)) | (Date(a), Date(b)) | (Time(a), Time(b)) => a.cmp(b),
+            (Timestamp(a), Timestamp(b)) | (TimestampTz(a), TimestampTz(b)) => a.cmp(b),
+            (Text(a), Text(b)) => a.cmp(b),
+            (Uuid(a), Uuid(b)) => a.cmp(b),
+            (Bool(a), Bool(b)) => a.cmp(b),
+            (Null, _) | (_, Null) => self.is_null().cmp(&other.is_null()),
+            (Real(_), Real(_)) | (Float(_), Float(_)) => {
+                compare_floats(self.float(), other.float())
+            }
+            (Numeric(a), Numeric(b)) => a.cmp(b),
+            (Bytes(a), Bytes(b)) => a.cmp(b),
+            (Interval(a), Interval(b)) => a.total_micros().cmp(&b.total_micros()),
+            (Json(a), Json(b)) => a.compare_documents(b),
+            (Vector(a), Vector(b)) => a.partial_cmp(b).unwrap_or(Ordering::Equal),
+            (Enum(_, a), Enum(_, b)) => a.cmp(b),
+            (Array(a), Array(b)) | (Row(_, a), Row(_, b)) => a[..].cmp(b),
+            // Only the fields of anonymous records can differ in type.
+            _ => self.natural_type().to_string().cmp(&other.natural_type().to_string()),
+        }
+    }
+}
+
+/// Derives the other comparison traits from `Ord`.
+macro_rules! compare_by_ord {
+    ($($name:ty),*) => {$(
+        impl PartialOrd for $name {
+            fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+                Some(self.cmp(other))
+            }
+        }
+
+        impl PartialEq for $name {
+            fn eq(&self, other: &Self) -> bool {
+                self.cmp(other).is_eq()
+            }
+        }
+
+        impl Eq for $name {}
+    )*};
+}
+
+compare_by_ord!(SqlValue, JsonValue, ExactDecimal);

@@ -1,0 +1,111 @@
+//! Conversion between SQL values and JSON: documents, RPC arguments and results, and `to_jsonb`.
+
+use super::time::format_timestamp;
+use crate::{ExactDecimal, JsonValue, RowType, SqlResult, SqlType, SqlValue, UNDECLARED_FIELDS};
+
+/// Significant digits that survive storage as a 64-bit float.
+const STORED_DIGITS_MAX: usize = 15;
+
+impl SqlValue {
+    /// The value as `to_jsonb` and PostgREST present it.
+    pub fn to_json(&self) -> SqlResult<JsonValue> {
+        let string = |text: String| JsonValue::String(text.into());
+        Ok(match self {
+            Self::Null => JsonValue::Null,
+            Self::Bool(value) => JsonValue::Bool(*value),
+            Self::Int(number) => JsonValue::Number((*number).into()),
+            Self::Numeric(number) => JsonValue::Number(number.clone()),
+            Self::Real(_) | Self::Float(_) if self.float().is_finite() => {
+                JsonValue::Number(ExactDecimal::parse(&self.to_string())?)
+            }
+            Self::Text(text) => JsonValue::String(text.clone()),
+            Self::Timestamp(micros) => string(format_timestamp(*micros, 'T', "")),
+            Self::TimestampTz(micros) => string(format_timestamp(*micros, 'T', "+00:00")),
+            Self::Json(json) => json.clone(),
+            Self::Array(items) => JsonValue::array(items.iter().map(Self::to_json).collect::<SqlResult<_>>()?),
+            Self::Row(row_type, values) => row_type.build_object(values, |value, _| value.to_json())?,
+            other => string(other.to_string()),
+        })
+    }
+
+    /// The value as a document stores it in a column of type `column`. Vectors become arrays.
+    /// Documents hold 64-bit numbers: an unconstrained `numeric` is rounded to fit, and any other
+    /// number that does not fit is refused.
+    pub fn to_stored(&self, column: &SqlType) -> SqlResult<JsonValue> {
+        Ok(match self {
+            Self::Numeric(number) if !number.is_integer() || number.to_integer().is_none() => {
+                let rounded = ExactDecimal::from_float(number.to_float(), STORED_DIGITS_MAX)?;
+                if rounded != *number && *column != SqlType::NUMERIC {
+                    bail!("22003", "{number} has more than {STORED_DIGITS_MAX} significant digits");
+                }
+                JsonValue::Number(rounded)
+            }
+            Self::Real(_) | Self::Float(_) if !self.float().is_finite() => {
+                bail!("22003", "{self} cannot be stored in a document; store NULL instead")
+            }
+            Self::Vector(parts) => Self::array(parts.iter().map(|x| Self::Real(*x)).collect()).to_json()?,
+            Self::Array(items) => {
+                let items = items.iter().map(|item| item.to_stored(column.element().unwrap_or(column)));
+                JsonValue::array(items.collect::<SqlResult<_>>()?)
+            }
+            other => other.to_json()?,
+        })
+    }
+
+    /// Reads a stored field or an RPC argument as a value of `target`. JSON `null` is `NULL`.
+    pub fn from_json(json: &JsonValue, target: &SqlType) -> SqlResult<Self> {
+        Ok(match (json, target) {
+            (JsonValue::Null, _) => Self::Null,
+            (_, SqlType::Json | SqlType::Jsonb | SqlType::Dynamic) => Self::Json(json.clone()),
+            (JsonValue::String(text), SqlType::Text) => Self::Text(text.clone()),
+            (JsonValue::String(text), _) => Self::parse(text, target)?,
+            (JsonValue::Number(number), _) if target.is_integer() && number.is_integer() => {
+                super::cast::check_integer(number.to_integer(), target)?
+            }
+            (JsonValue::Array(items), SqlType::Array(element)) => {
+                let items = items.iter().map(|item| Self::from_json(item, element));
+                Self::array(items.collect::<SqlResult<_>>()?)
+            }
+            (JsonValue::Object(_), SqlType::Row(row)) => Self::row(row, row.read_document(json)?),
+            _ => Self::parse(&json.to_string(), target)?,
+        })
+    }
+}
+
+impl RowType {
+    /// The row that a document represents. Absent fields are `NULL`.
+    pub fn read_document(&self, document: &JsonValue) -> SqlResult<Vec<SqlValue>> {
+        let read = |(name, field_type): &(String, SqlType)| {
+            if name == UNDECLARED_FIELDS {
+                let is_undeclared = |key: &str| key == name || self.find(key).is_none();
+                let rest = document.members().iter().filter(|(key, _)| is_undeclared(key));
+                return Ok(SqlValue::Json(JsonValue::object(rest.cloned().collect())));
+            }
+            SqlValue::from_json(document.get(name).unwrap_or(&JsonValue::Null), field_type)
+        };
+        self.fields.iter().map(read).collect()
+    }
+
+    /// The document that stores a row.
+    pub fn write_document(&self, values: &[SqlValue]) -> SqlResult<JsonValue> {
+        self.build_object(values, SqlValue::to_stored)
+    }
+
+    fn build_object(
+        &self,
+        values: &[SqlValue],
+        convert: fn(&SqlValue, &SqlType) -> SqlResult<JsonValue>,
+    ) -> SqlResult<JsonValue> {
+        let mut members = Vec::with_capacity(values.len());
+        for ((name, field_type), value) in self.fields.iter().zip(values) {
+            let json = convert(value, field_type)?;
+            if name == UNDECLARED_FIELDS {
+                // In front, so that they never replace a declared column.
+                members.splice(0..0, json.members().iter().cloned());
+            } else {
+                members.push((name.as_str().into(), json));
+            }
+        }
+        Ok(JsonValue::object(members))
+    }
+}

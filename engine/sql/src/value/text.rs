@@ -1,0 +1,236 @@
+//! The text form of values, as PostgreSQL reads and writes it.
+
+use std::fmt::{self, Write};
+
+use super::cast::check_integer;
+use super::time::{self, DAY, DateTimeInput};
+use crate::{ExactDecimal, JsonValue, SqlResult, SqlType, SqlValue, TimeInterval};
+
+/// Dimensions of a vector, as in pgvector.
+const VECTOR_DIMENSIONS_MAX: usize = 16_000;
+
+pub(crate) fn encode_hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
+}
+
+pub(crate) fn decode_hex(text: &str) -> Option<Vec<u8>> {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    let decode = |pair: &[u8]| Some((digit(pair.first()?)? * 16 + digit(pair.get(1)?)?) as u8);
+    text.as_bytes().chunks(2).map(decode).collect()
+}
+
+/// Writes the shortest digits that read back exactly, with an exponent from `10^digits` on.
+fn write_float<T>(f: &mut fmt::Formatter<'_>, number: T, digits: i32) -> fmt::Result
+where
+    T: fmt::Display + fmt::LowerExp,
+{
+    let scientific = format!("{number:e}");
+    let Some((mantissa, exponent)) = scientific.split_once('e') else {
+        return f.write_str(&scientific.replace("inf", "Infinity"));
+    };
+    let exponent: i32 = exponent.parse().unwrap_or(0);
+    if (-4..digits).contains(&exponent) {
+        write!(f, "{number}")
+    } else {
+        write!(f, "{mantissa}e{exponent:+03}")
+    }
+}
+
+/// Writes the elements of an array or the fields of a row, quoted where necessary.
+fn write_items(f: &mut fmt::Formatter<'_>, items: &[SqlValue], is_array: bool) -> fmt::Result {
+    let (open, close) = if is_array { ('{', '}') } else { ('(', ')') };
+    f.write_char(open)?;
+    for (index, item) in items.iter().enumerate() {
+        f.write_str(if index == 0 { "" } else { "," })?;
+        if item.is_null() {
+            f.write_str(if is_array { "NULL" } else { "" })?;
+            continue;
+        }
+        let text = item.to_string();
+        let is_special = |c: char| [open, close, ',', '"', '\\'].contains(&c) || c.is_ascii_whitespace();
+        if text.is_empty() || text.contains(is_special) || is_array && text.eq_ignore_ascii_case("null") {
+            let quote = if is_array { "\\\"" } else { "\"\"" };
+            write!(f, "\"{}\"", text.replace('\\', "\\\\").replace('"', quote))?;
+        } else {
+            f.write_str(&text)?;
+        }
+    }
+    f.write_char(close)
+}
+
+impl fmt::Display for SqlValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Null => Ok(()),
+            Self::Bool(value) => f.write_str(if *value { "t" } else { "f" }),
+            Self::Int(number) => write!(f, "{number}"),
+            Self::Real(number) => write_float(f, number, 6),
+            Self::Float(number) => write_float(f, number, 15),
+            Self::Numeric(number) => write!(f, "{number}"),
+            Self::Text(text) => f.write_str(text),
+            Self::Bytes(bytes) => write!(f, "\\x{}", encode_hex(bytes)),
+            Self::Uuid(bytes) => {
+                let groups = [0..4, 4..6, 6..8, 8..10, 10..16].map(|at| encode_hex(&bytes[at]));
+                f.write_str(&groups.join("-"))
+            }
+            Self::Date(days) => f.write_str(&time::format_date(*days)),
+            Self::Time(micros) => f.write_str(&time::format_time(*micros)),
+            Self::Timestamp(micros) => f.write_str(&time::format_timestamp(*micros, ' ', "")),
+            Self::TimestampTz(micros) => f.write_str(&time::format_timestamp(*micros, ' ', "+00")),
+            Self::Interval(interval) => write!(f, "{interval}"),
+            Self::Json(json) => write!(f, "{json}"),
+            Self::Vector(vector) => {
+                let parts: Vec<_> = vector.iter().map(|x| Self::Real(*x).to_string()).collect();
+                write!(f, "[{}]", parts.join(","))
+            }
+            Self::Enum(enum_type, index) => f.write_str(&enum_type.labels[*index]),
+            Self::Array(items) => write_items(f, items, true),
+            Self::Row(_, values) => write_items(f, values, false),
+        }
+    }
+}
+
+/// Splits an array literal into its elements.
+fn split_array(text: &str) -> SqlResult<Vec<Option<String>>> {
+    let malformed = || error!("22P02", "malformed array literal: \"{text}\"");
+    let inner = text.trim_ascii().strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
+    let mut rest = inner.ok_or_else(malformed)?.trim_ascii();
+    let mut items = Vec::new();
+    while !rest.is_empty() {
+        if rest.starts_with('{') {
+            refuse!("a multidimensional array", "Use jsonb.");
+        }
+        let is_quoted = rest.starts_with('"');
+        let (mut item, mut characters) = (String::new(), rest[usize::from(is_quoted)..].chars());
+        while is_quoted || !matches!(characters.clone().next(), None | Some(',')) {
+            match characters.next().ok_or_else(malformed)? {
+                '\\' => item.push(characters.next().ok_or_else(malformed)?),
+                '"' if is_quoted => break,
+                '"' | '{' | '}' if !is_quoted => return Err(malformed()),
+                other => item.push(other),
+            }
+        }
+        items.push(match item.trim_ascii() {
+            _ if is_quoted => Some(item),
+            "" => return Err(malformed()),
+            bare => (!bare.eq_ignore_ascii_case("null")).then(|| bare.to_owned()),
+        });
+        rest = characters.as_str().trim_ascii();
+        if !rest.is_empty() {
+            let next = rest.strip_prefix(',').filter(|next| !next.is_empty());
+            rest = next.ok_or_else(malformed)?.trim_ascii();
+        }
+    }
+    Ok(items)
+}
+
+pub(crate) fn build_vector(parts: Vec<f32>, dimensions: Option<u32>) -> SqlResult<SqlValue> {
+    if !(1..=VECTOR_DIMENSIONS_MAX).contains(&parts.len()) || parts.iter().any(|x| !x.is_finite()) {
+        bail!("22000", "a vector must have 1 to {VECTOR_DIMENSIONS_MAX} finite dimensions");
+    }
+    if let Some(expected) = dimensions.filter(|expected| *expected as usize != parts.len()) {
+        bail!("22000", "expected {expected} dimensions, not {}", parts.len());
+    }
+    Ok(SqlValue::Vector(parts.into()))
+}
+
+impl SqlValue {
+    /// Reads the text form of a value of `target`.
+    pub fn parse(text: &str, target: &SqlType) -> SqlResult<Self> {
+        let invalid = || error!("22P02", "invalid input syntax for type {target}: \"{text}\"");
+        let too_large = || error!("22003", "value \"{text}\" is out of range for type {target}");
+        let trimmed = text.trim_ascii();
+        Ok(match target {
+            SqlType::Unknown | SqlType::Text => Self::text(text),
+            SqlType::Dynamic => Self::Json(JsonValue::String(text.into())),
+            SqlType::Void => Self::Null,
+            SqlType::Varchar(length) => {
+                let end = text.char_indices().nth(*length as usize).map_or(text.len(), |at| at.0);
+                if text[end..].contains(|character| character != ' ') {
+                    bail!("22001", "value too long for type character varying({length})");
+                }
+                Self::text(&text[..end])
+            }
+            SqlType::Bool => match trimmed.to_ascii_lowercase().as_str() {
+                "t" | "tr" | "tru" | "true" | "y" | "ye" | "yes" | "on" | "1" => Self::Bool(true),
+                "f" | "fa" | "fal" | "fals" | "false" | "n" | "no" | "of" | "off" | "0" => {
+                    Self::Bool(false)
+                }
+                _ => return Err(invalid()),
+            },
+            SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => {
+                use std::num::IntErrorKind::{NegOverflow, PosOverflow};
+                match trimmed.parse::<i64>() {
+                    Ok(number) => check_integer(Some(number), target)?,
+                    Err(error) if matches!(error.kind(), PosOverflow | NegOverflow) => {
+                        return Err(too_large());
+                    }
+                    Err(_) => return Err(invalid()),
+                }
+            }
+            SqlType::Numeric(None) => Self::Numeric(ExactDecimal::parse(text)?),
+            SqlType::Numeric(Some((precision, scale))) => {
+                Self::Numeric(ExactDecimal::parse(text)?.constrain(*precision, *scale)?)
+            }
+            SqlType::Float4 | SqlType::Float8 => {
+                let value = if *target == SqlType::Float4 {
+                    trimmed.parse().map(Self::Real)
+                } else {
+                    trimmed.parse().map(Self::Float)
+                };
+                let value = value.map_err(|_| invalid())?;
+                let mantissa = trimmed.split(['e', 'E']).next().unwrap_or("");
+                let is_nonzero = mantissa.contains(|digit| matches!(digit, '1'..='9'));
+                if is_nonzero && (value.float() == 0.0 || value.float().is_infinite()) {
+                    return Err(too_large());
+                }
+                value
+            }
+            SqlType::Bytea => match text.strip_prefix("\\x") {
+                Some(hex) => Self::Bytes(
+                    decode_hex(hex).ok_or_else(|| error!("22023", "invalid hexadecimal data"))?.into(),
+                ),
+                None if text.contains('\\') => {
+                    refuse!("the escape format of bytea", "Use the hex format, \\x01ff.")
+                }
+                None => Self::Bytes(text.as_bytes().into()),
+            },
+            SqlType::Uuid => {
+                let bare = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
+                let groups = bare.unwrap_or(text).split('-');
+                let is_grouped = groups.clone().all(|group| !group.is_empty() && group.len() % 4 == 0);
+                let bytes = decode_hex(&groups.collect::<String>()).filter(|_| is_grouped);
+                Self::Uuid(bytes.and_then(|bytes| bytes.try_into().ok()).ok_or_else(invalid)?)
+            }
+            SqlType::Date => Self::Date(DateTimeInput::require(DateTimeInput::parse(text)?.days, text)?),
+            SqlType::Time => Self::Time(DateTimeInput::require(DateTimeInput::parse(text)?.micros, text)?),
+            SqlType::Timestamp | SqlType::TimestampTz => {
+                let input = DateTimeInput::parse(text)?;
+                let local = DateTimeInput::require(input.days, text)? * DAY + input.micros.unwrap_or(0);
+                if *target == SqlType::Timestamp {
+                    Self::Timestamp(time::check_timestamp(local)?)
+                } else {
+                    Self::TimestampTz(input.to_utc(time::check_timestamp(local)?)?)
+                }
+            }
+            SqlType::Interval => Self::Interval(TimeInterval::parse(text)?),
+            SqlType::Json | SqlType::Jsonb => Self::Json(JsonValue::parse(text)?),
+            SqlType::Vector(dimensions) => {
+                let inner = trimmed.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+                let parts = inner.ok_or_else(invalid)?.split(',');
+                let parts: Result<_, _> = parts.map(|part| part.trim_ascii().parse()).collect();
+                build_vector(parts.map_err(|_| invalid())?, *dimensions)?
+            }
+            SqlType::Enum(enum_type) => match enum_type.labels.iter().position(|it| it == text) {
+                Some(index) => Self::Enum(enum_type.clone(), index),
+                None => bail!("22P02", "invalid input value for enum {target}: \"{text}\""),
+            },
+            SqlType::Array(element) => {
+                let parse = |item: Option<String>| item.map_or(Ok(Self::Null), |it| Self::parse(&it, element));
+                Self::array(split_array(text)?.into_iter().map(parse).collect::<SqlResult<_>>()?)
+            }
+            SqlType::Row(_) | SqlType::Record => refuse!("a row written as a string", "Use ROW(...)."),
+        })
+    }
+}

@@ -1,0 +1,337 @@
+//! SQL types and the rules for converting between them.
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::limits::{COLUMNS_MAX, ROW_TYPE_WEIGHT_MAX, too_complex};
+use crate::{SqlResult, SqlValue};
+
+/// The name of the `jsonb` column that holds the undeclared fields of a schemaless collection.
+pub const UNDECLARED_FIELDS: &str = "*";
+
+/// The type of a column, variable or expression.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SqlType {
+    /// A string literal or `NULL`, which takes its type from the context.
+    Unknown,
+    /// A field of a schemaless collection: JSON that is converted as the context requires.
+    Dynamic,
+    /// The result of a function that returns nothing.
+    Void,
+    /// `boolean`.
+    Bool,
+    /// `smallint`.
+    Int2,
+    /// `integer`.
+    Int4,
+    /// `bigint`.
+    Int8,
+    /// `numeric`, with an optional precision and scale.
+    Numeric(Option<(u32, u32)>),
+    /// `real`.
+    Float4,
+    /// `double precision`.
+    Float8,
+    /// `text`.
+    Text,
+    /// `varchar(n)`.
+    Varchar(u32),
+    /// `bytea`.
+    Bytea,
+    /// `uuid`.
+    Uuid,
+    /// `date`.
+    Date,
+    /// `time`.
+    Time,
+    /// `timestamp`.
+    Timestamp,
+    /// `timestamptz`.
+    TimestampTz,
+    /// `interval`.
+    Interval,
+    /// `json`, which is normalized like `jsonb`.
+    Json,
+    /// `jsonb`.
+    Jsonb,
+    /// `vector`, with an optional number of dimensions.
+    Vector(Option<u32>),
+    /// An enum.
+    Enum(Arc<EnumType>),
+    /// A one-dimensional array.
+    Array(Arc<SqlType>),
+    /// A row with known fields.
+    Row(Arc<RowType>),
+    /// A row whose fields are known only at run time.
+    Record,
+}
+
+/// An enum type.
+#[derive(Debug, PartialEq, Eq)]
+pub struct EnumType {
+    /// Its name.
+    pub name: String,
+    /// Its labels, in sort order.
+    pub labels: Vec<String>,
+}
+
+/// The fields of a table's rows, a composite type or a query's result.
+#[derive(Debug, PartialEq, Eq)]
+pub struct RowType {
+    pub(crate) fields: Vec<(String, SqlType)>,
+    pub(crate) name_bytes: usize,
+    weight: usize,
+}
+
+impl RowType {
+    /// A row type with these names and types. Fails if it is too wide or too deeply nested.
+    pub fn new(fields: Vec<(String, SqlType)>) -> SqlResult<Arc<Self>> {
+        if fields.len() > COLUMNS_MAX {
+            return Err(too_complex("columns_max", COLUMNS_MAX));
+        }
+        let weigh = |field: &SqlType| match field.element().unwrap_or(field) {
+            SqlType::Row(row) => 1 + 2 * row.weight,
+            _ => 1,
+        };
+        let weight = fields.iter().map(|(_, field)| weigh(field)).sum();
+        if weight > ROW_TYPE_WEIGHT_MAX {
+            return Err(too_complex("row_type_weight_max", ROW_TYPE_WEIGHT_MAX));
+        }
+        let name_bytes = fields.iter().map(|(name, _)| name.len()).sum();
+        Ok(Arc::new(Self { fields, name_bytes, weight }))
+    }
+
+    /// The name and type of each field.
+    pub fn fields(&self) -> &[(String, SqlType)] {
+        &self.fields
+    }
+
+    /// The position of the field `name`.
+    pub fn find(&self, name: &str) -> Option<usize> {
+        self.fields.iter().position(|(field, _)| field == name)
+    }
+}
+
+/// Where a conversion happens. Each context allows the conversions of those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum CastContext {
+    Implicit,
+    Assignment,
+    Explicit,
+}
+
+/// Types that convert implicitly towards the last member of their category.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TypeCategory {
+    Number,
+    String,
+    DateTime,
+    Other,
+}
+
+impl SqlType {
+    pub(crate) const NUMERIC: Self = Self::Numeric(None);
+
+    /// The built-in type with this name or alias.
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Some(match name {
+            "bool" | "boolean" => Self::Bool,
+            "int2" | "smallint" => Self::Int2,
+            "int4" | "int" | "integer" => Self::Int4,
+            "int8" | "bigint" => Self::Int8,
+            "numeric" | "decimal" | "dec" => Self::NUMERIC,
+            "float4" | "real" => Self::Float4,
+            "float8" | "float" | "double precision" => Self::Float8,
+            "text" | "varchar" | "character varying" | "name" => Self::Text,
+            "bytea" => Self::Bytea,
+            "uuid" => Self::Uuid,
+            "date" => Self::Date,
+            "time" | "time without time zone" => Self::Time,
+            "timestamp" | "timestamp without time zone" => Self::Timestamp,
+            "timestamptz" | "timestamp with time zone" => Self::TimestampTz,
+            "interval" => Self::Interval,
+            "json" => Self::Json,
+            "jsonb" => Self::Jsonb,
+            "vector" => Self::Vector(None),
+            "void" => Self::Void,
+            "record" => Self::Record,
+            _ => return None,
+        })
+    }
+
+    /// The type of arrays of this type.
+    #[must_use]
+    pub fn to_array(&self) -> Self {
+        Self::Array(Arc::new(self.clone()))
+    }
+
+    pub(crate) fn element(&self) -> Option<&Self> {
+        if let Self::Array(element) = self { Some(element) } else { None }
+    }
+
+    /// The type without its length, precision or dimensions.
+    pub(crate) fn base(&self) -> Self {
+        match self {
+            Self::Numeric(_) => Self::NUMERIC,
+            Self::Varchar(_) => Self::Text,
+            Self::Vector(_) => Self::Vector(None),
+            Self::Array(element) => element.base().to_array(),
+            other => other.clone(),
+        }
+    }
+
+    /// The type, with `text` for a literal that no context has given one.
+    pub(crate) fn or_text(&self) -> Self {
+        if *self == Self::Unknown { Self::Text } else { self.clone() }
+    }
+
+    pub(crate) fn is_integer(&self) -> bool {
+        matches!(self, Self::Int2 | Self::Int4 | Self::Int8)
+    }
+
+    pub(crate) fn is_row(&self) -> bool {
+        matches!(self, Self::Row(_) | Self::Record)
+    }
+
+    pub(crate) fn is_untyped(&self) -> bool {
+        matches!(self, Self::Unknown | Self::Dynamic)
+    }
+
+    pub(crate) fn is_preferred(&self) -> bool {
+        matches!(self, Self::Float8 | Self::Text | Self::TimestampTz)
+    }
+
+    /// The category and the rank in it.
+    pub(crate) fn category(&self) -> (TypeCategory, u8) {
+        use TypeCategory::*;
+        match self {
+            Self::Int2 => (Number, 0),
+            Self::Int4 => (Number, 1),
+            Self::Int8 => (Number, 2),
+            Self::Numeric(_) => (Number, 3),
+            Self::Float4 => (Number, 4),
+            Self::Float8 => (Number, 5),
+            Self::Text | Self::Varchar(_) => (String, 0),
+            Self::Date => (DateTime, 0),
+            Self::Timestamp => (DateTime, 1),
+            Self::TimestampTz => (DateTime, 2),
+            _ => (Other, 0),
+        }
+    }
+
+    /// Whether a value converts to `target` in `context`.
+    pub(crate) fn casts_to(&self, target: &Self, context: CastContext) -> bool {
+        use {CastContext::*, SqlType::*};
+        let ((from, from_rank), (to, to_rank)) = (self.category(), target.category());
+        let needed = match (self, target) {
+            _ if self == target => Implicit,
+            (Unknown | Dynamic, _) | (Vector(_), Vector(_)) | (Time, Interval) => Implicit,
+            (Row(_) | Record, Record) => Implicit,
+            (Record, Row(_)) | (_, Dynamic) => Assignment,
+            (Row(a), Row(b)) => {
+                let mut pairs = a.fields.iter().zip(&b.fields);
+                return a.fields.len() == b.fields.len()
+                    && pairs.all(|(a, b)| a.1.casts_to(&b.1, context));
+            }
+            (Array(a), Array(b)) => return a.casts_to(b, context),
+            _ if from == to && from != TypeCategory::Other && from_rank <= to_rank => Implicit,
+            _ if from == to && from != TypeCategory::Other => Assignment,
+            (Timestamp | TimestampTz | Interval, Time) | (Json, Jsonb) | (Jsonb, Json) => Assignment,
+            (Array(element), Vector(_)) if element.category().0 == TypeCategory::Number => {
+                Assignment
+            }
+            (Int4, Bool) | (Bool, Int4) | (Jsonb, Bool) => Explicit,
+            (Jsonb, _) if to == TypeCategory::Number => Explicit,
+            _ if to == TypeCategory::String => Assignment,
+            _ if from == TypeCategory::String => Explicit,
+            _ => return false,
+        };
+        needed <= context
+    }
+
+    /// The type that all of `types` convert to, as in `CASE` and `UNION`.
+    pub(crate) fn unify<'a>(types: impl IntoIterator<Item = &'a Self>) -> Option<Self> {
+        let (mut common, mut has_dynamic) = (Self::Unknown, false);
+        for next in types {
+            has_dynamic |= *next == Self::Dynamic;
+            if next.is_untyped() {
+                continue;
+            }
+            if next.base().casts_to(&common, CastContext::Implicit) {
+                continue;
+            }
+            if !common.casts_to(next, CastContext::Implicit) {
+                return None;
+            }
+            common = next.base();
+        }
+        Some(match common {
+            Self::Unknown if has_dynamic => Self::Dynamic,
+            // The field may hold a fraction.
+            _ if has_dynamic && common.is_integer() => Self::NUMERIC,
+            _ => common.or_text(),
+        })
+    }
+}
+
+impl SqlValue {
+    /// The widest type that the value can have.
+    pub(crate) fn natural_type(&self) -> SqlType {
+        match self {
+            Self::Null => SqlType::Unknown,
+            Self::Bool(_) => SqlType::Bool,
+            Self::Int(_) => SqlType::Int8,
+            Self::Real(_) => SqlType::Float4,
+            Self::Float(_) => SqlType::Float8,
+            Self::Numeric(_) => SqlType::NUMERIC,
+            Self::Text(_) => SqlType::Text,
+            Self::Bytes(_) => SqlType::Bytea,
+            Self::Uuid(_) => SqlType::Uuid,
+            Self::Date(_) => SqlType::Date,
+            Self::Time(_) => SqlType::Time,
+            Self::Timestamp(_) => SqlType::Timestamp,
+            Self::TimestampTz(_) => SqlType::TimestampTz,
+            Self::Interval(_) => SqlType::Interval,
+            Self::Json(_) => SqlType::Jsonb,
+            Self::Vector(_) => SqlType::Vector(None),
+            Self::Enum(enum_type, _) => SqlType::Enum(enum_type.clone()),
+            Self::Array(items) => {
+                let first = items.iter().find(|item| !item.is_null());
+                first.map_or(SqlType::Text, Self::natural_type).to_array()
+            }
+            Self::Row(row_type, _) => SqlType::Row(row_type.clone()),
+        }
+    }
+}
+
+impl fmt::Display for SqlType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Unknown => "unknown",
+            Self::Dynamic => "dynamic",
+            Self::Void => "void",
+            Self::Bool => "boolean",
+            Self::Int2 => "smallint",
+            Self::Int4 => "integer",
+            Self::Int8 => "bigint",
+            Self::Numeric(_) => "numeric",
+            Self::Float4 => "real",
+            Self::Float8 => "double precision",
+            Self::Text => "text",
+            Self::Varchar(_) => "character varying",
+            Self::Bytea => "bytea",
+            Self::Uuid => "uuid",
+            Self::Date => "date",
+            Self::Time => "time without time zone",
+            Self::Timestamp => "timestamp without time zone",
+            Self::TimestampTz => "timestamp with time zone",
+            Self::Interval => "interval",
+            Self::Json => "json",
+            Self::Jsonb => "jsonb",
+            Self::Vector(_) => "vector",
+            Self::Enum(enum_type) => &enum_type.name,
+            Self::Array(element) => return write!(f, "{element}[]"),
+            Self::Row(_) | Self::Record => "record",
+        })
+    }
+}

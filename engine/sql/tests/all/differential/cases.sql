@@ -1,0 +1,105 @@
+-- The tables of the generated cases, then cases that no template produces.
+create type mood as enum ('sad', 'fine', 'glad');
+create table samples (id int primary key, i int, k int, h smallint, big bigint, n numeric, m numeric(6, 2), f float8, r real,
+  s text, u text, b boolean, d date, t timestamp, z timestamptz, v interval, j jsonb, a int[], e mood);
+insert into samples values
+  (0, 0, 0, 0, 0, 0, 0, 0, 0, '', '', false, '2000-01-01', '2000-01-01', '2000-01-01', '0', '{}', '{}', 'sad'),
+  (1, 17, 1, 3, 5000000000, 1.5, 2.5, 2.5, 1.5, 'ab c', 'a', true, '2024-02-29', '2024-02-29 13:45:07.25', '2024-03-10 02:30+01', '1 day 02:00', '{"a": 1, "b": [1, "x", null]}', '{1,2,3}', 'fine'),
+  (2, -45, 2, -7, -12, -1234.5678, -0.07, -0.1, 0.1, ' Hello, World 42 ', ' ', false, '1999-12-31', '1969-12-31 23:59:59', '2023-11-05 05:30Z', '-3 mons 4 days', '[1, [2], {"a": null}, "a"]', '{2,NULL}', 'glad'),
+  (3, 2147483647, 3, 32767, 9223372036854775807, 0.000123, 9999.99, 1e15, 1e6, 'Ünï ça', 'b', true, '2021-01-03', '2021-01-31 00:00:01', '2020-12-31 23:00-05', '1 year 2 mons -00:00:01.5', '"a"', '{3}', 'fine'),
+  (4, 100, -1, 1, 7, 100000, 1, 12345.678, -2.25, 'a"b\c''d', 'ab', null, '2026-12-31', '2026-06-15 12:00', '2026-06-15 12:00Z', '36 hours', '{"b": {"0": 2.50}, "a": "t", "ab": true}', '{-1,0,-1}', null),
+  (5, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null),
+  (6, 7, -2, null, 3, 2.675, null, 0.5, 3, 'aaa,bab', null, true, '2023-03-31', null, '2019-07-04 18:00:00.000001Z', 'P1M2DT3H', 'null', null, 'sad'),
+  (7, -3, 5, 10, -99, 1e-10, 33.33, 1e-5, 7.125, 'x_y%Z', 'x', false, '2016-05-01', '2015-08-30 06:07:08', null, '45 minutes', '{"a": {"a": 1}, "b": []}', '{5,4,3,2,1}', 'glad')
+  returning *;
+create table owners (id int primary key, name text not null, rank int);
+create table items (id int primary key, owner int references owners on delete set null, qty int not null check (qty >= 0),
+  price numeric(6, 2), tag text default 'plain', total numeric generated always as (qty * price) stored);
+create table audit (line text);
+insert into owners values (1, 'ann', 2), (2, 'bob', null), (3, 'cat', 2), (4, 'dee', 5), (5, 'eve', 0) returning id;
+insert into items select g, nullif(g % 5, 0), g * 3 % 7, g * 1.25, (array['red', 'blue'])[g % 3] from generate_series(1, 12) g returning *;
+select -2 ^ 2, 1 + 2 * 3 - 4 / 2, 'a' || 1 + 2, 'ab' ~ 'a' = true, not 1 = 2 and true, -2147483648, 1.10 * 2, 1e3, 10 % -3;
+select '1'::int + '2', 'a' < 'b', null is null, 1 in (1.0, 2), '{1}' || array[2], '{"a":1}'::jsonb || '{"b":2}', date '2020-01-01' + 1;
+select 'x'::int;
+select 'x'::mood;
+select '2020-02-30'::date;
+select 'soon'::interval;
+select '{"a":}'::jsonb;
+select 'zz'::uuid;
+select '{A0EEBC99-9C0B4EF8-BB6D6BB9BD380A11}'::uuid, ' yes '::boolean, '2026-03-01T10:00'::timestamptz, interval '1.5 weeks ago', interval '2' hour;
+select 1 + true;
+select 'a'::text = 1;
+select lower(1);
+select missing from items;
+select 1 from missing;
+select x.id from items;
+select id from items, owners;
+select qty from items group by tag;
+select 1 from items where count(*) > 1;
+select sum(count(*)) from items;
+select (select id from items);
+select 1 where 1;
+select case when true then 1 else 'a'::text end;
+select true::date;
+select 1 limit -1;
+select distinct tag from items order by id;
+select 1 union select 1, 2;
+select 1 union select null union all select '3' order by 1;
+select * from (values (1, 'a'), (2.5, null)) v (n, s) order by n desc;
+select (1, 2) in (select 1, 2), (1, null) in ((1, 2), (3, 4)), (owner, qty) = (1, 3) from items where id = 1;
+select 'abc' like any (array['x%', '%c']), 'a%' like 'a!%' escape '!', overlay('abcdef' placing 'x' from 2 for 3);
+with recursive c (n) as (select 1 union all select n + 1 from c where n < 5) select sum(n), array_agg(n) from c;
+with recursive c as (select 1 as n union select (n + 1) % 3 from c) select * from c order by 1;
+select key, value from jsonb_each('{"b": 1, "a": [2]}');
+select e ->> 'a', value from jsonb_array_elements('[{"a": 1}, 2]') e;
+select * from jsonb_to_recordset('[{"a": 1, "b": "x"}, {"a": "2"}]') as r (a int, b text);
+select * from jsonb_populate_record(null::owners, '{"id": 9, "name": "z"}');
+select * from unnest(array[1, 2], array['a']) with ordinality;
+select unnest(array[1, 2, 3]), generate_series(1, 2), regexp_matches('a1b2', '([a-z])(\d)', 'g');
+select d::date from generate_series(date '2024-01-30', date '2024-03-31', interval '1 month') d;
+select jsonb_object_agg(name, rank), sum(rank) filter (where id > 9), jsonb_insert('[1]', '{0}', '2') from owners;
+insert into items (id, qty) values (1, 1) returning id;
+insert into items (id) values (99) returning id;
+insert into items (id, qty, total) values (99, 1, 1) returning id;
+insert into items (id, qty) values (99, 'a'::text) returning id;
+insert into items (id, qty, price) values (99, 1, 10000) returning id;
+insert into items (id, qty) values (99, 1), (99, 2) on conflict (id) do update set qty = 3 returning id;
+insert into items (id, qty) values (1, 1) on conflict (qty) do nothing returning id;
+create function pick(a int) returns text language sql as $$ select 'int' $$;
+create function pick(a text, b int default 4) returns text language sql strict as $$ select a || $2 $$;
+create function pick(a int) returns text language sql as $$ select 'again' $$;
+select pick(1), pick('x'), pick(b => 1, a => 'y'), pick(null::text);
+select pick(1.5);
+create function halves(n int, out low int, out high int) language plpgsql as $$ begin low := n / 2; high := n - low; end $$;
+select halves(5), (halves(7)).high, h.* from halves(9) h;
+create function owned(who int) returns setof items language sql stable as $$ select * from items where owner = who order by id $$;
+select id, total from owned(1);
+create function listing(n int) returns table (id int, label text) language plpgsql as $$
+begin id := 0; label := 'first'; return next; return query select o.id, o.name from owners o where o.id <= n order by 1; end $$;
+select * from listing(2);
+create function clash(id int) returns int language plpgsql as $$ begin return (select qty from items where id = 1); end $$;
+select clash(1);
+create function factorial_of(n int) returns numeric language plpgsql as $$ begin return case when n < 2 then 1 else n * factorial_of(n - 1) end; end $$;
+select factorial_of(25);
+create function silent() returns int language plpgsql as $$ begin null; end $$;
+select silent();
+create function sneaky() returns int language sql stable as $$ delete from audit returning 1 $$;
+select sneaky();
+create function shapes() returns text language plpgsql as $$
+<<top>> declare r record; o owners%rowtype; q items.qty%type := 2.6; a text[]; m text;
+begin
+  select 1 as x into r; a[1] := r.x; select 'y' as x into r; a[3] := r.x;
+  select * into o from owners where id = 1; o.rank := top.q;
+  <<outer_loop>> loop while true loop exit outer_loop; end loop; end loop;
+  begin
+    begin raise 'a % %%', null using hint = 'h'; exception when raise_exception then raise; end;
+  exception when sqlstate 'P0001' then get stacked diagnostics m = pg_exception_hint; m := m || sqlerrm;
+  end;
+  return concat(a, o, m);
+end $$;
+select shapes();
+do $$ begin assert 1 = 2, 'no'; exception when others then null; end $$;
+do $$ begin case 1 when 2 then null; end case; end $$;
+do $$ begin select 1; end $$;
+do $$ declare x int; begin update owners set rank = rank returning id into x; end $$;
+do $$ begin raise unique_violation; end $$;

@@ -125,7 +125,10 @@ impl SqlFunction {
     }
 }
 
-fn list_keys<'a>(name: &'a QualifiedName, path: SearchPath<'a>) -> impl Iterator<Item = ObjectKey> + 'a {
+fn list_keys<'a>(
+    name: &'a QualifiedName,
+    path: SearchPath<'a>,
+) -> impl Iterator<Item = ObjectKey> + 'a {
     let schemas = match (&name.schema, path) {
         (Some(schema), _) => vec![schema.clone()],
         (None, Some(path)) => path.to_vec(),
@@ -150,7 +153,11 @@ impl SqlCatalog {
 
     /// Adds an enum with these labels.
     pub fn add_enum(&mut self, schema: &str, name: &str, labels: Vec<String>) -> SqlResult<()> {
-        self.add_type(schema, name, SqlType::Enum(Arc::new(EnumType { name: name.to_owned(), labels })))
+        self.add_type(
+            schema,
+            name,
+            SqlType::Enum(Arc::new(EnumType { name: name.to_owned(), labels })),
+        )
     }
 
     /// Adds a name for a type, such as a composite type.
@@ -185,16 +192,27 @@ impl SqlCatalog {
     }
 
     /// The overload that an RPC with these argument names calls.
-    pub fn find_rpc(&self, schema: &str, name: &str, arguments: &[&str]) -> SqlResult<&Arc<SqlFunction>> {
+    pub fn find_rpc(
+        &self,
+        schema: &str,
+        name: &str,
+        arguments: &[&str],
+    ) -> SqlResult<&Arc<SqlFunction>> {
         let overloads = self.functions.get(&(schema.to_owned(), name.to_owned()));
         let mut matching = overloads.into_iter().flatten().filter(|function| {
             !function.syntax.options.is_trigger
-                && function.inputs().all(|(name, _, has_default)| has_default || arguments.contains(&name))
-                && arguments.iter().all(|argument| function.inputs().any(|(name, _, _)| name == *argument))
+                && function
+                    .inputs()
+                    .all(|(name, _, has_default)| has_default || arguments.contains(&name))
+                && arguments
+                    .iter()
+                    .all(|argument| function.inputs().any(|(name, _, _)| name == *argument))
         });
         match (matching.next(), matching.next()) {
             (Some(function), None) => Ok(function),
-            (None, _) => bail!("42883", "function {schema}.{name}({}) does not exist", arguments.join(", ")),
+            (None, _) => {
+                bail!("42883", "function {schema}.{name}({}) does not exist", arguments.join(", "))
+            }
             _ => bail!("42725", "function {schema}.{name}({}) is not unique", arguments.join(", ")),
         }
     }
@@ -207,7 +225,9 @@ impl SqlCatalog {
     /// Whether `statement` can write.
     pub fn can_statement_write(&self, statement: &SqlStatement) -> bool {
         match &statement.0 {
-            TopLevelSyntax::Query(program) | TopLevelSyntax::Do(program) => self.reaches_write(vec![&program.summary]),
+            TopLevelSyntax::Query(program) | TopLevelSyntax::Do(program) => {
+                self.reaches_write(vec![&program.summary])
+            }
             _ => true,
         }
     }
@@ -216,7 +236,9 @@ impl SqlCatalog {
     pub fn list_missing_calls(&self, function: &SqlFunction) -> Vec<String> {
         let path = function.syntax.options.search_path.as_deref();
         let calls = summarize(&function.syntax).flat_map(|summary| &summary.calls);
-        let missing = calls.filter(|name| !builtins::is_function(name) && self.find_functions(name, path).is_empty());
+        let missing = calls.filter(|name| {
+            !builtins::is_function(name) && self.find_functions(name, path).is_empty()
+        });
         missing.map(ToString::to_string).collect()
     }
 
@@ -228,14 +250,22 @@ impl SqlCatalog {
                 return true;
             }
             for call in summary.calls.iter().filter(|call| seen.insert(&call.name)) {
-                let overloads = self.functions.iter().filter(|(key, _)| key.1 == call.name).flat_map(|(_, all)| all);
+                let overloads = self
+                    .functions
+                    .iter()
+                    .filter(|(key, _)| key.1 == call.name)
+                    .flat_map(|(_, all)| all);
                 pending.extend(overloads.flat_map(|function| summarize(&function.syntax)));
             }
         }
         false
     }
 
-    pub(crate) fn find_table(&self, name: &QualifiedName, path: SearchPath<'_>) -> SqlResult<&Arc<SqlTable>> {
+    pub(crate) fn find_table(
+        &self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> SqlResult<&Arc<SqlTable>> {
         let table = list_keys(name, path).find_map(|key| self.tables.get(&key));
         table.ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
     }
@@ -243,11 +273,16 @@ impl SqlCatalog {
     pub(crate) fn find_sequence(&self, name: &str, path: SearchPath<'_>) -> SqlResult<String> {
         let parsed = QualifiedName::parse(name)?;
         let key = list_keys(&parsed, path).find(|key| self.sequences.contains(key));
-        key.map(|(schema, name)| format!("{schema}.{name}")).ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
+        key.map(|(schema, name)| format!("{schema}.{name}"))
+            .ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
     }
 
     /// The overloads on the path. One hides those with the same inputs in later schemas.
-    pub(crate) fn find_functions(&self, name: &QualifiedName, path: SearchPath<'_>) -> Vec<&Arc<SqlFunction>> {
+    pub(crate) fn find_functions(
+        &self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> Vec<&Arc<SqlFunction>> {
         let mut visible: Vec<&Arc<SqlFunction>> = Vec::new();
         for function in list_keys(name, path).filter_map(|key| self.functions.get(&key)).flatten() {
             let inputs: Vec<_> = function.inputs().map(|(_, input, _)| input.clone()).collect();
@@ -262,7 +297,11 @@ impl SqlCatalog {
         self.functions.get(key)?.iter().find(|function| function.inputs.is_empty())
     }
 
-    pub(crate) fn resolve_type(&self, syntax: &TypeSyntax, path: SearchPath<'_>) -> SqlResult<SqlType> {
+    pub(crate) fn resolve_type(
+        &self,
+        syntax: &TypeSyntax,
+        path: SearchPath<'_>,
+    ) -> SqlResult<SqlType> {
         match syntax {
             TypeSyntax::BuiltIn(built_in) => Ok(built_in.clone()),
             TypeSyntax::Array(element) => match self.resolve_type(element, path)? {
@@ -279,37 +318,66 @@ impl SqlCatalog {
                 };
                 let table = self.find_table(&QualifiedName::from_parts(table.to_vec())?, path)?;
                 table.find_field(column)?;
-                Ok(table.row_type.find(column).map_or(SqlType::Dynamic, |at| table.field_types[at].clone()))
+                Ok(table
+                    .row_type
+                    .find(column)
+                    .map_or(SqlType::Dynamic, |at| table.field_types[at].clone()))
             }
         }
     }
 
     /// Resolves the types of a program's variables. `parameters` are those of the first ones.
-    pub(crate) fn prepare_program(&self, program: &ProgramSyntax, parameters: &[SqlType], path: SearchPath<'_>) -> SqlResult<ProgramCache> {
+    pub(crate) fn prepare_program(
+        &self,
+        program: &ProgramSyntax,
+        parameters: &[SqlType],
+        path: SearchPath<'_>,
+    ) -> SqlResult<ProgramCache> {
         let mut types: Vec<SqlType> = Vec::with_capacity(program.variables.len());
         for (slot, variable) in program.variables.iter().enumerate() {
             types.push(match &variable.declared {
                 None => parameters.get(slot).cloned().unwrap_or(SqlType::Unknown),
-                Some(TypeSyntax::TypeOf(name)) if let Some((other, [])) = program.resolve_path(variable.previous, name) => types[other].clone(),
+                Some(TypeSyntax::TypeOf(name))
+                    if let Some((other, [])) = program.resolve_path(variable.previous, name) =>
+                {
+                    types[other].clone()
+                }
                 Some(declared) => self.resolve_type(declared, path)?,
             });
         }
-        Ok(ProgramCache { variable_types: types, plans: program.queries.iter().map(|_| Default::default()).collect() })
+        Ok(ProgramCache {
+            variable_types: types,
+            plans: program.queries.iter().map(|_| Default::default()).collect(),
+        })
     }
 
     /// The cache of a program that belongs to this catalog.
-    pub(crate) fn load_program(&self, program: &ProgramSyntax, table: Option<u32>, parameters: &[SqlType], path: SearchPath<'_>) -> SqlResult<Arc<ProgramCache>> {
+    pub(crate) fn load_program(
+        &self,
+        program: &ProgramSyntax,
+        table: Option<u32>,
+        parameters: &[SqlType],
+        path: SearchPath<'_>,
+    ) -> SqlResult<Arc<ProgramCache>> {
         let key = (std::ptr::from_ref(program).addr(), table);
-        if let Some(cache) = self.programs.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
+        if let Some(cache) = self.programs.read().unwrap_or_else(PoisonError::into_inner).get(&key)
+        {
             return Ok(cache.clone());
         }
         let cache = Arc::new(self.prepare_program(program, parameters, path)?);
-        Ok(self.programs.write().unwrap_or_else(PoisonError::into_inner).entry(key).or_insert(cache).clone())
+        Ok(self
+            .programs
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(key)
+            .or_insert(cache)
+            .clone())
     }
 
     /// Whether `table` is this catalog's own, and not one of another version.
     pub(crate) fn owns_table(&self, table: &Arc<SqlTable>) -> bool {
-        self.table(&table.definition.schema, &table.definition.name).is_some_and(|own| Arc::ptr_eq(own, table))
+        self.table(&table.definition.schema, &table.definition.name)
+            .is_some_and(|own| Arc::ptr_eq(own, table))
     }
 
     pub(crate) fn owns_function(&self, function: &Arc<SqlFunction>) -> bool {
@@ -323,23 +391,37 @@ impl SqlCatalog {
     pub fn define(&mut self, statement: &SqlStatement) -> SqlResult<()> {
         self.clear_plans();
         match &statement.0 {
-            TopLevelSyntax::Query(_) | TopLevelSyntax::Do(_) => bail!("42601", "the statement is not a definition"),
-            TopLevelSyntax::CreateFunction { function, replaces } => self.create_function(function, *replaces),
-            TopLevelSyntax::CreateTrigger { trigger, replaces } => self.create_trigger(trigger, *replaces),
-            TopLevelSyntax::DropFunction { functions, is_optional, cascades } => self.drop_functions(functions, *is_optional, *cascades),
+            TopLevelSyntax::Query(_) | TopLevelSyntax::Do(_) => {
+                bail!("42601", "the statement is not a definition")
+            }
+            TopLevelSyntax::CreateFunction { function, replaces } => {
+                self.create_function(function, *replaces)
+            }
+            TopLevelSyntax::CreateTrigger { trigger, replaces } => {
+                self.create_trigger(trigger, *replaces)
+            }
+            TopLevelSyntax::DropFunction { functions, is_optional, cascades } => {
+                self.drop_functions(functions, *is_optional, *cascades)
+            }
             TopLevelSyntax::DropTrigger { name, table, is_optional } => {
                 let id = self.find_table(table, None).map(|table| table.definition.id).ok();
                 let triggers = id.and_then(|id| self.triggers.get_mut(&id));
-                let dropped = triggers.and_then(|all| all.extract_if(.., |it| it.name() == name).next());
+                let dropped =
+                    triggers.and_then(|all| all.extract_if(.., |it| it.name() == name).next());
                 if dropped.is_none() && !is_optional {
                     bail!("42704", "trigger \"{name}\" for table \"{table}\" does not exist");
                 }
                 Ok(())
             }
             TopLevelSyntax::Grant { functions, schemas, roles, is_granted } => {
-                let selected = functions.iter().map(|it| self.select_function(it)).collect::<SqlResult<Vec<_>>>()?;
+                let selected = functions
+                    .iter()
+                    .map(|it| self.select_function(it))
+                    .collect::<SqlResult<Vec<_>>>()?;
                 for (key, overloads) in &mut self.functions {
-                    let is_selected = |it: &&mut Arc<SqlFunction>| schemas.contains(&key.0) || selected.iter().any(|one| Arc::ptr_eq(one, it));
+                    let is_selected = |it: &&mut Arc<SqlFunction>| {
+                        schemas.contains(&key.0) || selected.iter().any(|one| Arc::ptr_eq(one, it))
+                    };
                     for function in overloads.iter_mut().filter(is_selected) {
                         let grantees = &mut Arc::make_mut(function).grantees;
                         grantees.retain(|role| !roles.contains(role));
@@ -354,7 +436,10 @@ impl SqlCatalog {
     fn select_function(&self, (name, inputs): &FunctionSelector) -> SqlResult<Arc<SqlFunction>> {
         let mut overloads = self.find_functions(name, None);
         if let Some(inputs) = inputs {
-            let types = inputs.iter().map(|it| Ok(self.resolve_type(it, None)?.base())).collect::<SqlResult<Vec<_>>>()?;
+            let types = inputs
+                .iter()
+                .map(|it| Ok(self.resolve_type(it, None)?.base()))
+                .collect::<SqlResult<Vec<_>>>()?;
             overloads.retain(|function| function.takes(&types));
         }
         match overloads[..] {
@@ -364,19 +449,33 @@ impl SqlCatalog {
         }
     }
 
-    fn drop_functions(&mut self, selectors: &[FunctionSelector], is_optional: bool, cascades: bool) -> SqlResult<()> {
+    fn drop_functions(
+        &mut self,
+        selectors: &[FunctionSelector],
+        is_optional: bool,
+        cascades: bool,
+    ) -> SqlResult<()> {
         let selected = selectors.iter().map(|selector| self.select_function(selector));
-        let selected = selected.filter(|it| !(is_optional && it.as_ref().is_err_and(|error| error.code != "42725")));
+        let selected = selected
+            .filter(|it| !(is_optional && it.as_ref().is_err_and(|error| error.code != "42725")));
         let selected = selected.collect::<SqlResult<Vec<_>>>()?;
         let is_dependent = |trigger: &SqlTrigger| {
             matches!(&trigger.action, TriggerAction::Function((schema, name))
                 if selected.iter().any(|it| it.inputs.is_empty() && it.name() == (schema, name)))
         };
-        if let Some(trigger) = self.triggers.values().flatten().find(|it| !cascades && is_dependent(it)) {
-            bail!("2BP01", "cannot drop the function because trigger {} depends on it", trigger.name());
+        if let Some(trigger) =
+            self.triggers.values().flatten().find(|it| !cascades && is_dependent(it))
+        {
+            bail!(
+                "2BP01",
+                "cannot drop the function because trigger {} depends on it",
+                trigger.name()
+            );
         }
         self.triggers.values_mut().for_each(|all| all.retain(|trigger| !is_dependent(trigger)));
-        self.functions.values_mut().for_each(|all| all.retain(|it| !selected.iter().any(|one| Arc::ptr_eq(one, it))));
+        self.functions
+            .values_mut()
+            .for_each(|all| all.retain(|it| !selected.iter().any(|one| Arc::ptr_eq(one, it))));
         Ok(())
     }
 
@@ -384,30 +483,59 @@ impl SqlCatalog {
         let parameters = &syntax.parameters;
         // PostgreSQL ignores lengths and precisions in signatures.
         let resolve = |declared: &TypeSyntax| self.resolve_type(declared, None).map(|it| it.base());
-        let parameter_types = parameters.iter().map(|it| resolve(&it.declared)).collect::<SqlResult<Vec<_>>>()?;
-        let inputs: Vec<_> = (0..parameters.len()).filter(|&slot| parameters[slot].is_input).collect();
-        let outputs: Vec<_> = (0..parameters.len()).filter(|&slot| parameters[slot].is_output).collect();
+        let parameter_types =
+            parameters.iter().map(|it| resolve(&it.declared)).collect::<SqlResult<Vec<_>>>()?;
+        let inputs: Vec<_> =
+            (0..parameters.len()).filter(|&slot| parameters[slot].is_input).collect();
+        let outputs: Vec<_> =
+            (0..parameters.len()).filter(|&slot| parameters[slot].is_output).collect();
         if !inputs.is_sorted_by_key(|&slot| parameters[slot].default.is_some()) {
-            bail!("42P13", "input parameters after one with a default value must also have defaults");
+            bail!(
+                "42P13",
+                "input parameters after one with a default value must also have defaults"
+            );
         }
         let result = match (&syntax.returns, &outputs[..]) {
             (Some(declared), _) => resolve(declared)?,
             (None, &[only]) => parameter_types[only].clone(),
-            (None, _) => SqlType::Row(RowType::new(outputs.iter().map(|&slot| (parameters[slot].name.clone(), parameter_types[slot].clone())).collect())?),
+            (None, _) => SqlType::Row(RowType::new(
+                outputs
+                    .iter()
+                    .map(|&slot| (parameters[slot].name.clone(), parameter_types[slot].clone()))
+                    .collect(),
+            )?),
         };
-        let input_types: Vec<_> = inputs.iter().map(|&slot| parameter_types[slot].clone()).collect();
+        let input_types: Vec<_> =
+            inputs.iter().map(|&slot| parameter_types[slot].clone()).collect();
         let grantees = DEFAULT_GRANTEES.map(str::to_owned).into();
-        let mut function = SqlFunction { syntax: syntax.clone(), parameter_types, inputs, outputs, result, grantees };
+        let mut function = SqlFunction {
+            syntax: syntax.clone(),
+            parameter_types,
+            inputs,
+            outputs,
+            result,
+            grantees,
+        };
         let (schema, name) = function.name();
-        if schema == "pg_catalog" || syntax.name.schema.is_some() && builtins::is_function(&syntax.name) && schema != "public" {
+        if schema == "pg_catalog"
+            || syntax.name.schema.is_some()
+                && builtins::is_function(&syntax.name)
+                && schema != "public"
+        {
             bail!("42723", "function {} is built in and cannot be replaced", syntax.name);
         }
         let overloads = self.functions.entry((schema.to_owned(), name.to_owned())).or_default();
         match overloads.iter_mut().find(|existing| existing.takes(&input_types)) {
             None => overloads.push(Arc::new(function)),
-            Some(_) if !replaces => bail!("42723", "function \"{}\" already exists with same argument types", syntax.name),
+            Some(_) if !replaces => bail!(
+                "42723",
+                "function \"{}\" already exists with same argument types",
+                syntax.name
+            ),
             Some(existing) => {
-                let describe = |it: &SqlFunction| (it.result.clone(), it.returns_set(), it.syntax.options.is_trigger);
+                let describe = |it: &SqlFunction| {
+                    (it.result.clone(), it.returns_set(), it.syntax.options.is_trigger)
+                };
                 if describe(existing) != describe(&function) {
                     bail!("42P13", "cannot change return type of existing function; drop it first");
                 }
@@ -427,22 +555,34 @@ impl SqlCatalog {
             (Some(defined), _) if defined.syntax.options.is_trigger => TriggerAction::Function(key),
             (Some(_), _) => bail!("42P17", "function {function} must return type trigger"),
             (None, "moddatetime") => {
-                let is_valid = syntax.is_before && syntax.operations == [crate::RowOperation::Update];
+                let is_valid =
+                    syntax.is_before && syntax.operations == [crate::RowOperation::Update];
                 let column = syntax.arguments.first().and_then(|name| table.row_type.find(name));
-                let is_time = |at: &usize| matches!(table.field_types[*at], SqlType::Timestamp | SqlType::TimestampTz);
+                let is_time = |at: &usize| {
+                    matches!(table.field_types[*at], SqlType::Timestamp | SqlType::TimestampTz)
+                };
                 let Some(column) = column.filter(|at| is_valid && is_time(at)) else {
                     bail!("42P17", "moddatetime needs BEFORE UPDATE and a timestamp column");
                 };
                 TriggerAction::Touch(column)
             }
-            (None, "http_request") if key.0 == "supabase_functions" && syntax.arguments.len() >= 2 => TriggerAction::Webhook,
+            (None, "http_request")
+                if key.0 == "supabase_functions" && syntax.arguments.len() >= 2 =>
+            {
+                TriggerAction::Webhook
+            }
             (None, _) => bail!("42883", "function {function}() does not exist"),
         };
         let triggers = self.triggers.entry(table.definition.id).or_default();
         let trigger = SqlTrigger { syntax: syntax.clone(), action };
         match triggers.binary_search_by(|existing| existing.name().cmp(&syntax.name)) {
             Ok(at) if replaces => triggers[at] = trigger,
-            Ok(_) => bail!("42710", "trigger \"{}\" for relation \"{}\" already exists", syntax.name, syntax.table),
+            Ok(_) => bail!(
+                "42710",
+                "trigger \"{}\" for relation \"{}\" already exists",
+                syntax.name,
+                syntax.table
+            ),
             Err(at) => triggers.insert(at, trigger),
         }
         Ok(())

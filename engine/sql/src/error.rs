@@ -21,6 +21,8 @@ pub struct ErrorReport {
     pub detail: Option<String>,
     /// What to do instead.
     pub hint: Option<String>,
+    /// The name of the violated constraint. The host sets it for unique and foreign keys.
+    pub constraint: Option<String>,
     /// Where in the source the error is.
     pub position: Option<SourcePosition>,
     /// Whether SQL can catch the error.
@@ -59,6 +61,7 @@ impl SqlError {
             message: message.into(),
             detail: None,
             hint: None,
+            constraint: None,
             position: None,
             kind: ErrorKind::Ordinary,
         }))
@@ -68,6 +71,13 @@ impl SqlError {
     #[must_use]
     pub fn with_kind(mut self, kind: ErrorKind) -> Self {
         self.kind = kind;
+        self
+    }
+
+    /// Names the violated constraint.
+    #[must_use]
+    pub fn with_constraint(mut self, name: &str) -> Self {
+        self.constraint = Some(name.to_owned());
         self
     }
 

@@ -158,7 +158,7 @@ pub trait SqlHost {
     /// Triggers do not ask.
     fn authorize_definer(&self) -> SqlResult<()>;
 
-    /// Turns policies off for the code of a definer and for cascades, or on again.
+    /// Turns policies off for the code of a definer, or on again.
     fn set_definer(&mut self, is_definer: bool);
 
     /// Whether an index returns the rows in this order, with SQL's comparison of values and nulls.
@@ -182,25 +182,50 @@ pub trait SqlHost {
 
     /// The row that `values` collides with in the table's unique index at position `index`,
     /// regardless of policies.
-    fn find_conflict(&mut self, _table: &SqlTable, _index: usize, _values: &[SqlValue], _meter: &mut SqlMeter) -> SqlResult<Option<StoredRow>> {
+    fn find_conflict(
+        &mut self,
+        _table: &SqlTable,
+        _index: usize,
+        _values: &[SqlValue],
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<Option<StoredRow>> {
         Err(read_only())
     }
 
     /// Fails with `42501` unless the policies let the caller read and update this existing row.
     /// `ON CONFLICT DO UPDATE` asks before it evaluates anything on the row.
-    fn authorize_conflict(&mut self, _table: &SqlTable, _row: &StoredRow, _meter: &mut SqlMeter) -> SqlResult<()> {
+    fn authorize_conflict(
+        &mut self,
+        _table: &SqlTable,
+        _row: &StoredRow,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
         Err(read_only())
     }
 
     /// Fails with `42501` unless the policies allow the new row, as BEFORE triggers left it. If it
     /// `is_returned`, the caller must also be allowed to read it.
-    fn authorize_write(&mut self, _table: &SqlTable, _operation: RowOperation, _values: &[SqlValue], _is_returned: bool, _meter: &mut SqlMeter) -> SqlResult<()> {
+    fn authorize_write(
+        &mut self,
+        _table: &SqlTable,
+        _operation: RowOperation,
+        _values: &[SqlValue],
+        _is_returned: bool,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
         Err(read_only())
     }
 
     /// Inserts (no `old`), updates or deletes (no `new`) a row. An update can change the primary
-    /// key. The host replaces values in `new` that it stores differently.
-    fn write_row(&mut self, _table: &SqlTable, _old: Option<&StoredRow>, _new: Option<&mut [SqlValue]>, _meter: &mut SqlMeter) -> SqlResult<()> {
+    /// key, and a duplicate one can fail at once. The host replaces values in `new` that it stores
+    /// differently.
+    fn write_row(
+        &mut self,
+        _table: &SqlTable,
+        _old: Option<&StoredRow>,
+        _new: Option<&mut [SqlValue]>,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
         Err(read_only())
     }
 
@@ -211,7 +236,11 @@ pub trait SqlHost {
     }
 
     /// The next action that the writes since `mark` require. Each is returned once.
-    fn next_cascade(&mut self, _mark: usize, _meter: &mut SqlMeter) -> SqlResult<Option<CascadeAction>> {
+    fn next_cascade(
+        &mut self,
+        _mark: usize,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<Option<CascadeAction>> {
         Ok(None)
     }
 

@@ -32,7 +32,9 @@ pub use session::{QueryResult, RowWrite, SqlSession};
 pub use syntax::definitions::SqlStatement;
 pub use syntax::tokens::split_script;
 pub use syntax::tree::SortDirection;
-pub use table::{ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, SqlTable, TableDefinition};
+pub use table::{
+    ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, SqlTable, TableDefinition,
+};
 pub use value::decimal::ExactDecimal;
 pub use value::json::JsonValue;
 pub use value::time::TimeInterval;

@@ -3,7 +3,9 @@
 
 use crate::{SqlError, SqlResult, SqlValue};
 
-/// The size of one script or definition.
+/// The size of one script.
+pub(crate) const SCRIPT_BYTES_MAX: usize = 4 << 20;
+/// The size of one statement or definition.
 pub(crate) const SOURCE_BYTES_MAX: usize = 1 << 20;
 /// Tokens on one path through a statement. Bounds the trees that `sqlparser` builds in loops.
 pub(crate) const CHAIN_TOKENS_MAX: usize = 2_000;
@@ -26,7 +28,9 @@ pub(crate) const NUMERIC_DIGITS_MAX: u32 = 1_000;
 /// The length of a regular expression.
 pub(crate) const PATTERN_BYTES_MAX: usize = 2_048;
 /// The size of a compiled regular expression.
-pub(crate) const REGEX_BYTES_MAX: usize = 256 << 10;
+pub(crate) const REGEX_BYTES_MAX: usize = 2 << 20;
+/// The size of one that a catalog keeps.
+pub(crate) const CACHED_REGEX_BYTES_MAX: usize = 128 << 10;
 /// Compiled regular expressions that a catalog keeps.
 pub(crate) const CACHED_REGEXES_MAX: usize = 128;
 /// Rows in one page of a scan.

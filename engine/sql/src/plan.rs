@@ -10,7 +10,10 @@ use std::sync::Arc;
 use crate::builtins::BuiltInFunction;
 use crate::limits::with_stack;
 use crate::syntax::tree::{JoinKind, SetOperator, SubqueryKind, WindowFrame};
-use crate::{RowOperation, RowType, ScanOperator, ScanOrder, SortDirection, SqlFunction, SqlTable, SqlType, SqlValue, TableField};
+use crate::{
+    RowOperation, RowType, ScanOperator, ScanOrder, SortDirection, SqlFunction, SqlTable, SqlType,
+    SqlValue, TableField,
+};
 
 /// A shared value that is equal only to itself.
 #[derive(Debug)]
@@ -59,7 +62,10 @@ pub(crate) enum ExprKind {
     Call(ByIdentity<SqlFunction>, Vec<usize>),
     Compare(ValueComparison),
     /// `ANY` or `ALL` over an array.
-    Quantified { test: ElementTest, is_all: bool },
+    Quantified {
+        test: ElementTest,
+        is_all: bool,
+    },
     And,
     Or,
     Not,
@@ -98,7 +104,8 @@ pub(crate) enum NullHandling {
 }
 
 impl ValueComparison {
-    pub(crate) const EQUAL: Self = Self { accepts: [false, true, false], nulls: NullHandling::Strict };
+    pub(crate) const EQUAL: Self =
+        Self { accepts: [false, true, false], nulls: NullHandling::Strict };
 
     pub(crate) fn from_symbol(symbol: &str) -> Option<Self> {
         let accepts = match symbol {
@@ -110,7 +117,8 @@ impl ValueComparison {
             ">=" => [false, true, true],
             _ => return None,
         };
-        let nulls = if symbol.starts_with("is") { NullHandling::Comparable } else { NullHandling::Strict };
+        let nulls =
+            if symbol.starts_with("is") { NullHandling::Comparable } else { NullHandling::Strict };
         Some(Self { accepts, nulls })
     }
 
@@ -168,6 +176,7 @@ impl BoundExpr {
     pub(crate) fn is_volatile(&self) -> bool {
         self.any(&mut |kind| match kind {
             ExprKind::BuiltIn(function) => function.is_volatile,
+            ExprKind::Subquery(subquery) => subquery.0.is_volatile,
             ExprKind::Call(function, _) => !function.0.syntax.options.is_stable,
             _ => false,
         })
@@ -181,6 +190,8 @@ pub(crate) struct BoundSubquery {
     /// The value of each row.
     pub(crate) output: BoundExpr,
     pub(crate) outer_slots: Vec<usize>,
+    /// Whether it is correlated and calls a volatile function.
+    pub(crate) is_volatile: bool,
     /// The buffer that keeps the result, if it is not correlated.
     pub(crate) buffer: usize,
 }
@@ -212,19 +223,46 @@ pub(crate) enum PlanNode {
     Project(Box<PlanNode>, Vec<BoundExpr>, usize),
     Values(Vec<Vec<BoundExpr>>, usize),
     /// For each input row, the rows of several functions side by side.
-    Expand { input: Box<PlanNode>, calls: Vec<SetCall>, ordinal_slot: usize },
+    Expand {
+        input: Box<PlanNode>,
+        calls: Vec<SetCall>,
+        ordinal_slot: usize,
+    },
     Join(Box<JoinPlan>),
     /// `carried` are the input slots that are still needed. They come from a group's first row.
-    Aggregate { input: Box<PlanNode>, keys: Vec<BoundExpr>, calls: Vec<AggregateCall>, carried: Vec<usize> },
-    Window { input: Box<PlanNode>, calls: Vec<AggregateCall>, carried: Vec<usize> },
+    Aggregate {
+        input: Box<PlanNode>,
+        keys: Vec<BoundExpr>,
+        calls: Vec<AggregateCall>,
+        carried: Vec<usize>,
+    },
+    Window {
+        input: Box<PlanNode>,
+        calls: Vec<AggregateCall>,
+        carried: Vec<usize>,
+    },
     Sort(Box<SortPlan>),
     Distinct(Box<PlanNode>, Vec<usize>),
-    Limit { input: Box<PlanNode>, limit: Option<Box<BoundExpr>>, offset: Option<Box<BoundExpr>> },
+    Limit {
+        input: Box<PlanNode>,
+        limit: Option<Box<BoundExpr>>,
+        offset: Option<Box<BoundExpr>>,
+    },
     /// Both sides write `slots`. With a `work_buffer`, the right side is a recursive term.
-    SetOperation { operator: SetOperator, is_all: bool, sides: Box<[PlanNode; 2]>, slots: Range<usize>, work_buffer: Option<usize> },
+    SetOperation {
+        operator: SetOperator,
+        is_all: bool,
+        sides: Box<[PlanNode; 2]>,
+        slots: Range<usize>,
+        work_buffer: Option<usize>,
+    },
     With(Vec<Arc<BoundCte>>, Box<PlanNode>),
     /// Reads a CTE, or the work buffer of a recursive one, into the slots from `base` on.
-    Buffered { buffer: usize, cte: Option<Arc<BoundCte>>, base: usize },
+    Buffered {
+        buffer: usize,
+        cte: Option<Arc<BoundCte>>,
+        base: usize,
+    },
     Modify(Box<ModifyPlan>),
 }
 

@@ -8,8 +8,8 @@ use crate::limits::with_stack;
 use crate::run::QuerySite;
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::{
-    ErrorKind, JsonValue, RowType, SqlCatalog, SqlFunction, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlStatement, SqlTable,
-    SqlType, SqlValue, StoredRow, TableField,
+    ErrorKind, JsonValue, RowType, SqlCatalog, SqlFunction, SqlHost, SqlLimits, SqlMeter,
+    SqlResult, SqlStatement, SqlTable, SqlType, SqlValue, StoredRow, TableField,
 };
 
 /// The rows that a statement returned.
@@ -55,8 +55,16 @@ pub struct SqlSession<'a> {
 /// Turns a panic into an error, so that a bug fails one call and not the node.
 pub(crate) fn contain_panics<T>(run: impl FnOnce() -> SqlResult<T>) -> SqlResult<T> {
     catch_unwind(AssertUnwindSafe(|| with_stack(run))).unwrap_or_else(|panic| {
-        let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-        Err(error!("XX000", "internal error in the SQL interpreter: {}", message.unwrap_or("panic")).with_kind(ErrorKind::Panic))
+        let message = panic
+            .downcast_ref::<String>()
+            .map(String::as_str)
+            .or(panic.downcast_ref::<&str>().copied());
+        Err(error!(
+            "XX000",
+            "internal error in the SQL interpreter: {}",
+            message.unwrap_or("panic")
+        )
+        .with_kind(ErrorKind::Panic))
     })
 }
 
@@ -83,18 +91,33 @@ impl<'a> SqlSession<'a> {
     }
 
     /// Runs a query, a write or a `DO` block. `parameters` are `$1`, `$2` and so on.
-    pub fn execute(&mut self, statement: &SqlStatement, parameters: &[(SqlValue, SqlType)]) -> SqlResult<QueryResult> {
+    pub fn execute(
+        &mut self,
+        statement: &SqlStatement,
+        parameters: &[(SqlValue, SqlType)],
+    ) -> SqlResult<QueryResult> {
         self.enter(|session| match &statement.0 {
             TopLevelSyntax::Query(program) => {
                 let (values, mut types): (Vec<_>, Vec<_>) = parameters.iter().cloned().unzip();
                 types.resize(program.variables.len(), SqlType::Void);
                 let cache = session.catalog.prepare_program(program, &types, None)?;
-                let site = QuerySite { program, cache: &cache, path: None, values: &values, types: &types, is_stable: false };
+                let site = QuerySite {
+                    program,
+                    cache: &cache,
+                    path: None,
+                    values: &values,
+                    types: &types,
+                    is_stable: false,
+                };
                 Ok(session.run_query(&site, 0, usize::MAX)?.0)
             }
             TopLevelSyntax::Do(program) => {
                 session.run_anonymous(program)?;
-                Ok(QueryResult { row_type: RowType::new(Vec::new())?, rows: Vec::new(), row_count: 0 })
+                Ok(QueryResult {
+                    row_type: RowType::new(Vec::new())?,
+                    rows: Vec::new(),
+                    row_count: 0,
+                })
             }
             _ => bail!("42601", "a definition changes the catalog and does not run in a session"),
         })
@@ -102,13 +125,19 @@ impl<'a> SqlSession<'a> {
 
     /// Calls a function of the catalog with the members of the object `arguments`, as `rpc()`
     /// does. A set is returned as an array.
-    pub fn call(&mut self, function: &Arc<SqlFunction>, arguments: &JsonValue) -> SqlResult<SqlValue> {
+    pub fn call(
+        &mut self,
+        function: &Arc<SqlFunction>,
+        arguments: &JsonValue,
+    ) -> SqlResult<SqlValue> {
         self.enter(|session| {
             if !session.catalog.owns_function(function) || function.syntax.options.is_trigger {
                 bail!("42883", "function {} cannot be called", function.syntax.name);
             }
             session.meter.spend(arguments.measure().0 / crate::limits::BYTES_PER_STEP)?;
-            let read = |(name, input, _): (&str, &SqlType, bool)| arguments.get(name).map(|it| SqlValue::from_json(it, input)).transpose();
+            let read = |(name, input, _): (&str, &SqlType, bool)| {
+                arguments.get(name).map(|it| SqlValue::from_json(it, input)).transpose()
+            };
             let inputs = function.inputs().map(read).collect::<SqlResult<_>>()?;
             session.call_function(function, inputs)
         })
@@ -116,7 +145,11 @@ impl<'a> SqlSession<'a> {
 
     /// Performs `writes` as one statement. Returns each row as it was stored or deleted, or `None`
     /// if a BEFORE trigger skipped it. Values must have the types of their columns.
-    pub fn write_rows(&mut self, table: &Arc<SqlTable>, writes: Vec<RowWrite>) -> SqlResult<Vec<Option<Vec<SqlValue>>>> {
+    pub fn write_rows(
+        &mut self,
+        table: &Arc<SqlTable>,
+        writes: Vec<RowWrite>,
+    ) -> SqlResult<Vec<Option<Vec<SqlValue>>>> {
         self.enter(|session| {
             if !session.catalog.owns_table(table) {
                 bail!("42P01", "relation \"{}\" is not in this catalog", table.definition.name);
@@ -137,7 +170,10 @@ impl<'a> SqlSession<'a> {
         result
     }
 
-    pub(crate) fn with_savepoint<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
+    pub(crate) fn with_savepoint<T>(
+        &mut self,
+        run: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
         self.host.open_savepoint();
         self.open_savepoints += 1;
         let result = run(self);

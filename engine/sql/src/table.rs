@@ -101,14 +101,20 @@ impl SqlTable {
         };
         let sources = definition.columns.iter().map(|column| match &column.source {
             ColumnSource::Plain => Ok(None),
-            ColumnSource::Default(source) | ColumnSource::Identity(source) => parse(source, &[]).map(Some),
+            ColumnSource::Default(source) | ColumnSource::Identity(source) => {
+                parse(source, &[]).map(Some)
+            }
             ColumnSource::Generated(source) => parse(source, &names).map(Some),
         });
         let sources = sources.collect::<SqlResult<_>>()?;
-        let checks = definition.checks.iter().map(|(name, source)| Ok((name.clone(), parse(source, &names)?)));
+        let checks = definition
+            .checks
+            .iter()
+            .map(|(name, source)| Ok((name.clone(), parse(source, &names)?)));
         let mut checks = checks.collect::<SqlResult<Vec<_>>>()?;
         checks.sort_by(|a, b| a.0.cmp(&b.0));
-        let field_types = row_type.fields.iter().map(|(_, field_type)| field_type.clone()).collect();
+        let field_types =
+            row_type.fields.iter().map(|(_, field_type)| field_type.clone()).collect();
         Ok(Self { definition, row_type, field_types, sources, checks })
     }
 
@@ -117,18 +123,28 @@ impl SqlTable {
         match self.definition.columns.iter().position(|column| column.name == name) {
             Some(column) => Ok(TableField::Column(column)),
             None if self.definition.is_schemaless => Ok(TableField::Undeclared(name.to_owned())),
-            None => bail!("42703", "column \"{name}\" of relation \"{}\" does not exist", self.definition.name),
+            None => bail!(
+                "42703",
+                "column \"{name}\" of relation \"{}\" does not exist",
+                self.definition.name
+            ),
         }
     }
 
     /// Fails if a statement cannot give a value for `field`.
-    pub(crate) fn check_assignable(&self, field: &TableField, overrides_identity: bool) -> SqlResult<()> {
+    pub(crate) fn check_assignable(
+        &self,
+        field: &TableField,
+        overrides_identity: bool,
+    ) -> SqlResult<()> {
         let TableField::Column(at) = field else { return Ok(()) };
         let column = &self.definition.columns[*at];
         match column.source {
             ColumnSource::Plain | ColumnSource::Default(_) => Ok(()),
             ColumnSource::Identity(_) if overrides_identity => Ok(()),
-            ColumnSource::Identity(_) | ColumnSource::Generated(_) => bail!("428C9", "column \"{}\" can only be set to DEFAULT", column.name),
+            ColumnSource::Identity(_) | ColumnSource::Generated(_) => {
+                bail!("428C9", "column \"{}\" can only be set to DEFAULT", column.name)
+            }
         }
     }
 

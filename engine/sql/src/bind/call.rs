@@ -24,21 +24,33 @@ struct CallCandidate {
 }
 
 /// The position of each argument among `parameters`, which are names and whether each is optional.
-fn place_arguments(count: usize, names: &[String], parameters: &[(&str, bool)]) -> Option<Vec<usize>> {
+fn place_arguments(
+    count: usize,
+    names: &[String],
+    parameters: &[(&str, bool)],
+) -> Option<Vec<usize>> {
     let mut positions: Vec<_> = (0..count - names.len()).collect();
     for name in names {
-        positions.push(parameters.iter().position(|it| it.0 == name).filter(|at| !positions.contains(at))?);
+        positions.push(
+            parameters.iter().position(|it| it.0 == name).filter(|at| !positions.contains(at))?,
+        );
     }
     let is_complete = parameters.iter().enumerate().all(|(at, it)| it.1 || positions.contains(&at));
     (is_complete && count <= parameters.len()).then_some(positions)
 }
 
-fn match_built_in(function: &'static BuiltInFunction, types: &[&SqlType], names: &[String]) -> Option<CallCandidate> {
+fn match_built_in(
+    function: &'static BuiltInFunction,
+    types: &[&SqlType],
+    names: &[String],
+) -> Option<CallCandidate> {
     let declared = &function.parameters;
     let positions = if function.is_variadic {
-        (names.is_empty() && types.len() + 1 >= declared.len()).then(|| (0..types.len()).collect())?
+        (names.is_empty() && types.len() + 1 >= declared.len())
+            .then(|| (0..types.len()).collect())?
     } else {
-        let parameters: Vec<_> = declared.iter().map(|it| (it.name, it.default.is_some())).collect();
+        let parameters: Vec<_> =
+            declared.iter().map(|it| (it.name, it.default.is_some())).collect();
         place_arguments(types.len(), names, &parameters)?
     };
     let pattern_at = |at: usize| &declared[at.min(declared.len() - 1)].pattern;
@@ -46,7 +58,9 @@ fn match_built_in(function: &'static BuiltInFunction, types: &[&SqlType], names:
     for (&at, &given) in positions.iter().zip(types) {
         match pattern_at(at) {
             TypePattern::Element => elements.push(given),
-            TypePattern::Array => elements.push(if given.is_untyped() { given } else { given.element()? }),
+            TypePattern::Array => {
+                elements.push(if given.is_untyped() { given } else { given.element()? })
+            }
             TypePattern::Exact(_) | TypePattern::Any => {}
         }
     }
@@ -57,16 +71,33 @@ fn match_built_in(function: &'static BuiltInFunction, types: &[&SqlType], names:
         TypePattern::Array => element.to_array(),
         TypePattern::Any => given.or_text(),
     };
-    let describe = |(&at, &given): (&usize, &&SqlType)| (at, instantiate(pattern_at(at), given), matches!(pattern_at(at), TypePattern::Exact(_)));
+    let describe = |(&at, &given): (&usize, &&SqlType)| {
+        (at, instantiate(pattern_at(at), given), matches!(pattern_at(at), TypePattern::Exact(_)))
+    };
     let parameters = positions.iter().zip(types).map(describe).collect();
-    Some(CallCandidate { target: CallTarget::BuiltIn(function), parameters, result: instantiate(&function.result, &SqlType::Unknown) })
+    Some(CallCandidate {
+        target: CallTarget::BuiltIn(function),
+        parameters,
+        result: instantiate(&function.result, &SqlType::Unknown),
+    })
 }
 
-fn match_defined(function: &Arc<SqlFunction>, count: usize, names: &[String]) -> Option<CallCandidate> {
-    let declared: Vec<_> = function.inputs().map(|(name, _, has_default)| (name, has_default)).collect();
+fn match_defined(
+    function: &Arc<SqlFunction>,
+    count: usize,
+    names: &[String],
+) -> Option<CallCandidate> {
+    let declared: Vec<_> =
+        function.inputs().map(|(name, _, has_default)| (name, has_default)).collect();
     let positions = place_arguments(count, names, &declared)?.into_iter();
-    let parameters = positions.map(|at| (at, function.parameter_types[function.inputs[at]].clone(), true)).collect();
-    Some(CallCandidate { target: CallTarget::Defined(function.clone()), parameters, result: function.result.clone() })
+    let parameters = positions
+        .map(|at| (at, function.parameter_types[function.inputs[at]].clone(), true))
+        .collect();
+    Some(CallCandidate {
+        target: CallTarget::Defined(function.clone()),
+        parameters,
+        result: function.result.clone(),
+    })
 }
 
 fn keep_best(candidates: &mut Vec<CallCandidate>, score: impl Fn(&CallCandidate) -> usize) {
@@ -74,22 +105,42 @@ fn keep_best(candidates: &mut Vec<CallCandidate>, score: impl Fn(&CallCandidate)
     candidates.retain(|candidate| Some(score(candidate)) == best);
 }
 
-fn choose_candidate(mut candidates: Vec<CallCandidate>, types: &[&SqlType], is_operator: bool, name: &str) -> SqlResult<CallCandidate> {
+fn choose_candidate(
+    mut candidates: Vec<CallCandidate>,
+    types: &[&SqlType],
+    is_operator: bool,
+    name: &str,
+) -> SqlResult<CallCandidate> {
     let count = |candidate: &CallCandidate, test: &dyn Fn(&SqlType, &SqlType) -> bool| {
-        candidate.parameters.iter().zip(types).filter(|((_, wanted, is_declared), given)| *is_declared && test(given, wanted)).count()
+        candidate
+            .parameters
+            .iter()
+            .zip(types)
+            .filter(|((_, wanted, is_declared), given)| *is_declared && test(given, wanted))
+            .count()
     };
-    candidates.retain(|it| it.parameters.iter().zip(types).all(|(wanted, given)| given.casts_to(&wanted.1, CastContext::Implicit)));
+    candidates.retain(|it| {
+        it.parameters
+            .iter()
+            .zip(types)
+            .all(|(wanted, given)| given.casts_to(&wanted.1, CastContext::Implicit))
+    });
     let known = types.iter().find(|given| !given.is_untyped()).map(|given| given.base());
-    let has_only_known = |it: &CallCandidate| count(it, &|given, wanted| {
-        Some(wanted) == known.as_ref() && (given.is_untyped() || given.base() == *wanted)
-    }) == types.len();
+    let has_only_known = |it: &CallCandidate| {
+        count(it, &|given, wanted| {
+            Some(wanted) == known.as_ref() && (given.is_untyped() || given.base() == *wanted)
+        }) == types.len()
+    };
     if is_operator {
         keep_best(&mut candidates, |it| has_only_known(it).into());
     }
     keep_best(&mut candidates, |it| count(it, &|given, wanted| given.base() == *wanted));
-    keep_best(&mut candidates, |it| count(it, &|given, wanted| {
-        given.base() == *wanted || wanted.is_preferred() && given.category().0 == wanted.category().0
-    }));
+    keep_best(&mut candidates, |it| {
+        count(it, &|given, wanted| {
+            given.base() == *wanted
+                || wanted.is_preferred() && given.category().0 == wanted.category().0
+        })
+    });
     for (at, given) in types.iter().enumerate().filter(|(_, given)| given.is_untyped()) {
         let mut categories = candidates.iter().map(|it| it.parameters[at].1.category().0);
         let first = categories.next();
@@ -97,7 +148,9 @@ fn choose_candidate(mut candidates: Vec<CallCandidate>, types: &[&SqlType], is_o
         keep_best(&mut candidates, |it| match &it.parameters[at].1 {
             SqlType::Text => 3,
             SqlType::Numeric(_) | SqlType::Jsonb if **given == SqlType::Dynamic => 2,
-            wanted => usize::from(wanted.is_preferred() && (is_one_category || **given == SqlType::Dynamic)),
+            wanted => usize::from(
+                wanted.is_preferred() && (is_one_category || **given == SqlType::Dynamic),
+            ),
         });
     }
     keep_best(&mut candidates, |it| has_only_known(it).into());
@@ -113,16 +166,23 @@ fn choose_candidate(mut candidates: Vec<CallCandidate>, types: &[&SqlType], is_o
 }
 
 fn resolve_built_in(name: &str, types: &[&SqlType], is_operator: bool) -> SqlResult<CallCandidate> {
-    let candidates = builtins::find_overloads(name).iter().filter_map(|it| match_built_in(it, types, &[]));
+    let candidates =
+        builtins::find_overloads(name).iter().filter_map(|it| match_built_in(it, types, &[]));
     choose_candidate(candidates.collect(), types, is_operator, name)
 }
 
 /// An operator such as `LIKE`, for use with `ANY` or `ALL`.
-pub(super) fn find_text_predicate(symbol: &str, left: &SqlType, right: &SqlType) -> SqlResult<&'static BuiltInFunction> {
+pub(super) fn find_text_predicate(
+    symbol: &str,
+    left: &SqlType,
+    right: &SqlType,
+) -> SqlResult<&'static BuiltInFunction> {
     let candidate = resolve_built_in(symbol, &[left, right], true)?;
     let is_textual = candidate.parameters.iter().all(|parameter| parameter.1 == SqlType::Text);
     match candidate.target {
-        CallTarget::BuiltIn(function) if is_textual && candidate.result == SqlType::Bool => Ok(function),
+        CallTarget::BuiltIn(function) if is_textual && candidate.result == SqlType::Bool => {
+            Ok(function)
+        }
         _ => refuse!(format!("{symbol} with ANY or ALL"), "Use EXISTS over unnest."),
     }
 }
@@ -130,17 +190,28 @@ pub(super) fn find_text_predicate(symbol: &str, left: &SqlType, right: &SqlType)
 impl CallCandidate {
     /// The call, and whether it returns a set.
     fn apply(self, arguments: Vec<BoundExpr>) -> SqlResult<(BoundExpr, bool)> {
-        let arguments = arguments.into_iter().zip(&self.parameters).map(|(argument, it)| convert(argument, &it.1));
+        let arguments = arguments
+            .into_iter()
+            .zip(&self.parameters)
+            .map(|(argument, it)| convert(argument, &it.1));
         let mut arguments = arguments.collect::<SqlResult<Vec<_>>>()?;
         let positions: Vec<_> = self.parameters.iter().map(|parameter| parameter.0).collect();
         self.result.element().map(make_array_type).transpose()?;
         let (kind, returns_set) = match self.target {
-            CallTarget::Defined(function) if function.syntax.options.is_trigger => bail!("0A000", "trigger functions can only be called as triggers"),
-            CallTarget::Defined(function) => (ExprKind::Call(ByIdentity(function.clone()), positions), function.returns_set()),
+            CallTarget::Defined(function) if function.syntax.options.is_trigger => {
+                bail!("0A000", "trigger functions can only be called as triggers")
+            }
+            CallTarget::Defined(function) => {
+                (ExprKind::Call(ByIdentity(function.clone()), positions), function.returns_set())
+            }
             CallTarget::BuiltIn(function) => {
                 let mut placed: Vec<_> = positions.iter().copied().zip(arguments).collect();
-                for (at, parameter) in function.parameters.iter().enumerate().filter(|(at, _)| !positions.contains(at)) {
-                    if let (Some(default), TypePattern::Exact(result)) = (&parameter.default, &parameter.pattern) {
+                for (at, parameter) in
+                    function.parameters.iter().enumerate().filter(|(at, _)| !positions.contains(at))
+                {
+                    if let (Some(default), TypePattern::Exact(result)) =
+                        (&parameter.default, &parameter.pattern)
+                    {
                         placed.push((at, BoundExpr::constant(default.clone(), result.clone())));
                     }
                 }
@@ -158,28 +229,52 @@ fn list_types(arguments: &[BoundExpr]) -> Vec<&SqlType> {
 }
 
 impl QueryBinder<'_> {
-    pub(super) fn call_built_in(&mut self, name: &str, arguments: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
+    pub(super) fn call_built_in(
+        &mut self,
+        name: &str,
+        arguments: Vec<BoundExpr>,
+    ) -> SqlResult<BoundExpr> {
         Ok(resolve_built_in(name, &list_types(&arguments), false)?.apply(arguments)?.0)
     }
 
-    pub(super) fn bind_built_in_operator(&mut self, symbol: &str, mut operands: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
+    pub(super) fn bind_built_in_operator(
+        &mut self,
+        symbol: &str,
+        mut operands: Vec<BoundExpr>,
+    ) -> SqlResult<BoundExpr> {
         let types = list_types(&operands);
         let is_number = |it: &&SqlType| it.is_untyped() || it.category().0 == TypeCategory::Number;
         let is_string = |it: &&SqlType| it.is_untyped() || it.category().0 == TypeCategory::String;
-        let is_json_or_bytes = |it: &&SqlType| it.is_untyped() || matches!(it, SqlType::Jsonb | SqlType::Bytea);
+        let is_json_or_bytes =
+            |it: &&SqlType| it.is_untyped() || matches!(it, SqlType::Jsonb | SqlType::Bytea);
         let mut common = None;
         match (symbol, &types[..]) {
             ("||", [a, b]) if a.element().is_some() || b.element().is_some() => {
                 let is_element = |it: &SqlType| it.element().is_none() && !it.is_untyped();
-                let name = if is_element(a) { "array_prepend" } else if is_element(b) { "array_append" } else { "array_cat" };
+                let name = if is_element(a) {
+                    "array_prepend"
+                } else if is_element(b) {
+                    "array_append"
+                } else {
+                    "array_cat"
+                };
                 return self.call_built_in(name, operands);
             }
-            ("||", _) if types.iter().any(is_string) && !types.iter().all(is_json_or_bytes) => common = Some(SqlType::Text),
-            ("+" | "-" | "*" | "/" | "%", _) if types.contains(&&SqlType::Dynamic) && types.iter().all(is_number) => common = Some(SqlType::NUMERIC),
+            ("||", _) if types.iter().any(is_string) && !types.iter().all(is_json_or_bytes) => {
+                common = Some(SqlType::Text)
+            }
+            ("+" | "-" | "*" | "/" | "%", _)
+                if types.contains(&&SqlType::Dynamic) && types.iter().all(is_number) =>
+            {
+                common = Some(SqlType::NUMERIC)
+            }
             _ => {}
         }
         if let Some(common) = common {
-            operands = operands.into_iter().map(|operand| convert(operand, &common)).collect::<SqlResult<_>>()?;
+            operands = operands
+                .into_iter()
+                .map(|operand| convert(operand, &common))
+                .collect::<SqlResult<_>>()?;
         }
         Ok(resolve_built_in(symbol, &list_types(&operands), true)?.apply(operands)?.0)
     }
@@ -200,67 +295,137 @@ impl QueryBinder<'_> {
                     let (value, other) = (arguments.remove(0), arguments.remove(0));
                     let call = share(value, |value| {
                         let test = compare("=", value.clone(), other)?;
-                        let is_kept = value.result.is_integer() && test.operands[0].result.is_integer() || value.result == SqlType::Float4;
+                        let is_kept = value.result.is_integer()
+                            && test.operands[0].result.is_integer()
+                            || value.result == SqlType::Float4;
                         let value = if is_kept { value } else { test.operands[0].clone() };
                         let result = value.result.clone();
-                        Ok(BoundExpr::new(ExprKind::Case, vec![test, BoundExpr::constant(SqlValue::Null, result.clone()), value], result))
+                        Ok(BoundExpr::new(
+                            ExprKind::Case,
+                            vec![test, BoundExpr::constant(SqlValue::Null, result.clone()), value],
+                            result,
+                        ))
                     });
                     return Ok((call?, false));
                 }
-                ("pg_typeof", 1) => return Ok((BoundExpr::constant(SqlValue::text(arguments[0].result.to_string()), SqlType::Text), false)),
+                ("pg_typeof", 1) => {
+                    return Ok((
+                        BoundExpr::constant(
+                            SqlValue::text(arguments[0].result.to_string()),
+                            SqlType::Text,
+                        ),
+                        false,
+                    ));
+                }
                 _ => {}
             }
         }
         let (types, names) = (list_types(&arguments), &call.argument_names);
-        let built_in = builtins::find_function(&call.name).iter().filter_map(|it| match_built_in(it, &types, names));
-        let defined = self.catalog.find_functions(&call.name, self.path).into_iter().filter_map(|it| match_defined(it, types.len(), names));
-        let candidate = choose_candidate(built_in.chain(defined).collect(), &types, false, &call.name.to_string())?;
+        let built_in = builtins::find_function(&call.name)
+            .iter()
+            .filter_map(|it| match_built_in(it, &types, names));
+        let defined = self
+            .catalog
+            .find_functions(&call.name, self.path)
+            .into_iter()
+            .filter_map(|it| match_defined(it, types.len(), names));
+        let candidate = choose_candidate(
+            built_in.chain(defined).collect(),
+            &types,
+            false,
+            &call.name.to_string(),
+        )?;
         if let CallTarget::Defined(function) = &candidate.target {
             self.calls_writer = self.calls_writer || self.catalog.can_call_write(function);
         }
+        self.volatile_calls += usize::from(match &candidate.target {
+            CallTarget::BuiltIn(function) => function.is_volatile,
+            CallTarget::Defined(function) => !function.syntax.options.is_stable,
+        });
         candidate.apply(arguments)
     }
 
     pub(super) fn bind_call(&mut self, call: &CallSyntax) -> SqlResult<BoundExpr> {
-        let count_calls = |this: &Self| [&this.pending.aggregates, &this.pending.windows].map(|it| it.as_ref().map_or(0, Vec::len));
+        let count_calls = |this: &Self| {
+            [&this.pending.aggregates, &this.pending.windows]
+                .map(|it| it.as_ref().map_or(0, Vec::len))
+        };
         let (calls_before, first_read) = (count_calls(self), self.read_slots.len());
         let (bound, returns_set) = self.resolve_call(call)?;
-        if let ExprKind::BuiltIn(function) = bound.kind && !matches!(function.body, FunctionBody::Scalar(_)) {
+        if let ExprKind::BuiltIn(function) = bound.kind
+            && !matches!(function.body, FunctionBody::Scalar(_))
+        {
             let mut aggregate = self.describe_aggregate(call, function, bound)?;
-            let inputs = || aggregate.arguments.iter().chain(&aggregate.filter).chain(&aggregate.order);
-            let reads_call = |calls: &Option<Vec<AggregateCall>>| inputs().any(|it| it.reads(|slot| calls.iter().flatten().any(|call| call.slot == slot)));
+            let inputs =
+                || aggregate.arguments.iter().chain(&aggregate.filter).chain(&aggregate.order);
+            let reads_call = |calls: &Option<Vec<AggregateCall>>| {
+                inputs()
+                    .any(|it| it.reads(|slot| calls.iter().flatten().any(|call| call.slot == slot)))
+            };
             if reads_call(&self.pending.windows) || count_calls(self)[1] > calls_before[1] {
-                bail!(if call.window.is_some() { "42P20" } else { "42803" }, "a window function call cannot be nested here");
+                bail!(
+                    if call.window.is_some() { "42P20" } else { "42803" },
+                    "a window function call cannot be nested here"
+                );
             }
             if call.window.is_none() && reads_call(&self.pending.aggregates) {
                 bail!("42803", "aggregate function calls cannot be nested");
             }
-            if inputs().any(|it| it.reads(|slot| self.pending.sets.iter().flatten().any(|set| set.slots.contains(&slot)))) {
-                bail!("0A000", "aggregate function calls cannot contain set-returning function calls");
+            if inputs().any(|it| {
+                it.reads(|slot| {
+                    self.pending.sets.iter().flatten().any(|set| set.slots.contains(&slot))
+                })
+            }) {
+                bail!(
+                    "0A000",
+                    "aggregate function calls cannot contain set-returning function calls"
+                );
             }
             let reads = &self.read_slots[first_read..];
-            if call.window.is_none() && !reads.is_empty() && reads.iter().all(|slot| *slot < self.pending.first_slot) {
-                refuse!("an aggregate over only the columns of an outer query", "Compute it in the outer query.");
+            if call.window.is_none()
+                && !reads.is_empty()
+                && reads.iter().all(|slot| *slot < self.pending.first_slot)
+            {
+                refuse!(
+                    "an aggregate over only the columns of an outer query",
+                    "Compute it in the outer query."
+                );
             }
             let slot = self.allocate_slots(1)?;
-            let (calls, code) = if call.window.is_some() { (&mut self.pending.windows, "42P20") } else { (&mut self.pending.aggregates, "42803") };
-            let Some(calls) = calls else { bail!(code, "{} is not allowed in this clause", call.name) };
+            let (calls, code) = if call.window.is_some() {
+                (&mut self.pending.windows, "42P20")
+            } else {
+                (&mut self.pending.aggregates, "42803")
+            };
+            let Some(calls) = calls else {
+                bail!(code, "{} is not allowed in this clause", call.name)
+            };
             let is_repeated = calls.iter().any(|earlier| {
                 aggregate.slot = earlier.slot;
                 *earlier == aggregate
             });
-            let output = BoundExpr::slot(if is_repeated { aggregate.slot } else { slot }, aggregate.result.clone());
+            let output = BoundExpr::slot(
+                if is_repeated { aggregate.slot } else { slot },
+                aggregate.result.clone(),
+            );
             calls.extend((!is_repeated).then_some(AggregateCall { slot, ..aggregate }));
             return Ok(output);
         }
-        if call.is_star || call.is_distinct || !call.order.is_empty() || call.filter.is_some() || call.window.is_some() {
+        if call.is_star
+            || call.is_distinct
+            || !call.order.is_empty()
+            || call.filter.is_some()
+            || call.window.is_some()
+        {
             bail!("42809", "{} is not an aggregate or window function", call.name);
         }
         if !returns_set {
             return Ok(bound);
         }
         let slot = self.allocate_slots(1)?;
-        let Some(sets) = &mut self.pending.sets else { bail!("0A000", "set-returning functions are not allowed in this clause") };
+        let Some(sets) = &mut self.pending.sets else {
+            bail!("0A000", "set-returning functions are not allowed in this clause")
+        };
         if bound.reads(|slot| sets.iter().any(|set| set.slots.contains(&slot))) {
             refuse!("nesting set-returning functions", "Move the inner one to FROM.");
         }
@@ -269,14 +434,26 @@ impl QueryBinder<'_> {
         Ok(output)
     }
 
-    fn describe_aggregate(&mut self, call: &CallSyntax, function: &'static BuiltInFunction, bound: BoundExpr) -> SqlResult<AggregateCall> {
+    fn describe_aggregate(
+        &mut self,
+        call: &CallSyntax,
+        function: &'static BuiltInFunction,
+        bound: BoundExpr,
+    ) -> SqlResult<AggregateCall> {
         let (partition, sorted) = match &call.window {
-            None if matches!(function.body, FunctionBody::Window(_)) => bail!("42809", "window function {} requires an OVER clause", call.name),
+            None if matches!(function.body, FunctionBody::Window(_)) => {
+                bail!("42809", "window function {} requires an OVER clause", call.name)
+            }
             None => (&[][..], &call.order),
-            Some(_) if call.is_distinct || !call.order.is_empty() => bail!("0A000", "DISTINCT and ORDER BY are not implemented for window functions"),
+            Some(_) if call.is_distinct || !call.order.is_empty() => {
+                bail!("0A000", "DISTINCT and ORDER BY are not implemented for window functions")
+            }
             Some(window) => (&window.partition[..], &window.order),
         };
-        let directions = partition.iter().map(|_| SortDirection::default()).chain(sorted.iter().map(|key| key.1));
+        let directions = partition
+            .iter()
+            .map(|_| SortDirection::default())
+            .chain(sorted.iter().map(|key| key.1));
         Ok(AggregateCall {
             function,
             arguments: bound.operands,

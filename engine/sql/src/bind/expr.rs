@@ -13,10 +13,17 @@ pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
     let row_type = match &row.result {
         SqlType::Row(row_type) => row_type.clone(),
         SqlType::Dynamic => return Ok(read_member(row, name)),
-        SqlType::Record => bail!("55000", "the record has no field \"{name}\": it is not assigned yet, or its type is unknown"),
-        other => bail!("42809", "column notation .{name} applied to type {other}, which is not a composite type"),
+        SqlType::Record => bail!(
+            "55000",
+            "the record has no field \"{name}\": it is not assigned yet, or its type is unknown"
+        ),
+        other => bail!(
+            "42809",
+            "column notation .{name} applied to type {other}, which is not a composite type"
+        ),
     };
-    let read = |at: usize| BoundExpr::new(ExprKind::Field(at), vec![row], row_type.fields[at].1.clone());
+    let read =
+        |at: usize| BoundExpr::new(ExprKind::Field(at), vec![row], row_type.fields[at].1.clone());
     match (row_type.find(name), row_type.find(UNDECLARED_FIELDS)) {
         (Some(at), _) => Ok(read(at)),
         (None, Some(rest)) => Ok(read_member(read(rest), name)),
@@ -27,14 +34,20 @@ pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
 /// Converts `expr` to `target`. The caller has checked that this is allowed.
 pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundExpr> {
     let source = expr.result.clone();
-    let is_widening = source.is_integer() && target.is_integer() && source.casts_to(target, CastContext::Implicit);
+    let is_widening = source.is_integer()
+        && target.is_integer()
+        && source.casts_to(target, CastContext::Implicit);
     if source == *target || source.base() == *target || is_widening {
         expr.result = target.clone();
         return Ok(expr);
     }
     Ok(match (&expr.kind, &source) {
-        (ExprKind::Constant(SqlValue::Null), _) => BoundExpr::constant(SqlValue::Null, target.clone()),
-        (ExprKind::Constant(SqlValue::Text(text)), SqlType::Unknown) => BoundExpr::constant(SqlValue::parse(text, target)?, target.clone()),
+        (ExprKind::Constant(SqlValue::Null), _) => {
+            BoundExpr::constant(SqlValue::Null, target.clone())
+        }
+        (ExprKind::Constant(SqlValue::Text(text)), SqlType::Unknown) => {
+            BoundExpr::constant(SqlValue::parse(text, target)?, target.clone())
+        }
         _ => BoundExpr::new(ExprKind::Cast(source, target.clone()), vec![expr], target.clone()),
     })
 }
@@ -47,7 +60,10 @@ pub(super) fn assign(expr: BoundExpr, target: &SqlType, place: &str) -> SqlResul
     convert(expr, target)
 }
 
-pub(super) fn unify_types<'t>(types: impl IntoIterator<Item = &'t SqlType>, place: &str) -> SqlResult<SqlType> {
+pub(super) fn unify_types<'t>(
+    types: impl IntoIterator<Item = &'t SqlType>,
+    place: &str,
+) -> SqlResult<SqlType> {
     SqlType::unify(types).ok_or_else(|| error!("42804", "{place} types cannot be matched"))
 }
 
@@ -58,7 +74,8 @@ pub(super) fn unify(exprs: Vec<BoundExpr>, place: &str) -> SqlResult<(Vec<BoundE
 
 pub(super) fn build_row(fields: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
     let names = (1..).map(|number| format!("f{number}"));
-    let row_type = RowType::new(names.zip(fields.iter().map(|field| field.result.clone())).collect())?;
+    let row_type =
+        RowType::new(names.zip(fields.iter().map(|field| field.result.clone())).collect())?;
     Ok(BoundExpr::new(ExprKind::Row(row_type.clone()), fields, SqlType::Row(row_type)))
 }
 
@@ -68,20 +85,27 @@ fn find_comparison_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
     match (a, b) {
         (Json, _) | (_, Json) => None,
         // As JSON, so that a document with another type in the field does not fail the query.
-        (Dynamic, other) | (other, Dynamic) if other.category().0 != TypeCategory::DateTime => Some(Dynamic),
+        (Dynamic, other) | (other, Dynamic) if other.category().0 != TypeCategory::DateTime => {
+            Some(Dynamic)
+        }
         (Row(a), Row(b)) if a != b => {
             let pairs = a.fields.iter().zip(&b.fields);
-            let fields: Option<_> = pairs.map(|(a, b)| Some((a.0.clone(), find_comparison_type(&a.1, &b.1)?))).collect();
+            let fields: Option<_> = pairs
+                .map(|(a, b)| Some((a.0.clone(), find_comparison_type(&a.1, &b.1)?)))
+                .collect();
             RowType::new(fields?).ok().filter(|_| a.fields.len() == b.fields.len()).map(Row)
         }
         (Array(a), Array(b)) if a.base() != b.base() => None,
-        (Float4, other) | (other, Float4) if !matches!(other, Float4 | Unknown) => SqlType::unify([other, &Float8]),
+        (Float4, other) | (other, Float4) if !matches!(other, Float4 | Unknown) => {
+            SqlType::unify([other, &Float8])
+        }
         _ => SqlType::unify([a, b]),
     }
 }
 
 fn require_comparison_type(symbol: &str, a: &SqlType, b: &SqlType) -> SqlResult<SqlType> {
-    find_comparison_type(a, b).ok_or_else(|| error!("42883", "operator does not exist: {a} {symbol} {b}"))
+    find_comparison_type(a, b)
+        .ok_or_else(|| error!("42883", "operator does not exist: {a} {symbol} {b}"))
 }
 
 fn choose_comparison(symbol: &str, left: &BoundExpr) -> Option<ValueComparison> {
@@ -95,11 +119,18 @@ fn choose_comparison(symbol: &str, left: &BoundExpr) -> Option<ValueComparison> 
 pub(super) fn compare(symbol: &str, a: BoundExpr, b: BoundExpr) -> SqlResult<BoundExpr> {
     let comparison = choose_comparison(symbol, &a).unwrap_or(ValueComparison::EQUAL);
     let common = require_comparison_type(symbol, &a.result, &b.result)?;
-    Ok(BoundExpr::new(ExprKind::Compare(comparison), vec![convert(a, &common)?, convert(b, &common)?], SqlType::Bool))
+    Ok(BoundExpr::new(
+        ExprKind::Compare(comparison),
+        vec![convert(a, &common)?, convert(b, &common)?],
+        SqlType::Bool,
+    ))
 }
 
 /// Builds an expression that uses `subject` several times but evaluates it once.
-pub(super) fn share(subject: BoundExpr, build: impl FnOnce(BoundExpr) -> SqlResult<BoundExpr>) -> SqlResult<BoundExpr> {
+pub(super) fn share(
+    subject: BoundExpr,
+    build: impl FnOnce(BoundExpr) -> SqlResult<BoundExpr>,
+) -> SqlResult<BoundExpr> {
     if matches!(subject.kind, ExprKind::Constant(_) | ExprKind::Slot(_) | ExprKind::Variable(_)) {
         return build(subject);
     }
@@ -115,8 +146,14 @@ fn combine(kind: ExprKind, operands: Vec<BoundExpr>) -> BoundExpr {
 fn bind_in_list(mut operands: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
     let subject = operands.remove(0);
     let listed = SqlType::unify(operands.iter().chain([&subject]).map(|it| &it.result));
-    let is_plain = |it: &SqlType| it.element().is_none() && (!it.is_row() || matches!(subject.kind, ExprKind::Row(_)));
-    let common = if subject.result == SqlType::Dynamic { Some(SqlType::Dynamic) } else { listed.filter(is_plain) };
+    let is_plain = |it: &SqlType| {
+        it.element().is_none() && (!it.is_row() || matches!(subject.kind, ExprKind::Row(_)))
+    };
+    let common = if subject.result == SqlType::Dynamic {
+        Some(SqlType::Dynamic)
+    } else {
+        listed.filter(is_plain)
+    };
     let common = common.filter(|it| *it != SqlType::Json && operands.len() > 1).or_else(|| {
         let mut types = operands.iter().map(|it| &it.result);
         let first = subject.result.is_row().then(|| subject.result.clone())?;
@@ -129,10 +166,15 @@ fn bind_in_list(mut operands: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
             Ok(if tests.len() == 1 { tests.remove(0) } else { combine(ExprKind::Or, tests) })
         });
     };
-    let test = ElementTest::Compare(choose_comparison("=", &subject).unwrap_or(ValueComparison::EQUAL));
-    let items = operands.into_iter().map(|item| convert(item, &common)).collect::<SqlResult<_>>()?;
+    let test =
+        ElementTest::Compare(choose_comparison("=", &subject).unwrap_or(ValueComparison::EQUAL));
+    let items =
+        operands.into_iter().map(|item| convert(item, &common)).collect::<SqlResult<_>>()?;
     let array = BoundExpr::new(ExprKind::Array, items, common.to_array());
-    Ok(combine(ExprKind::Quantified { test, is_all: false }, vec![convert(subject, &common)?, array]))
+    Ok(combine(
+        ExprKind::Quantified { test, is_all: false },
+        vec![convert(subject, &common)?, array],
+    ))
 }
 
 impl QueryBinder<'_> {
@@ -141,30 +183,50 @@ impl QueryBinder<'_> {
         with_stack(|| self.bind_node(expr))
     }
 
-    pub(super) fn bind_all<'e>(&mut self, exprs: impl IntoIterator<Item = &'e SyntaxExpr>) -> SqlResult<Vec<BoundExpr>> {
+    pub(super) fn bind_all<'e>(
+        &mut self,
+        exprs: impl IntoIterator<Item = &'e SyntaxExpr>,
+    ) -> SqlResult<Vec<BoundExpr>> {
         exprs.into_iter().map(|expr| self.bind_expr(expr)).collect()
     }
 
-    pub(super) fn bind_condition(&mut self, expr: Option<&SyntaxExpr>, place: &str) -> SqlResult<Vec<BoundExpr>> {
-        self.bind_all(expr)?.into_iter().map(|condition| assign(condition, &SqlType::Bool, place)).collect()
+    pub(super) fn bind_condition(
+        &mut self,
+        expr: Option<&SyntaxExpr>,
+        place: &str,
+    ) -> SqlResult<Vec<BoundExpr>> {
+        self.bind_all(expr)?
+            .into_iter()
+            .map(|condition| assign(condition, &SqlType::Bool, place))
+            .collect()
     }
 
     fn bind_node(&mut self, expr: &SyntaxExpr) -> SqlResult<BoundExpr> {
         match expr {
-            SyntaxExpr::Constant(value, result) => Ok(BoundExpr::constant(value.clone(), result.clone())),
-            SyntaxExpr::Name(path, position) => self.bind_name(path).map_err(|error| error.at(*position)),
+            SyntaxExpr::Constant(value, result) => {
+                Ok(BoundExpr::constant(value.clone(), result.clone()))
+            }
+            SyntaxExpr::Name(path, position) => {
+                self.bind_name(path).map_err(|error| error.at(*position))
+            }
             SyntaxExpr::Parameter(number) => match self.program.positional.get(number - 1) {
-                Some(&slot) if self.variable_types[slot] != SqlType::Void => Ok(self.bind_variable(slot)),
+                Some(&slot) if self.variable_types[slot] != SqlType::Void => {
+                    Ok(self.bind_variable(slot))
+                }
                 _ => bail!("42P02", "there is no parameter ${number}"),
             },
             SyntaxExpr::Default => bail!("42601", "DEFAULT is not allowed in this context"),
             SyntaxExpr::Call(call) => self.bind_call(call).map_err(|error| error.at(call.position)),
             SyntaxExpr::Operator(symbol, operands, position) => {
-                let is_argv = matches!(&operands[0], SyntaxExpr::Name(path, _) if path[..] == ["tg_argv"]);
+                let is_argv =
+                    matches!(&operands[0], SyntaxExpr::Name(path, _) if path[..] == ["tg_argv"]);
                 let mut operands = self.bind_all(operands)?;
                 if is_argv && symbol == "[]" {
                     // The only array that starts at 0.
-                    let index = vec![operands.remove(1), BoundExpr::constant(SqlValue::Int(1), SqlType::Int4)];
+                    let index = vec![
+                        operands.remove(1),
+                        BoundExpr::constant(SqlValue::Int(1), SqlType::Int4),
+                    ];
                     operands.push(self.bind_operator("+", index)?);
                 }
                 self.bind_operator(symbol, operands).map_err(|error| error.at(*position))
@@ -178,32 +240,45 @@ impl QueryBinder<'_> {
                 Some(operand) => {
                     let operand = self.bind_expr(operand)?;
                     let result = operand.result.or_text();
-                    share(convert(operand, &result)?, |subject| self.bind_case(Some(&subject), arms, otherwise))
+                    share(convert(operand, &result)?, |subject| {
+                        self.bind_case(Some(&subject), arms, otherwise)
+                    })
                 }
             },
-            SyntaxExpr::Array(items) if items.is_empty() => bail!("42P18", "cannot determine type of empty array"),
+            SyntaxExpr::Array(items) if items.is_empty() => {
+                bail!("42P18", "cannot determine type of empty array")
+            }
             SyntaxExpr::Array(items) => {
                 let (items, element) = unify(self.bind_all(items)?, "ARRAY")?;
                 Ok(BoundExpr::new(ExprKind::Array, items, make_array_type(&element)?))
             }
             SyntaxExpr::Row(fields) => build_row(self.bind_all(fields)?),
             SyntaxExpr::Field(row, name) => read_field(self.bind_expr(row)?, name),
-            SyntaxExpr::Quantified { left, operator, is_all, right } => self.bind_quantified(left, operator, *is_all, right),
+            SyntaxExpr::Quantified { left, operator, is_all, right } => {
+                self.bind_quantified(left, operator, *is_all, right)
+            }
             SyntaxExpr::Subquery(kind, query) => {
                 let subquery = self.bind_subquery(*kind, query)?;
                 let result = match kind {
                     SubqueryKind::Exists => SqlType::Bool,
                     SubqueryKind::Scalar => subquery.output.result.clone(),
-                    SubqueryKind::Array | SubqueryKind::Rows => make_array_type(&subquery.output.result)?,
+                    SubqueryKind::Array | SubqueryKind::Rows => {
+                        make_array_type(&subquery.output.result)?
+                    }
                 };
-                Ok(BoundExpr::new(ExprKind::Subquery(ByIdentity(Arc::new(subquery))), Vec::new(), result))
+                Ok(BoundExpr::new(
+                    ExprKind::Subquery(ByIdentity(Arc::new(subquery))),
+                    Vec::new(),
+                    result,
+                ))
             }
         }
     }
 
     fn bind_cast(&mut self, operand: &SyntaxExpr, target: &SqlType) -> SqlResult<BoundExpr> {
         if let (SyntaxExpr::Array(items), Some(element)) = (operand, target.element()) {
-            let items = items.iter().map(|item| self.bind_cast(item, element)).collect::<SqlResult<_>>()?;
+            let items =
+                items.iter().map(|item| self.bind_cast(item, element)).collect::<SqlResult<_>>()?;
             return Ok(BoundExpr::new(ExprKind::Array, items, target.clone()));
         }
         let mut operand = self.bind_expr(operand)?;
@@ -213,12 +288,18 @@ impl QueryBinder<'_> {
         if let SqlType::Varchar(length) = target {
             // An explicit cast truncates, where an assignment fails.
             let length = BoundExpr::constant(SqlValue::Int((*length).into()), SqlType::Int4);
-            operand = self.call_built_in("left", vec![convert(operand, &SqlType::Text)?, length])?;
+            operand =
+                self.call_built_in("left", vec![convert(operand, &SqlType::Text)?, length])?;
         }
         convert(operand, target)
     }
 
-    fn bind_case(&mut self, subject: Option<&BoundExpr>, arms: &[(SyntaxExpr, SyntaxExpr)], otherwise: &SyntaxExpr) -> SqlResult<BoundExpr> {
+    fn bind_case(
+        &mut self,
+        subject: Option<&BoundExpr>,
+        arms: &[(SyntaxExpr, SyntaxExpr)],
+        otherwise: &SyntaxExpr,
+    ) -> SqlResult<BoundExpr> {
         let results = self.bind_all(arms.iter().map(|arm| &arm.1).chain([otherwise]))?;
         let (results, result) = unify(results, "CASE")?;
         let mut operands = Vec::new();
@@ -235,61 +316,126 @@ impl QueryBinder<'_> {
         Ok(BoundExpr::new(ExprKind::Case, operands, result))
     }
 
-    fn bind_subquery(&mut self, kind: SubqueryKind, query: &QuerySyntax) -> SqlResult<BoundSubquery> {
+    fn bind_subquery(
+        &mut self,
+        kind: SubqueryKind,
+        query: &QuerySyntax,
+    ) -> SqlResult<BoundSubquery> {
+        let volatile_before = self.volatile_calls;
         let (bound, outer_slots) = self.track_outer(|this| this.bind_statement(query, false))?;
+        let is_volatile = self.volatile_calls > volatile_before && !outer_slots.is_empty();
         let row_type = describe_columns(&bound.columns)?;
         let mut columns: Vec<_> = bound.columns.into_iter().map(|(_, column)| column).collect();
         let output = match kind {
             SubqueryKind::Exists => BoundExpr::constant(SqlValue::Bool(true), SqlType::Bool),
-            _ if columns.len() == 1 => BoundExpr { result: row_type.fields[0].1.clone(), ..columns.remove(0) },
+            _ if columns.len() == 1 => {
+                BoundExpr { result: row_type.fields[0].1.clone(), ..columns.remove(0) }
+            }
             SubqueryKind::Rows => build_row(columns)?,
             _ => bail!("42601", "subquery must return only one column"),
         };
-        Ok(BoundSubquery { kind, plan: optimize(bound.plan, Vec::new()), output, outer_slots, buffer: self.allocate_buffer() })
+        Ok(BoundSubquery {
+            kind,
+            plan: optimize(bound.plan, Vec::new()),
+            output,
+            outer_slots,
+            is_volatile,
+            buffer: self.allocate_buffer(),
+        })
     }
 
-    fn bind_quantified(&mut self, left: &SyntaxExpr, symbol: &str, is_all: bool, right: &SyntaxExpr) -> SqlResult<BoundExpr> {
+    fn bind_quantified(
+        &mut self,
+        left: &SyntaxExpr,
+        symbol: &str,
+        is_all: bool,
+        right: &SyntaxExpr,
+    ) -> SqlResult<BoundExpr> {
         let left = self.bind_expr(left)?;
         let choose_test = |element: &SqlType| match choose_comparison(symbol, &left) {
-            Some(comparison) => Ok((ElementTest::Compare(comparison), require_comparison_type(symbol, &left.result, element)?)),
-            None => super::call::find_text_predicate(symbol, &left.result, element).map(|it| (ElementTest::BuiltIn(it), SqlType::Text)),
+            Some(comparison) => Ok((
+                ElementTest::Compare(comparison),
+                require_comparison_type(symbol, &left.result, element)?,
+            )),
+            None => super::call::find_text_predicate(symbol, &left.result, element)
+                .map(|it| (ElementTest::BuiltIn(it), SqlType::Text)),
         };
         let (test, common, array) = if let SyntaxExpr::Subquery(SubqueryKind::Rows, query) = right {
             let mut subquery = self.bind_subquery(SubqueryKind::Rows, query)?;
             let (test, common) = choose_test(&subquery.output.result)?;
             subquery.output = convert(subquery.output, &common)?;
-            let array = BoundExpr::new(ExprKind::Subquery(ByIdentity(Arc::new(subquery))), Vec::new(), common.to_array());
+            let array = BoundExpr::new(
+                ExprKind::Subquery(ByIdentity(Arc::new(subquery))),
+                Vec::new(),
+                common.to_array(),
+            );
             let is_search = !is_all && test == ElementTest::Compare(ValueComparison::EQUAL);
             (if is_search { ElementTest::Search } else { test }, common, array)
         } else {
             let array = self.bind_expr(right)?;
-            let element = if array.result.is_untyped() { Some(&array.result) } else { array.result.element() };
-            let (test, common) = choose_test(element.ok_or_else(|| error!("42809", "ANY and ALL require an array on the right side"))?)?;
+            let element = if array.result.is_untyped() {
+                Some(&array.result)
+            } else {
+                array.result.element()
+            };
+            let (test, common) = choose_test(element.ok_or_else(|| {
+                error!("42809", "ANY and ALL require an array on the right side")
+            })?)?;
             let array = convert(array, &common.to_array())?;
             (test, common, array)
         };
         Ok(combine(ExprKind::Quantified { test, is_all }, vec![convert(left, &common)?, array]))
     }
 
-    fn bind_operator(&mut self, symbol: &str, mut operands: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
+    fn bind_operator(
+        &mut self,
+        symbol: &str,
+        mut operands: Vec<BoundExpr>,
+    ) -> SqlResult<BoundExpr> {
         let to_conditions = |operands: Vec<BoundExpr>| -> SqlResult<Vec<_>> {
-            operands.into_iter().map(|it| assign(it, &SqlType::Bool, &format!("argument of {}", symbol.to_uppercase()))).collect()
+            operands
+                .into_iter()
+                .map(|it| {
+                    assign(it, &SqlType::Bool, &format!("argument of {}", symbol.to_uppercase()))
+                })
+                .collect()
         };
         match symbol {
             "and" => Ok(combine(ExprKind::And, to_conditions(operands)?)),
             "or" => Ok(combine(ExprKind::Or, to_conditions(operands)?)),
             "not" => Ok(combine(ExprKind::Not, to_conditions(operands)?)),
-            "is true" | "is not true" | "is false" | "is not false" | "is unknown" | "is not unknown" => {
-                let value = if symbol.ends_with("unknown") { SqlValue::Null } else { SqlValue::Bool(symbol.ends_with("true")) };
-                let test = if symbol.contains("not") { "is distinct from" } else { "is not distinct from" };
-                compare(test, to_conditions(operands)?.remove(0), BoundExpr::constant(value, SqlType::Bool))
+            "is true" | "is not true" | "is false" | "is not false" | "is unknown"
+            | "is not unknown" => {
+                let value = if symbol.ends_with("unknown") {
+                    SqlValue::Null
+                } else {
+                    SqlValue::Bool(symbol.ends_with("true"))
+                };
+                let test = if symbol.contains("not") {
+                    "is distinct from"
+                } else {
+                    "is not distinct from"
+                };
+                compare(
+                    test,
+                    to_conditions(operands)?.remove(0),
+                    BoundExpr::constant(value, SqlType::Bool),
+                )
             }
             "in" => bind_in_list(operands),
             "between" => {
-                let (subject, low, high) = (operands.remove(0), operands.remove(0), operands.remove(0));
-                share(subject, |it| Ok(combine(ExprKind::And, vec![compare(">=", it.clone(), low)?, compare("<=", it, high)?])))
+                let (subject, low, high) =
+                    (operands.remove(0), operands.remove(0), operands.remove(0));
+                share(subject, |it| {
+                    Ok(combine(
+                        ExprKind::And,
+                        vec![compare(">=", it.clone(), low)?, compare("<=", it, high)?],
+                    ))
+                })
             }
-            _ if ValueComparison::from_symbol(symbol).is_some() => compare(symbol, operands.remove(0), operands.remove(0)),
+            _ if ValueComparison::from_symbol(symbol).is_some() => {
+                compare(symbol, operands.remove(0), operands.remove(0))
+            }
             _ => self.bind_built_in_operator(symbol, operands),
         }
     }

@@ -7,35 +7,68 @@ use super::{BoundRelation, NameScope, QueryBinder, describe_columns, find_column
 use crate::builtins::FunctionBody;
 use crate::limits::with_stack;
 use crate::plan::*;
-use crate::syntax::tree::{AliasSyntax, CallSyntax, FromSyntax, JoinKind, QualifiedName, SyntaxExpr};
+use crate::syntax::tree::{
+    AliasSyntax, CallSyntax, FromSyntax, JoinKind, QualifiedName, SyntaxExpr,
+};
 use crate::{RowOperation, RowType, SqlResult, SqlTable, SqlType, SqlValue};
 
 pub(super) type BoundFrom = (PlanNode, NameScope);
 
 /// Gives the first fields the names that `alias` lists.
-pub(super) fn rename_fields(row_type: Arc<RowType>, alias: Option<&AliasSyntax>) -> SqlResult<Arc<RowType>> {
+pub(super) fn rename_fields(
+    row_type: Arc<RowType>,
+    alias: Option<&AliasSyntax>,
+) -> SqlResult<Arc<RowType>> {
     let Some(alias) = alias.filter(|alias| !alias.columns.is_empty()) else { return Ok(row_type) };
     if alias.columns.len() > row_type.fields.len() {
-        bail!("42P10", "\"{}\" has {} columns available but {} columns specified", alias.name, row_type.fields.len(), alias.columns.len());
+        bail!(
+            "42P10",
+            "\"{}\" has {} columns available but {} columns specified",
+            alias.name,
+            row_type.fields.len(),
+            alias.columns.len()
+        );
     }
     let mut fields = row_type.fields.clone();
     for (field, (name, declared)) in fields.iter_mut().zip(&alias.columns) {
         if declared.is_some() {
-            bail!("42601", "a column definition list is only allowed for functions returning \"record\"");
+            bail!(
+                "42601",
+                "a column definition list is only allowed for functions returning \"record\""
+            );
         }
         field.0.clone_from(name);
     }
     RowType::new(fields)
 }
 
-pub(super) fn scan_table(table: &Arc<SqlTable>, base: usize, purpose: Option<RowOperation>) -> PlanNode {
-    PlanNode::Scan(Box::new(ScanPlan { table: table.clone(), base, purpose, conditions: Vec::new(), order: None }))
+pub(super) fn scan_table(
+    table: &Arc<SqlTable>,
+    base: usize,
+    purpose: Option<RowOperation>,
+) -> PlanNode {
+    PlanNode::Scan(Box::new(ScanPlan {
+        table: table.clone(),
+        base,
+        purpose,
+        conditions: Vec::new(),
+        order: None,
+    }))
 }
 
 /// Joins two bound sides without a condition.
-pub(super) fn join(kind: JoinKind, left: BoundFrom, right: BoundFrom, is_lateral: bool) -> SqlResult<(JoinPlan, NameScope)> {
+pub(super) fn join(
+    kind: JoinKind,
+    left: BoundFrom,
+    right: BoundFrom,
+    is_lateral: bool,
+) -> SqlResult<(JoinPlan, NameScope)> {
     let ((left, mut scope), (right, other)) = (left, right);
-    if let Some(repeated) = other.relations.iter().find(|new| !new.name.is_empty() && scope.relations.iter().any(|it| it.name == new.name)) {
+    if let Some(repeated) = other
+        .relations
+        .iter()
+        .find(|new| !new.name.is_empty() && scope.relations.iter().any(|it| it.name == new.name))
+    {
         bail!("42712", "table name \"{}\" specified more than once", repeated.name);
     }
     let (mut sides, mut slots) = ([left, right], [scope.list_slots(), other.list_slots()]);
@@ -46,68 +79,168 @@ pub(super) fn join(kind: JoinKind, left: BoundFrom, right: BoundFrom, is_lateral
     scope.relations.extend(other.relations);
     scope.columns.extend(other.columns);
     let kind = if kind == JoinKind::Right { JoinKind::Left } else { kind };
-    Ok((JoinPlan { kind, sides, slots, conditions: Vec::new(), keys: Default::default(), is_lateral }, scope))
+    Ok((
+        JoinPlan {
+            kind,
+            sides,
+            slots,
+            conditions: Vec::new(),
+            keys: Default::default(),
+            is_lateral,
+        },
+        scope,
+    ))
 }
 
 impl QueryBinder<'_> {
-    pub(super) fn allocate_table(&mut self, table: &Arc<SqlTable>, name: &str) -> SqlResult<BoundRelation> {
+    pub(super) fn allocate_table(
+        &mut self,
+        table: &Arc<SqlTable>,
+        name: &str,
+    ) -> SqlResult<BoundRelation> {
         let base = self.allocate_slots(table.width() + 1)?;
-        Ok(BoundRelation { name: name.to_owned(), row_type: table.row_type.clone(), base, marker: base + table.width(), table: Some(table.clone()), is_scalar: false })
-    }
-
-    /// The scopes from `floor` on are earlier items of the same clause, which only lateral items see.
-    pub(super) fn bind_from(&mut self, from: &FromSyntax, floor: usize) -> SqlResult<BoundFrom> {
-        with_stack(|| match from {
-            FromSyntax::Table(name, alias, position) => self.bind_table(name, alias.as_ref()).map_err(|error| error.at(*position)),
-            FromSyntax::Subquery { query, alias, is_lateral } => {
-                let hidden = self.scopes.split_off(if *is_lateral { self.scopes.len() } else { floor });
-                let output = self.bind_statement(query, false)?;
-                self.scopes.extend(hidden);
-                let base = output.columns.first().and_then(|(_, column)| column.as_slot()).unwrap_or(0);
-                self.name_relation(output.plan, describe_columns(&output.columns)?, base, "", alias.as_ref())
-            }
-            FromSyntax::Functions { calls, alias, has_ordinality } => self.bind_functions(calls, alias.as_ref(), *has_ordinality),
-            FromSyntax::Join { sides, kind, on, using } => self.bind_join(sides, *kind, on.as_ref(), using, floor),
+        Ok(BoundRelation {
+            name: name.to_owned(),
+            row_type: table.row_type.clone(),
+            base,
+            marker: base + table.width(),
+            table: Some(table.clone()),
+            is_scalar: false,
         })
     }
 
-    fn name_relation(&mut self, plan: PlanNode, row_type: Arc<RowType>, base: usize, name: &str, alias: Option<&AliasSyntax>) -> SqlResult<BoundFrom> {
-        let (marker, name) = (self.allocate_slots(1)?, alias.map_or(name, |alias| &alias.name).to_owned());
-        let plan = PlanNode::Project(Box::new(plan), vec![BoundExpr::constant(SqlValue::Bool(true), SqlType::Bool)], marker);
-        Ok((plan, NameScope::from_relation(BoundRelation { name, row_type: rename_fields(row_type, alias)?, base, marker, table: None, is_scalar: false })))
+    /// The scopes from `floor` on are earlier items of the same clause, for lateral items.
+    pub(super) fn bind_from(&mut self, from: &FromSyntax, floor: usize) -> SqlResult<BoundFrom> {
+        with_stack(|| match from {
+            FromSyntax::Table(name, alias, position) => {
+                self.bind_table(name, alias.as_ref()).map_err(|error| error.at(*position))
+            }
+            FromSyntax::Subquery { query, alias, is_lateral } => {
+                let hidden =
+                    self.scopes.split_off(if *is_lateral { self.scopes.len() } else { floor });
+                let output = self.bind_statement(query, false)?;
+                self.scopes.extend(hidden);
+                let base =
+                    output.columns.first().and_then(|(_, column)| column.as_slot()).unwrap_or(0);
+                self.name_relation(
+                    output.plan,
+                    describe_columns(&output.columns)?,
+                    base,
+                    "",
+                    alias.as_ref(),
+                )
+            }
+            FromSyntax::Functions { calls, alias, has_ordinality } => {
+                self.bind_functions(calls, alias.as_ref(), *has_ordinality)
+            }
+            FromSyntax::Join { sides, kind, on, using } => {
+                self.bind_join(sides, *kind, on.as_ref(), using, floor)
+            }
+        })
     }
 
-    fn bind_table(&mut self, name: &QualifiedName, alias: Option<&AliasSyntax>) -> SqlResult<BoundFrom> {
-        if let Some(visible) = self.ctes.iter().rev().find(|cte| name.schema.is_none() && cte.name == name.name) {
-            let (row_type, buffer, cte) = (visible.row_type.clone(), visible.buffer, visible.cte.clone());
+    fn name_relation(
+        &mut self,
+        plan: PlanNode,
+        row_type: Arc<RowType>,
+        base: usize,
+        name: &str,
+        alias: Option<&AliasSyntax>,
+    ) -> SqlResult<BoundFrom> {
+        let (marker, name) =
+            (self.allocate_slots(1)?, alias.map_or(name, |alias| &alias.name).to_owned());
+        let plan = PlanNode::Project(
+            Box::new(plan),
+            vec![BoundExpr::constant(SqlValue::Bool(true), SqlType::Bool)],
+            marker,
+        );
+        Ok((
+            plan,
+            NameScope::from_relation(BoundRelation {
+                name,
+                row_type: rename_fields(row_type, alias)?,
+                base,
+                marker,
+                table: None,
+                is_scalar: false,
+            }),
+        ))
+    }
+
+    fn bind_table(
+        &mut self,
+        name: &QualifiedName,
+        alias: Option<&AliasSyntax>,
+    ) -> SqlResult<BoundFrom> {
+        if let Some(visible) =
+            self.ctes.iter().rev().find(|cte| name.schema.is_none() && cte.name == name.name)
+        {
+            let (row_type, buffer, cte) =
+                (visible.row_type.clone(), visible.buffer, visible.cte.clone());
             self.read_slots.extend(&visible.outer_slots);
             let base = self.allocate_slots(row_type.fields.len())?;
-            return self.name_relation(PlanNode::Buffered { buffer, cte, base }, row_type, base, &name.name, alias);
+            return self.name_relation(
+                PlanNode::Buffered { buffer, cte, base },
+                row_type,
+                base,
+                &name.name,
+                alias,
+            );
         }
         let table = self.catalog.find_table(name, self.path)?;
         self.read_tables.push(table.definition.id);
-        let mut relation = self.allocate_table(table, alias.map_or(&name.name, |alias| &alias.name))?;
+        let mut relation =
+            self.allocate_table(table, alias.map_or(&name.name, |alias| &alias.name))?;
         relation.row_type = rename_fields(relation.row_type, alias)?;
-        Ok((scan_table(table, relation.base, self.is_locking.then_some(RowOperation::Update)), NameScope::from_relation(relation)))
+        Ok((
+            scan_table(table, relation.base, self.is_locking.then_some(RowOperation::Update)),
+            NameScope::from_relation(relation),
+        ))
     }
 
-    fn bind_functions(&mut self, syntax: &[CallSyntax], alias: Option<&AliasSyntax>, has_ordinality: bool) -> SqlResult<BoundFrom> {
+    fn bind_functions(
+        &mut self,
+        syntax: &[CallSyntax],
+        alias: Option<&AliasSyntax>,
+        has_ordinality: bool,
+    ) -> SqlResult<BoundFrom> {
         let (mut fields, mut calls, mut names) = (Vec::new(), Vec::new(), alias);
-        let name = alias.map(|alias| &alias.name).or(syntax.first().map(|call| &call.name.name)).map_or("", String::as_str);
+        let name = alias
+            .map(|alias| &alias.name)
+            .or(syntax.first().map(|call| &call.name.name))
+            .map_or("", String::as_str);
         for call in syntax {
-            let (mut bound, returns_set) = self.resolve_call(call).map_err(|error| error.at(call.position))?;
+            let (mut bound, returns_set) =
+                self.resolve_call(call).map_err(|error| error.at(call.position))?;
             let column = match &bound.kind {
-                ExprKind::BuiltIn(function) if !matches!(function.body, FunctionBody::Scalar(_)) => bail!("42803", "aggregate functions are not allowed in FROM"),
-                ExprKind::BuiltIn(_) if call.name.name.contains("_array_elements") => "value".to_owned(),
-                ExprKind::Call(function, _) if let [only] = function.0.outputs[..] => function.0.syntax.parameters[only].name.clone(),
+                ExprKind::BuiltIn(function)
+                    if !matches!(function.body, FunctionBody::Scalar(_)) =>
+                {
+                    bail!("42803", "aggregate functions are not allowed in FROM")
+                }
+                ExprKind::BuiltIn(_) if call.name.name.contains("_array_elements") => {
+                    "value".to_owned()
+                }
+                ExprKind::Call(function, _) if let [only] = function.0.outputs[..] => {
+                    function.0.syntax.parameters[only].name.clone()
+                }
                 _ => name.to_owned(),
             };
             if bound.result == SqlType::Record {
                 let declared = names.take().into_iter().flat_map(|alias| &alias.columns);
-                let declared = declared.filter_map(|(name, it)| Some(self.catalog.resolve_type(it.as_ref()?, self.path).map(|it| (name.clone(), it))));
+                let declared = declared.filter_map(|(name, it)| {
+                    Some(
+                        self.catalog
+                            .resolve_type(it.as_ref()?, self.path)
+                            .map(|it| (name.clone(), it)),
+                    )
+                });
                 let declared = declared.collect::<SqlResult<Vec<_>>>()?;
                 if declared.is_empty() {
-                    bail!("42601", "a column definition list is required for functions returning \"record\"");
+                    bail!(
+                        "42601",
+                        "a column definition list is required for functions returning \"record\""
+                    );
                 }
                 bound.result = SqlType::Row(RowType::new(declared)?);
             }
@@ -116,20 +249,35 @@ impl QueryBinder<'_> {
                 SqlType::Row(row_type) => fields.extend(row_type.fields.iter().cloned()),
                 scalar => fields.push((column, scalar.clone())),
             }
-            calls.push(SetCall { is_spread: bound.result.is_row(), call: bound, returns_set, slots: start..fields.len() });
+            calls.push(SetCall {
+                is_spread: bound.result.is_row(),
+                call: bound,
+                returns_set,
+                slots: start..fields.len(),
+            });
         }
         let base = self.allocate_slots(fields.len() + 1)?;
         let ordinal_slot = base + fields.len();
-        calls.iter_mut().for_each(|call| call.slots = base + call.slots.start..base + call.slots.end);
+        calls
+            .iter_mut()
+            .for_each(|call| call.slots = base + call.slots.start..base + call.slots.end);
         let is_scalar = matches!(&calls[..], [only] if !only.is_spread) && !has_ordinality;
         fields.extend(has_ordinality.then(|| ("ordinality".to_owned(), SqlType::Int8)));
         let plan = PlanNode::Expand { input: Box::new(PlanNode::Unit), calls, ordinal_slot };
-        let (plan, mut scope) = self.name_relation(plan, RowType::new(fields)?, base, name, names)?;
+        let (plan, mut scope) =
+            self.name_relation(plan, RowType::new(fields)?, base, name, names)?;
         scope.relations[0].is_scalar = is_scalar;
         Ok((plan, scope))
     }
 
-    fn bind_join(&mut self, sides: &[FromSyntax; 2], kind: JoinKind, on: Option<&SyntaxExpr>, using: &[String], floor: usize) -> SqlResult<BoundFrom> {
+    fn bind_join(
+        &mut self,
+        sides: &[FromSyntax; 2],
+        kind: JoinKind,
+        on: Option<&SyntaxExpr>,
+        using: &[String],
+        floor: usize,
+    ) -> SqlResult<BoundFrom> {
         let (left_plan, left_scope) = self.bind_from(&sides[0], floor)?;
         self.scopes.push(left_scope);
         let (mut right, outer) = self.track_outer(|this| this.bind_from(&sides[1], floor))?;
@@ -143,14 +291,20 @@ impl QueryBinder<'_> {
             let mut take = |scope: &mut NameScope| {
                 let column = find_column(&scope.columns, name)?.cloned();
                 scope.columns.retain(|(other, _)| other != name);
-                self.note_use(column.ok_or_else(|| error!("42703", "column \"{name}\" specified in USING clause does not exist"))?)
+                self.note_use(column.ok_or_else(|| {
+                    error!("42703", "column \"{name}\" specified in USING clause does not exist")
+                })?)
             };
-            let (mut pair, result) = unify(vec![take(&mut left.1)?, take(&mut right.1)?], "JOIN/USING")?;
+            let (mut pair, result) =
+                unify(vec![take(&mut left.1)?, take(&mut right.1)?], "JOIN/USING")?;
             conditions.push(compare("=", pair[0].clone(), pair[1].clone())?);
-            merged.push((name.clone(), match kind {
-                JoinKind::Full => BoundExpr::new(ExprKind::Coalesce, pair, result),
-                _ => pair.swap_remove(usize::from(kind == JoinKind::Right)),
-            }));
+            merged.push((
+                name.clone(),
+                match kind {
+                    JoinKind::Full => BoundExpr::new(ExprKind::Coalesce, pair, result),
+                    _ => pair.swap_remove(usize::from(kind == JoinKind::Right)),
+                },
+            ));
         }
         let (mut plan, mut scope) = join(kind, left, right, is_lateral)?;
         scope.columns.splice(0..0, merged);

@@ -77,6 +77,7 @@ struct QueryBinder<'a> {
     read_tables: Vec<u32>,
     written_tables: Vec<u32>,
     calls_writer: bool,
+    volatile_calls: usize,
     is_locking: bool,
     slot_count: usize,
     buffer_count: usize,
@@ -85,7 +86,13 @@ struct QueryBinder<'a> {
 
 /// Binds a query of `program`, whose variables currently have `variable_types`. Also returns the
 /// number of nodes, as a measure of the work.
-pub(crate) fn bind_query(catalog: &SqlCatalog, path: SearchPath<'_>, program: &ProgramSyntax, id: QueryId, variable_types: &[SqlType]) -> (SqlResult<BoundQuery>, usize) {
+pub(crate) fn bind_query(
+    catalog: &SqlCatalog,
+    path: SearchPath<'_>,
+    program: &ProgramSyntax,
+    id: QueryId,
+    variable_types: &[SqlType],
+) -> (SqlResult<BoundQuery>, usize) {
     let (syntax, variable_scope) = &program.queries[id];
     let mut binder = QueryBinder {
         catalog,
@@ -101,6 +108,7 @@ pub(crate) fn bind_query(catalog: &SqlCatalog, path: SearchPath<'_>, program: &P
         read_tables: Vec::new(),
         written_tables: Vec::new(),
         calls_writer: false,
+        volatile_calls: 0,
         is_locking: false,
         slot_count: 0,
         buffer_count: 0,
@@ -114,21 +122,32 @@ fn finish_query(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlResult
     let row_type = describe_columns(&columns)?;
     let (plan, outputs) = match optimize::optimize(plan, Vec::new()) {
         // An expression needs no slots.
-        PlanNode::Project(input, outputs, _) if matches!(*input, PlanNode::Unit) => (*input, outputs),
+        PlanNode::Project(input, outputs, _) if matches!(*input, PlanNode::Unit) => {
+            (*input, outputs)
+        }
         plan => (plan, columns.into_iter().map(|(_, column)| column).collect()),
     };
-    let writing_ctes = syntax.ctes.iter().filter(|(_, cte)| matches!(cte.body, QueryBody::Modify(_))).count();
+    let writing_ctes =
+        syntax.ctes.iter().filter(|(_, cte)| matches!(cte.body, QueryBody::Modify(_))).count();
     let written = &binder.written_tables;
-    let is_reused = |id: &u32| binder.read_tables.contains(id) || written.iter().filter(|it| *it == id).count() > 1;
+    let is_reused = |id: &u32| {
+        binder.read_tables.contains(id) || written.iter().filter(|it| *it == id).count() > 1
+    };
     if written[..writing_ctes].iter().any(is_reused) {
         // PostgreSQL would hide the CTE's changes from the rest of the statement.
-        refuse!("using a table elsewhere in a statement whose WITH clause modifies it", "Use two statements.");
+        refuse!(
+            "using a table elsewhere in a statement whose WITH clause modifies it",
+            "Use two statements."
+        );
     }
     Ok(BoundQuery {
         plan,
         outputs,
         row_type,
-        returns_rows: !matches!(&syntax.body, QueryBody::Modify(modify) if modify.returning.is_none()),
+        returns_rows: match &syntax.body {
+            QueryBody::Modify(modify) => modify.returning.is_some(),
+            _ => true,
+        },
         is_write: !written.is_empty(),
         writes_while_reading: binder.calls_writer,
         slot_count: binder.slot_count,
@@ -138,7 +157,9 @@ fn finish_query(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlResult
 }
 
 fn describe_columns(columns: &[(String, BoundExpr)]) -> SqlResult<Arc<RowType>> {
-    RowType::new(columns.iter().map(|(name, column)| (name.clone(), column.result.or_text())).collect())
+    RowType::new(
+        columns.iter().map(|(name, column)| (name.clone(), column.result.or_text())).collect(),
+    )
 }
 
 fn read_member(object: BoundExpr, name: &str) -> BoundExpr {
@@ -146,7 +167,10 @@ fn read_member(object: BoundExpr, name: &str) -> BoundExpr {
 }
 
 /// The only column `name` of `columns`.
-fn find_column<'c>(columns: &'c [(String, BoundExpr)], name: &str) -> SqlResult<Option<&'c BoundExpr>> {
+fn find_column<'c>(
+    columns: &'c [(String, BoundExpr)],
+    name: &str,
+) -> SqlResult<Option<&'c BoundExpr>> {
     let mut matching = columns.iter().filter(|(column, _)| column == name);
     match (matching.next(), matching.next()) {
         (Some(_), Some(_)) => bail!("42702", "column reference \"{name}\" is ambiguous"),
@@ -157,7 +181,9 @@ fn find_column<'c>(columns: &'c [(String, BoundExpr)], name: &str) -> SqlResult<
 impl BoundRelation {
     fn list_columns(&self) -> Vec<(String, BoundExpr)> {
         let fields = self.row_type.fields.iter().zip(self.base..);
-        fields.map(|((name, result), slot)| (name.clone(), BoundExpr::slot(slot, result.clone()))).collect()
+        fields
+            .map(|((name, result), slot)| (name.clone(), BoundExpr::slot(slot, result.clone())))
+            .collect()
     }
 
     fn build_row(&self) -> BoundExpr {
@@ -168,8 +194,15 @@ impl BoundRelation {
         let fields = self.list_columns().into_iter().map(|(_, column)| column).collect();
         let row = BoundExpr::new(ExprKind::Row(self.row_type.clone()), fields, result.clone());
         let null = BoundExpr::constant(SqlValue::Null, result.clone());
-        let is_same = ExprKind::Compare(ValueComparison { nulls: NullHandling::Comparable, ..ValueComparison::EQUAL });
-        let is_missing = BoundExpr::new(is_same, vec![BoundExpr::slot(self.marker, SqlType::Text), null.clone()], SqlType::Bool);
+        let is_same = ExprKind::Compare(ValueComparison {
+            nulls: NullHandling::Comparable,
+            ..ValueComparison::EQUAL
+        });
+        let is_missing = BoundExpr::new(
+            is_same,
+            vec![BoundExpr::slot(self.marker, SqlType::Text), null.clone()],
+            SqlType::Bool,
+        );
         BoundExpr::new(ExprKind::Case, vec![is_missing, null, row], result)
     }
 }
@@ -180,7 +213,8 @@ impl NameScope {
     }
 
     fn list_slots(&self) -> Vec<usize> {
-        let list = |it: &BoundRelation| (it.base..it.base + it.row_type.fields.len()).chain([it.marker]);
+        let list =
+            |it: &BoundRelation| (it.base..it.base + it.row_type.fields.len()).chain([it.marker]);
         self.relations.iter().flat_map(list).collect()
     }
 }
@@ -188,7 +222,11 @@ impl NameScope {
 impl QueryBinder<'_> {
     fn count_nodes(&mut self, count: usize) -> SqlResult<()> {
         self.node_count += count;
-        if self.node_count > PLAN_NODES_MAX { Err(too_complex("plan_nodes_max", PLAN_NODES_MAX)) } else { Ok(()) }
+        if self.node_count > PLAN_NODES_MAX {
+            Err(too_complex("plan_nodes_max", PLAN_NODES_MAX))
+        } else {
+            Ok(())
+        }
     }
 
     fn allocate_slots(&mut self, count: usize) -> SqlResult<usize> {
@@ -203,10 +241,14 @@ impl QueryBinder<'_> {
     }
 
     /// Runs `bind`, and lists the slots from before it that it read.
-    fn track_outer<T>(&mut self, bind: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<(T, Vec<usize>)> {
+    fn track_outer<T>(
+        &mut self,
+        bind: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<(T, Vec<usize>)> {
         let (first_read, first_slot) = (self.read_slots.len(), self.slot_count);
         let result = bind(self)?;
-        let mut outer: Vec<_> = self.read_slots.drain(first_read..).filter(|slot| *slot < first_slot).collect();
+        let mut outer: Vec<_> =
+            self.read_slots.drain(first_read..).filter(|slot| *slot < first_slot).collect();
         outer.sort_unstable();
         outer.dedup();
         self.read_slots.extend(&outer);
@@ -218,7 +260,11 @@ impl QueryBinder<'_> {
         let mut count = 0;
         expr.any(&mut |kind| {
             count += 1;
-            self.read_slots.extend(if let ExprKind::Slot(slot) = kind { Some(*slot) } else { None });
+            self.read_slots.extend(if let ExprKind::Slot(slot) = kind {
+                Some(*slot)
+            } else {
+                None
+            });
             false
         });
         self.count_nodes(count).map(|()| expr)
@@ -234,7 +280,9 @@ impl QueryBinder<'_> {
 
     /// A column or a whole row of the `FROM` clauses.
     fn find_in_scopes(&self, path: &[String]) -> SqlResult<Option<BoundExpr>> {
-        let find_relation = |name: &str| self.scopes.iter().rev().flat_map(|it| &it.relations).find(|it| it.name == name);
+        let find_relation = |name: &str| {
+            self.scopes.iter().rev().flat_map(|it| &it.relations).find(|it| it.name == name)
+        };
         match path {
             [name] => {
                 for scope in self.scopes.iter().rev() {
@@ -247,14 +295,19 @@ impl QueryBinder<'_> {
             [schema @ .., table, name] => {
                 let is_in_schema = |it: &&BoundRelation| match schema {
                     [] => true,
-                    [schema] => it.table.as_ref().is_some_and(|table| table.definition.schema == *schema),
+                    [schema] => {
+                        it.table.as_ref().is_some_and(|table| table.definition.schema == *schema)
+                    }
                     _ => false,
                 };
-                let Some(relation) = find_relation(table).filter(is_in_schema) else { return Ok(None) };
+                let Some(relation) = find_relation(table).filter(is_in_schema) else {
+                    return Ok(None);
+                };
                 let columns = relation.list_columns();
                 Ok(match find_column(&columns, name)? {
                     Some(column) => Some(column.clone()),
-                    None => find_column(&columns, UNDECLARED_FIELDS)?.map(|rest| read_member(rest.clone(), name)),
+                    None => find_column(&columns, UNDECLARED_FIELDS)?
+                        .map(|rest| read_member(rest.clone(), name)),
                 })
             }
             [] => Ok(None),
@@ -262,11 +315,16 @@ impl QueryBinder<'_> {
     }
 
     fn bind_name(&mut self, path: &[String]) -> SqlResult<BoundExpr> {
-        let (variable, name) = (self.program.resolve_path(self.variable_scope, path), path.join("."));
+        let (variable, name) =
+            (self.program.resolve_path(self.variable_scope, path), path.join("."));
         let conflict = self.program.name_conflict;
-        if (variable.is_none() || conflict != NameConflict::UseVariable) && let Some(column) = self.find_in_scopes(path)? {
+        if (variable.is_none() || conflict != NameConflict::UseVariable)
+            && let Some(column) = self.find_in_scopes(path)?
+        {
             // `a.b` cannot mean a variable `a` that has no fields.
-            let is_possible = |(slot, fields): (usize, &[String])| fields.is_empty() || self.variable_types[slot].is_row();
+            let is_possible = |(slot, fields): (usize, &[String])| {
+                fields.is_empty() || self.variable_types[slot].is_row()
+            };
             if conflict == NameConflict::Error && variable.is_some_and(is_possible) {
                 bail!("42702", "column reference \"{name}\" is ambiguous: it is also a variable");
             }
@@ -278,7 +336,9 @@ impl QueryBinder<'_> {
         }
         match path {
             [_] => self.bind_undeclared(&name),
-            [.., table, _] if !self.scopes.iter().flat_map(|it| &it.relations).any(|it| it.name == *table) => {
+            [.., table, _]
+                if !self.scopes.iter().flat_map(|it| &it.relations).any(|it| it.name == *table) =>
+            {
                 bail!("42P01", "missing FROM-clause entry for table \"{table}\"")
             }
             _ => bail!("42703", "column {name} does not exist"),
@@ -288,7 +348,12 @@ impl QueryBinder<'_> {
     /// A name that is nothing else is a field of the nearest schemaless collection.
     fn bind_undeclared(&mut self, name: &str) -> SqlResult<BoundExpr> {
         for scope in self.scopes.iter().rev() {
-            let ambiguous = |_| error!("42702", "field \"{name}\" could be in several schemaless collections; qualify it");
+            let ambiguous = |_| {
+                error!(
+                    "42702",
+                    "field \"{name}\" could be in several schemaless collections; qualify it"
+                )
+            };
             if let Some(rest) = find_column(&scope.columns, UNDECLARED_FIELDS).map_err(ambiguous)? {
                 return self.note_use(read_member(rest.clone(), name));
             }

@@ -8,9 +8,16 @@ use crate::syntax::tree::*;
 use crate::{IndexKind, RowOperation, SqlResult, SqlTable, SqlType, TableField};
 
 /// Checks a value for a field, where `None` is `DEFAULT`.
-fn assign_field(table: &SqlTable, field: &TableField, value: Option<BoundExpr>, overrides_identity: bool) -> SqlResult<(TableField, Option<BoundExpr>)> {
+fn assign_field(
+    table: &SqlTable,
+    field: &TableField,
+    value: Option<BoundExpr>,
+    overrides_identity: bool,
+) -> SqlResult<(TableField, Option<BoundExpr>)> {
     let value = value.map(|value| {
-        let TableField::Column(at) = field else { return assign(value, &SqlType::Dynamic, "a field") };
+        let TableField::Column(at) = field else {
+            return assign(value, &SqlType::Dynamic, "a field");
+        };
         let column = &table.definition.columns[*at];
         table.check_assignable(field, overrides_identity)?;
         assign(value, &column.column_type, &format!("column \"{}\"", column.name))
@@ -18,10 +25,18 @@ fn assign_field(table: &SqlTable, field: &TableField, value: Option<BoundExpr>, 
     Ok((field.clone(), value.transpose()?))
 }
 
-fn find_fields<'n>(table: &SqlTable, names: impl Iterator<Item = &'n String>, repeated_code: &str) -> SqlResult<Vec<TableField>> {
+fn find_fields<'n>(
+    table: &SqlTable,
+    names: impl Iterator<Item = &'n String>,
+    repeated_code: &str,
+) -> SqlResult<Vec<TableField>> {
     let mut seen = std::collections::BTreeSet::new();
     let find = |name: &'n String| {
-        if seen.insert(name) { table.find_field(name) } else { Err(error!(repeated_code, "column \"{name}\" specified more than once")) }
+        if seen.insert(name) {
+            table.find_field(name)
+        } else {
+            Err(error!(repeated_code, "column \"{name}\" specified more than once"))
+        }
     };
     names.map(find).collect()
 }
@@ -30,7 +45,8 @@ impl QueryBinder<'_> {
     pub(super) fn bind_modify(&mut self, modify: &ModifySyntax) -> SqlResult<QueryOutput> {
         let table = self.catalog.find_table(&modify.table, self.path)?;
         self.written_tables.push(table.definition.id);
-        let target = self.allocate_table(table, modify.alias.as_ref().unwrap_or(&modify.table.name))?;
+        let target =
+            self.allocate_table(table, modify.alias.as_ref().unwrap_or(&modify.table.name))?;
         let mut plan = ModifyPlan {
             table: table.clone(),
             operation: RowOperation::Insert,
@@ -45,11 +61,18 @@ impl QueryBinder<'_> {
         match &modify.action {
             ModifyAction::Insert { columns, source, overrides_identity, conflict } => {
                 self.bind_insert_source(&mut plan, columns, source.as_ref(), *overrides_identity)?;
-                plan.conflict = conflict.as_ref().map(|it| self.bind_conflict(&plan, it, &scope)).transpose()?;
+                plan.conflict = conflict
+                    .as_ref()
+                    .map(|it| self.bind_conflict(&plan, it, &scope))
+                    .transpose()?;
                 self.scopes.push(scope);
             }
             ModifyAction::Change { change, from } => {
-                plan.operation = if change.assignments.is_empty() { RowOperation::Delete } else { RowOperation::Update };
+                plan.operation = if change.assignments.is_empty() {
+                    RowOperation::Delete
+                } else {
+                    RowOperation::Update
+                };
                 let mut input = (scan_table(table, plan.base, Some(plan.operation)), scope);
                 if let Some(from) = from {
                     let joined = self.bind_from(from, self.scopes.len())?;
@@ -58,7 +81,10 @@ impl QueryBinder<'_> {
                     input = (PlanNode::Join(Box::new(joined)), scope);
                 }
                 self.scopes.push(input.1);
-                plan.input = PlanNode::Filter(Box::new(input.0), self.bind_condition(change.filter.as_ref(), "argument of WHERE")?);
+                plan.input = PlanNode::Filter(
+                    Box::new(input.0),
+                    self.bind_condition(change.filter.as_ref(), "argument of WHERE")?,
+                );
                 plan.rows.push(self.bind_assignments(table, change)?);
             }
         }
@@ -72,18 +98,38 @@ impl QueryBinder<'_> {
         (!matches!(value, SyntaxExpr::Default)).then(|| self.bind_expr(value)).transpose()
     }
 
-    fn bind_assignments(&mut self, table: &SqlTable, change: &ChangeSyntax) -> SqlResult<FieldAssignments> {
+    fn bind_assignments(
+        &mut self,
+        table: &SqlTable,
+        change: &ChangeSyntax,
+    ) -> SqlResult<FieldAssignments> {
         let fields = find_fields(table, change.assignments.iter().map(|(name, _)| name), "42601")?;
         let pairs = fields.iter().zip(&change.assignments);
-        pairs.map(|(field, (_, value))| assign_field(table, field, self.bind_value(value)?, false)).collect()
+        pairs
+            .map(|(field, (_, value))| assign_field(table, field, self.bind_value(value)?, false))
+            .collect()
     }
 
-    fn bind_insert_source(&mut self, plan: &mut ModifyPlan, columns: &[String], source: Option<&QuerySyntax>, overrides_identity: bool) -> SqlResult<()> {
+    fn bind_insert_source(
+        &mut self,
+        plan: &mut ModifyPlan,
+        columns: &[String],
+        source: Option<&QuerySyntax>,
+        overrides_identity: bool,
+    ) -> SqlResult<()> {
         let rows: Vec<Vec<_>> = match source {
             None => vec![Vec::new()],
-            Some(QuerySyntax { body: QueryBody::Values(rows), ctes, order, limit: None, offset: None, .. }) if ctes.is_empty() && order.is_empty() => {
-                rows.iter().map(|row| row.iter().map(|value| self.bind_value(value)).collect()).collect::<SqlResult<_>>()?
-            }
+            Some(QuerySyntax {
+                body: QueryBody::Values(rows),
+                ctes,
+                order,
+                limit: None,
+                offset: None,
+                ..
+            }) if ctes.is_empty() && order.is_empty() => rows
+                .iter()
+                .map(|row| row.iter().map(|value| self.bind_value(value)).collect())
+                .collect::<SqlResult<_>>()?,
             Some(query) => {
                 let output = self.bind_statement(query, false)?;
                 plan.input = output.plan;
@@ -98,28 +144,63 @@ impl QueryBinder<'_> {
         };
         for row in rows {
             if row.len() != fields.len() {
-                bail!("42601", "INSERT has {} expressions for {} target columns", row.len(), fields.len());
+                bail!(
+                    "42601",
+                    "INSERT has {} expressions for {} target columns",
+                    row.len(),
+                    fields.len()
+                );
             }
             let pairs = fields.iter().zip(row);
-            plan.rows.push(pairs.map(|(field, value)| assign_field(table, field, value, overrides_identity)).collect::<SqlResult<_>>()?);
+            plan.rows.push(
+                pairs
+                    .map(|(field, value)| assign_field(table, field, value, overrides_identity))
+                    .collect::<SqlResult<_>>()?,
+            );
         }
         Ok(())
     }
 
-    fn bind_conflict(&mut self, plan: &ModifyPlan, conflict: &ConflictSyntax, target: &NameScope) -> SqlResult<ConflictPlan> {
+    fn bind_conflict(
+        &mut self,
+        plan: &ModifyPlan,
+        conflict: &ConflictSyntax,
+        target: &NameScope,
+    ) -> SqlResult<ConflictPlan> {
         let table = &plan.table;
-        let fields = conflict.columns.iter().map(|name| table.find_field(name)).collect::<SqlResult<Vec<_>>>()?;
-        let unique = table.definition.indexes.iter().enumerate().filter(|(_, index)| index.kind != IndexKind::Plain);
+        let fields = conflict
+            .columns
+            .iter()
+            .map(|name| table.find_field(name))
+            .collect::<SqlResult<Vec<_>>>()?;
+        let unique = table
+            .definition
+            .indexes
+            .iter()
+            .enumerate()
+            .filter(|(_, index)| index.kind != IndexKind::Plain);
         let matching = unique.filter(|(_, index)| match &conflict.constraint {
             Some(name) => index.name == *name,
-            None => fields.is_empty() || fields.iter().all(|it| index.fields.contains(it)) && index.fields.iter().all(|it| fields.contains(it)),
+            None => {
+                fields.is_empty()
+                    || fields.iter().all(|it| index.fields.contains(it))
+                        && index.fields.iter().all(|it| fields.contains(it))
+            }
         });
         let indexes: Vec<_> = matching.map(|(at, _)| at).collect();
         if indexes.is_empty() && (conflict.constraint.is_some() || !fields.is_empty()) {
-            bail!(if fields.is_empty() { "42704" } else { "42P10" }, "there is no unique constraint matching the ON CONFLICT specification");
+            bail!(
+                if fields.is_empty() { "42704" } else { "42P10" },
+                "there is no unique constraint matching the ON CONFLICT specification"
+            );
         }
         let (excluded, mut scope) = (self.allocate_table(table, "excluded")?, target.clone());
-        let mut bound = ConflictPlan { indexes, excluded_base: excluded.base, assignments: None, conditions: Vec::new() };
+        let mut bound = ConflictPlan {
+            indexes,
+            excluded_base: excluded.base,
+            assignments: None,
+            conditions: Vec::new(),
+        };
         if let Some(update) = &conflict.update {
             scope.columns.extend(excluded.list_columns());
             scope.relations.push(excluded);

@@ -7,7 +7,9 @@ use crate::syntax::tree::JoinKind;
 use crate::{ScanOperator, ScanOrder, SortDirection, SqlTable, TableField};
 
 fn split_conjunction(conditions: Vec<BoundExpr>) -> Vec<BoundExpr> {
-    let split = |it: BoundExpr| if it.kind == ExprKind::And { split_conjunction(it.operands) } else { vec![it] };
+    let split = |it: BoundExpr| {
+        if it.kind == ExprKind::And { split_conjunction(it.operands) } else { vec![it] }
+    };
     conditions.into_iter().flat_map(split).collect()
 }
 
@@ -23,11 +25,15 @@ fn reads_any(expr: &BoundExpr, slots: &[usize]) -> bool {
 fn substitute(expr: &BoundExpr, outputs: &[BoundExpr], base: usize) -> Option<BoundExpr> {
     let find = |slot: usize| outputs.get(slot.checked_sub(base)?);
     let kind = match &expr.kind {
-        ExprKind::Slot(slot) => ExprKind::Slot(find(*slot).map_or(Some(*slot), BoundExpr::as_slot)?),
+        ExprKind::Slot(slot) => {
+            ExprKind::Slot(find(*slot).map_or(Some(*slot), BoundExpr::as_slot)?)
+        }
         ExprKind::Subquery(_) if expr.reads(|slot| find(slot).is_some()) => return None,
         other => other.clone(),
     };
-    let operands = with_stack(|| expr.operands.iter().map(|it| substitute(it, outputs, base)).collect::<Option<_>>())?;
+    let operands = with_stack(|| {
+        expr.operands.iter().map(|it| substitute(it, outputs, base)).collect::<Option<_>>()
+    })?;
     Some(BoundExpr::new(kind, operands, expr.result.clone()))
 }
 
@@ -36,7 +42,12 @@ impl ScanPlan {
         let find = |expr: &BoundExpr| expr.as_slot()?.checked_sub(self.base);
         let columns = self.table.definition.columns.len();
         match &expr.kind {
-            ExprKind::Member(name) if self.table.definition.is_schemaless && find(&expr.operands[0]) == Some(columns) => Some(TableField::Undeclared(name.clone())),
+            ExprKind::Member(name)
+                if self.table.definition.is_schemaless
+                    && find(&expr.operands[0]) == Some(columns) =>
+            {
+                Some(TableField::Undeclared(name.clone()))
+            }
             _ => find(expr).filter(|at| *at < columns).map(TableField::Column),
         }
     }
@@ -44,15 +55,28 @@ impl ScanPlan {
     /// `condition` as a comparison of a field with a value that is known before the scan.
     fn narrow_by(&self, condition: &BoundExpr) -> Option<(TableField, ScanOperator, BoundExpr)> {
         let [a, b] = &condition.operands[..] else { return None };
-        let is_known = |value: &BoundExpr| !value.is_volatile() && !value.reads(|slot| (self.base..=self.base + self.table.width()).contains(&slot));
-        let (field, value, is_swapped) = [(a, b, false), (b, a, true)].into_iter().find_map(|(field, value, is_swapped)| {
-            Some((self.find_field(field).filter(|_| is_known(value))?, value, is_swapped))
-        })?;
+        let is_known = |value: &BoundExpr| {
+            !value.is_volatile()
+                && !value.reads(|slot| (self.base..=self.base + self.table.width()).contains(&slot))
+        };
+        let (field, value, is_swapped) =
+            [(a, b, false), (b, a, true)].into_iter().find_map(|(field, value, is_swapped)| {
+                Some((self.find_field(field).filter(|_| is_known(value))?, value, is_swapped))
+            })?;
         let operator = match condition.kind {
             ExprKind::Compare(ValueComparison::EQUAL) => ScanOperator::Equal,
-            ExprKind::Quantified { test: ElementTest::Search | ElementTest::Compare(ValueComparison::EQUAL), is_all: false } if !is_swapped => ScanOperator::In,
-            ExprKind::Compare(ValueComparison { accepts: [less, equal, greater], nulls: NullHandling::Strict }) if less != greater => {
-                let operators = [[ScanOperator::Greater, ScanOperator::GreaterOrEqual], [ScanOperator::Less, ScanOperator::LessOrEqual]];
+            ExprKind::Quantified {
+                test: ElementTest::Search | ElementTest::Compare(ValueComparison::EQUAL),
+                is_all: false,
+            } if !is_swapped => ScanOperator::In,
+            ExprKind::Compare(ValueComparison {
+                accepts: [less, equal, greater],
+                nulls: NullHandling::Strict,
+            }) if less != greater => {
+                let operators = [
+                    [ScanOperator::Greater, ScanOperator::GreaterOrEqual],
+                    [ScanOperator::Less, ScanOperator::LessOrEqual],
+                ];
                 operators[usize::from(less != is_swapped)][usize::from(equal)]
             }
             _ => return None,
@@ -65,35 +89,68 @@ impl ScanPlan {
 fn reaches_index(plan: &PlanNode, condition: &BoundExpr) -> bool {
     with_stack(|| match plan {
         PlanNode::Scan(scan) => scan.narrow_by(condition).is_some_and(|(field, operator, _)| {
-            matches!(operator, ScanOperator::Equal | ScanOperator::In) && scan.table.definition.indexes.iter().any(|it| it.fields.first() == Some(&field))
+            matches!(operator, ScanOperator::Equal | ScanOperator::In)
+                && scan.table.definition.indexes.iter().any(|it| it.fields.first() == Some(&field))
         }),
         PlanNode::Filter(input, _) => reaches_index(input, condition),
-        PlanNode::Project(input, outputs, base) => substitute(condition, outputs, *base).is_some_and(|it| reaches_index(input, &it)),
-        PlanNode::Aggregate { input, keys, calls, carried } => passes_groups(condition, keys, calls, carried) && reaches_index(input, condition),
-        PlanNode::Join(join) => join.kind != JoinKind::Full && !reads_any(condition, &join.slots[1]) && reaches_index(&join.sides[0], condition),
+        PlanNode::Project(input, outputs, base) => {
+            substitute(condition, outputs, *base).is_some_and(|it| reaches_index(input, &it))
+        }
+        PlanNode::Aggregate { input, keys, calls, carried } => {
+            passes_groups(condition, keys, calls, carried) && reaches_index(input, condition)
+        }
+        PlanNode::Join(join) => {
+            join.kind != JoinKind::Full
+                && !reads_any(condition, &join.slots[1])
+                && reaches_index(&join.sides[0], condition)
+        }
         _ => false,
     })
 }
 
 /// Whether `condition` is the same for all rows of a group.
-fn passes_groups(condition: &BoundExpr, keys: &[BoundExpr], calls: &[AggregateCall], carried: &[usize]) -> bool {
-    let varies = |slot| calls.iter().any(|call| call.slot == slot) || carried.contains(&slot) && !keys.iter().any(|key| key.as_slot() == Some(slot));
+fn passes_groups(
+    condition: &BoundExpr,
+    keys: &[BoundExpr],
+    calls: &[AggregateCall],
+    carried: &[usize],
+) -> bool {
+    let varies = |slot| {
+        calls.iter().any(|call| call.slot == slot)
+            || carried.contains(&slot) && !keys.iter().any(|key| key.as_slot() == Some(slot))
+    };
     !keys.is_empty() && !condition.reads(varies)
 }
 
 /// Asks the scan below `plan` for an order, if nothing in between reorders rows.
-fn request_order(plan: &mut PlanNode, keys: Vec<(BoundExpr, SortDirection)>) -> Option<(std::sync::Arc<SqlTable>, ScanOrder)> {
+fn request_order(
+    plan: &mut PlanNode,
+    keys: Vec<(BoundExpr, SortDirection)>,
+) -> Option<(std::sync::Arc<SqlTable>, ScanOrder)> {
     with_stack(|| match plan {
         PlanNode::Filter(input, _) => request_order(input, keys),
-        PlanNode::Project(input, outputs, base) => {
-            request_order(input, keys.iter().map(|(key, direction)| Some((substitute(key, outputs, *base)?, *direction))).collect::<Option<_>>()?)
+        PlanNode::Project(input, outputs, base) => request_order(
+            input,
+            keys.iter()
+                .map(|(key, direction)| Some((substitute(key, outputs, *base)?, *direction)))
+                .collect::<Option<_>>()?,
+        ),
+        PlanNode::Join(join) if join.kind != JoinKind::Full => {
+            request_order(&mut join.sides[0], keys)
         }
-        PlanNode::Join(join) if join.kind != JoinKind::Full => request_order(&mut join.sides[0], keys),
         PlanNode::Scan(scan) => {
-            let to_column = |field: &TableField| if let TableField::Column(at) = field { Some(*at) } else { None };
-            let keys = keys.iter().map(|(key, direction)| Some((to_column(&scan.find_field(key)?)?, *direction))).collect::<Option<_>>()?;
+            let to_column = |field: &TableField| {
+                if let TableField::Column(at) = field { Some(*at) } else { None }
+            };
+            let keys = keys
+                .iter()
+                .map(|(key, direction)| Some((to_column(&scan.find_field(key)?)?, *direction)))
+                .collect::<Option<_>>()?;
             let fixed = scan.conditions.iter().filter(|it| it.1 == ScanOperator::Equal);
-            scan.order = Some(ScanOrder { fixed_columns: fixed.filter_map(|it| to_column(&it.0)).collect(), keys });
+            scan.order = Some(ScanOrder {
+                fixed_columns: fixed.filter_map(|it| to_column(&it.0)).collect(),
+                keys,
+            });
             Some(scan.table.clone()).zip(scan.order.clone())
         }
         _ => None,
@@ -105,7 +162,11 @@ fn optimize_join(mut join: JoinPlan, mut above: Vec<BoundExpr>) -> PlanNode {
     let mut to_left = Vec::new();
     if join.kind == JoinKind::Inner {
         on.append(&mut above);
-        let is_selective = |side: usize| on.iter().any(|it| !reads_any(it, &join.slots[1 - side]) && reaches_index(&join.sides[side], it));
+        let is_selective = |side: usize| {
+            on.iter().any(|it| {
+                !reads_any(it, &join.slots[1 - side]) && reaches_index(&join.sides[side], it)
+            })
+        };
         if !join.is_lateral && !is_selective(0) && is_selective(1) {
             join.sides.reverse();
             join.slots.reverse();
@@ -114,19 +175,31 @@ fn optimize_join(mut join: JoinPlan, mut above: Vec<BoundExpr>) -> PlanNode {
     let [left_slots, right_slots] = &join.slots;
     if join.kind != JoinKind::Full {
         let movable = if join.kind == JoinKind::Inner { &mut on } else { &mut above };
-        to_left.extend(movable.extract_if(.., |it| !it.is_volatile() && !reads_any(it, right_slots)));
-        join.is_lateral |= on.iter().any(|it| reads_any(it, left_slots) && reaches_index(&join.sides[1], it));
+        to_left
+            .extend(movable.extract_if(.., |it| !it.is_volatile() && !reads_any(it, right_slots)));
+        join.is_lateral |=
+            on.iter().any(|it| reads_any(it, left_slots) && reaches_index(&join.sides[1], it));
     }
     let mut to_right = Vec::new();
     for condition in on {
         let is_stable = !condition.is_volatile();
-        if is_stable && join.kind != JoinKind::Full && (join.is_lateral || !reads_any(&condition, left_slots)) {
+        if is_stable
+            && join.kind != JoinKind::Full
+            && (join.is_lateral || !reads_any(&condition, left_slots))
+        {
             to_right.push(condition);
             continue;
         }
-        let is_key = |at: &usize| !reads_any(&condition.operands[*at], right_slots) && !reads_any(&condition.operands[1 - at], left_slots);
-        match (0..2).filter(|_| is_stable && condition.kind == ExprKind::Compare(ValueComparison::EQUAL)).find(is_key) {
-            Some(left) => (0..2).for_each(|side| join.keys[side].push(condition.operands[side ^ left].clone())),
+        let is_key = |at: &usize| {
+            !reads_any(&condition.operands[*at], right_slots)
+                && !reads_any(&condition.operands[1 - at], left_slots)
+        };
+        match (0..2)
+            .filter(|_| is_stable && condition.kind == ExprKind::Compare(ValueComparison::EQUAL))
+            .find(is_key)
+        {
+            Some(left) => (0..2)
+                .for_each(|side| join.keys[side].push(condition.operands[side ^ left].clone())),
             None => join.conditions.push(condition),
         }
     }
@@ -141,39 +214,63 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
     with_stack(|| {
         let plan = match plan {
             PlanNode::Filter(input, own) => {
-                let (volatile, mut stable): (Vec<_>, Vec<_>) = split_conjunction(own).into_iter().partition(BoundExpr::is_volatile);
+                let (volatile, mut stable): (Vec<_>, Vec<_>) =
+                    split_conjunction(own).into_iter().partition(BoundExpr::is_volatile);
                 stable.append(&mut conditions);
                 filter(optimize(*input, stable), volatile)
             }
             PlanNode::Join(join) => optimize_join(*join, std::mem::take(&mut conditions)),
             PlanNode::Scan(mut scan) => {
-                scan.conditions = conditions.iter().filter_map(|condition| scan.narrow_by(condition)).collect();
+                scan.conditions =
+                    conditions.iter().filter_map(|condition| scan.narrow_by(condition)).collect();
                 PlanNode::Scan(scan)
             }
             PlanNode::Project(input, outputs, base) => {
                 let mut pushed = Vec::new();
                 if !outputs.iter().any(BoundExpr::is_volatile) {
-                    conditions.retain(|it| substitute(it, &outputs, base).map(|it| pushed.push(it)).is_none());
+                    conditions.retain(|it| {
+                        substitute(it, &outputs, base).map(|it| pushed.push(it)).is_none()
+                    });
                 }
                 PlanNode::Project(descend(input, pushed), outputs, base)
             }
             PlanNode::Aggregate { input, keys, calls, carried } => {
-                let pushed = conditions.extract_if(.., |it| passes_groups(it, &keys, &calls, &carried)).collect();
+                let pushed = conditions
+                    .extract_if(.., |it| passes_groups(it, &keys, &calls, &carried))
+                    .collect();
                 PlanNode::Aggregate { input: descend(input, pushed), keys, calls, carried }
             }
             PlanNode::Sort(mut sort) => {
                 sort.input = optimize(sort.input, std::mem::take(&mut conditions));
-                let keys = sort.keys.iter().map(|(at, direction)| (BoundExpr::slot(sort.slots.start + at, crate::SqlType::Unknown), *direction));
+                let keys = sort.keys.iter().map(|(at, direction)| {
+                    (BoundExpr::slot(sort.slots.start + at, crate::SqlType::Unknown), *direction)
+                });
                 sort.scan_order = request_order(&mut sort.input, keys.collect());
                 PlanNode::Sort(sort)
             }
-            PlanNode::With(ctes, input) => PlanNode::With(ctes, descend(input, std::mem::take(&mut conditions))),
-            PlanNode::Expand { input, calls, ordinal_slot } => PlanNode::Expand { input: descend(input, Vec::new()), calls, ordinal_slot },
-            PlanNode::Window { input, calls, carried } => PlanNode::Window { input: descend(input, Vec::new()), calls, carried },
-            PlanNode::Distinct(input, slots) => PlanNode::Distinct(descend(input, Vec::new()), slots),
-            PlanNode::Limit { input, limit, offset } => PlanNode::Limit { input: descend(input, Vec::new()), limit, offset },
+            PlanNode::With(ctes, input) => {
+                PlanNode::With(ctes, descend(input, std::mem::take(&mut conditions)))
+            }
+            PlanNode::Expand { input, calls, ordinal_slot } => {
+                PlanNode::Expand { input: descend(input, Vec::new()), calls, ordinal_slot }
+            }
+            PlanNode::Window { input, calls, carried } => {
+                PlanNode::Window { input: descend(input, Vec::new()), calls, carried }
+            }
+            PlanNode::Distinct(input, slots) => {
+                PlanNode::Distinct(descend(input, Vec::new()), slots)
+            }
+            PlanNode::Limit { input, limit, offset } => {
+                PlanNode::Limit { input: descend(input, Vec::new()), limit, offset }
+            }
             PlanNode::SetOperation { operator, is_all, sides, slots, work_buffer } => {
-                PlanNode::SetOperation { operator, is_all, sides: Box::new(sides.map(|side| optimize(side, Vec::new()))), slots, work_buffer }
+                PlanNode::SetOperation {
+                    operator,
+                    is_all,
+                    sides: Box::new(sides.map(|side| optimize(side, Vec::new()))),
+                    slots,
+                    work_buffer,
+                }
             }
             PlanNode::Modify(mut modify) => {
                 modify.input = optimize(modify.input, Vec::new());

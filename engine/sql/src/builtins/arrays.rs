@@ -13,10 +13,17 @@ fn contains_all(outer: &SqlValue, inner: &SqlValue) -> bool {
 
 /// A bound or length, which is null for an empty array and for other dimensions.
 fn describe_dimension(arguments: &[SqlValue], value: usize) -> SqlResult<SqlValue> {
-    Ok(if arguments[0].items().is_empty() || arguments[1].int() != 1 { Null } else { Int(value as i64) })
+    Ok(if arguments[0].items().is_empty() || arguments[1].int() != 1 {
+        Null
+    } else {
+        Int(value as i64)
+    })
 }
 
-fn generate_series(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+fn generate_series(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<SqlValue> {
     let (start, end) = (&arguments[0], &arguments[1]);
     let (step, zero) = match &arguments[2] {
         step @ Int(_) => (step, Int(0)),
@@ -31,31 +38,63 @@ fn generate_series(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) ->
         Timestamp(_) | TimestampTz(_) => super::datetime::shift(current, step.interval()).ok(),
         _ => add_values(current, step).ok(),
     };
-    context.collect(std::iter::successors(Some(start.clone()), advance).take_while(|it| it.cmp(end) != direction).map(Ok))
+    context.collect(
+        std::iter::successors(Some(start.clone()), advance)
+            .take_while(|it| it.cmp(end) != direction)
+            .map(Ok),
+    )
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
     for (name, body) in [
-        ("is_null", (|_, a| Ok(Bool(if let Row(_, fields) = &a[0] { fields.iter().all(SqlValue::is_null) } else { a[0].is_null() }))) as super::ScalarBody),
-        ("is_not_null", |_, a| Ok(Bool(if let Row(_, fields) = &a[0] { !fields.iter().any(SqlValue::is_null) } else { !a[0].is_null() }))),
+        (
+            "is_null",
+            (|_, a| {
+                Ok(Bool(if let Row(_, fields) = &a[0] {
+                    fields.iter().all(SqlValue::is_null)
+                } else {
+                    a[0].is_null()
+                }))
+            }) as super::ScalarBody,
+        ),
+        ("is_not_null", |_, a| {
+            Ok(Bool(if let Row(_, fields) = &a[0] {
+                !fields.iter().any(SqlValue::is_null)
+            } else {
+                !a[0].is_null()
+            }))
+        }),
     ] {
-        r.register(name, "any -> bool", FunctionBody::Scalar(body), |it| (it.is_strict, it.reads_arguments, it.steps) = (false, false, 1));
+        r.register(name, "any -> bool", FunctionBody::Scalar(body), |it| {
+            (it.is_strict, it.reads_arguments, it.steps) = (false, false, 1)
+        });
     }
-    r.add_lenient("greatest", "T, T... -> T", |_, a| Ok(a.iter().filter(|it| !it.is_null()).rev().max().cloned().unwrap_or_default()));
+    r.add_lenient("greatest", "T, T... -> T", |_, a| {
+        Ok(a.iter().filter(|it| !it.is_null()).rev().max().cloned().unwrap_or_default())
+    });
     r.add_lenient("least", "T, T... -> T", |_, a| Ok(a.iter().min().cloned().unwrap_or_default()));
-    r.add_lenient("num_nulls", "any, any... -> int4", |_, a| Ok(Int(a.iter().filter(|it| it.is_null()).count() as i64)));
-    r.add_lenient("num_nonnulls", "any, any... -> int4", |_, a| Ok(Int(a.iter().filter(|it| !it.is_null()).count() as i64)));
+    r.add_lenient("num_nulls", "any, any... -> int4", |_, a| {
+        Ok(Int(a.iter().filter(|it| it.is_null()).count() as i64))
+    });
+    r.add_lenient("num_nonnulls", "any, any... -> int4", |_, a| {
+        Ok(Int(a.iter().filter(|it| !it.is_null()).count() as i64))
+    });
 
     r.add_accessor("[]", "T[], int8 -> T", |_, a| {
         let at = usize::try_from(a[1].int()).ok().and_then(|index| index.checked_sub(1));
         Ok(at.and_then(|at| a[0].items().get(at)).cloned().unwrap_or_default())
     });
     r.add_accessor("[:]", "T[], int8, int8 -> T[]", |_, a| {
-        let (start, end) = (a[1].int().max(1) as usize - 1, a[2].int().clamp(0, a[0].items().len() as i64) as usize);
+        let (start, end) = (
+            a[1].int().max(1) as usize - 1,
+            a[2].int().clamp(0, a[0].items().len() as i64) as usize,
+        );
         Ok(SqlValue::array(a[0].items().get(start..end).unwrap_or_default().to_vec()))
     });
     r.add_accessor("cardinality", "T[] -> int4", |_, a| Ok(Int(a[0].items().len() as i64)));
-    r.add_accessor("array_length array_upper", "T[], int4 -> int4", |_, a| describe_dimension(a, a[0].items().len()));
+    r.add_accessor("array_length array_upper", "T[], int4 -> int4", |_, a| {
+        describe_dimension(a, a[0].items().len())
+    });
     r.add_accessor("array_lower", "T[], int4 -> int4", |_, a| describe_dimension(a, 1));
     r.add("@>", "T[], T[] -> bool", |_, a| Ok(Bool(contains_all(&a[0], &a[1]))));
     r.add("<@", "T[], T[] -> bool", |_, a| Ok(Bool(contains_all(&a[1], &a[0]))));
@@ -63,27 +102,48 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let present: BTreeSet<_> = a[0].items().iter().collect();
         Ok(Bool(a[1].items().iter().any(|item| !item.is_null() && present.contains(item))))
     });
-    r.add_lenient("array_append", "T[], T -> T[]", |_, a| Ok(SqlValue::array([a[0].items(), &a[1..]].concat())));
-    r.add_lenient("array_prepend", "T, T[] -> T[]", |_, a| Ok(SqlValue::array([&a[..1], a[1].items()].concat())));
+    r.add_lenient("array_append", "T[], T -> T[]", |_, a| {
+        Ok(SqlValue::array([a[0].items(), &a[1..]].concat()))
+    });
+    r.add_lenient("array_prepend", "T, T[] -> T[]", |_, a| {
+        Ok(SqlValue::array([&a[..1], a[1].items()].concat()))
+    });
     r.add_lenient("array_cat", "T[], T[] -> T[]", |_, a| {
-        Ok(if a.iter().all(SqlValue::is_null) { Null } else { SqlValue::array([a[0].items(), a[1].items()].concat()) })
+        Ok(if a.iter().all(SqlValue::is_null) {
+            Null
+        } else {
+            SqlValue::array([a[0].items(), a[1].items()].concat())
+        })
     });
     r.add_lenient("array_remove", "T[], T -> T[]", |_, a| {
-        Ok(if a[0].is_null() { Null } else { SqlValue::array(a[0].items().iter().filter(|it| **it != a[1]).cloned().collect()) })
+        Ok(if a[0].is_null() {
+            Null
+        } else {
+            SqlValue::array(a[0].items().iter().filter(|it| **it != a[1]).cloned().collect())
+        })
     });
     r.add_lenient("array_replace", "T[], T, T -> T[]", |_, a| {
         let replace = |item: &SqlValue| if *item == a[1] { a[2].clone() } else { item.clone() };
-        Ok(if a[0].is_null() { Null } else { SqlValue::array(a[0].items().iter().map(replace).collect()) })
+        Ok(if a[0].is_null() {
+            Null
+        } else {
+            SqlValue::array(a[0].items().iter().map(replace).collect())
+        })
     });
-    r.add_lenient("array_position", "T[], T -> int4", |_, a| Ok(a[0].items().iter().position(|it| *it == a[1]).map_or(Null, |at| Int(at as i64 + 1))));
+    r.add_lenient("array_position", "T[], T -> int4", |_, a| {
+        Ok(a[0].items().iter().position(|it| *it == a[1]).map_or(Null, |at| Int(at as i64 + 1)))
+    });
     r.add_lenient("array_to_string", "T[], text -> text; T[], text, text -> text", |c, a| {
         if a[0].is_null() || a[1].is_null() {
             return Ok(Null);
         }
         let null = a.get(2).filter(|it| !it.is_null());
         c.meter().reserve(a[0].items().len() * SqlValue::count_bytes(&a[1..]))?;
-        let items = a[0].items().iter().filter_map(|item| if item.is_null() { null } else { Some(item) });
-        Ok(SqlValue::text(items.map(|item| c.format(item)).collect::<SqlResult<Vec<_>>>()?.join(a[1].str())))
+        let items =
+            a[0].items().iter().filter_map(|item| if item.is_null() { null } else { Some(item) });
+        Ok(SqlValue::text(
+            items.map(|item| c.format(item)).collect::<SqlResult<Vec<_>>>()?.join(a[1].str()),
+        ))
     });
     r.add("unnest", "T[] -> setof T", |_, a| Ok(a[0].clone()));
     r.add("generate_subscripts", "T[], int4 -> setof int4", |c, a| {
@@ -91,8 +151,10 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     r.add(
         "generate_series",
-        "int4, int4, step: int4 = 1 -> setof int4; int8, int8, step: int8 = 1 -> setof int8; \
-         numeric, numeric, step: numeric = 1 -> setof numeric; timestamp, timestamp, interval -> setof timestamp; \
+        "int4, int4, step: int4 = 1 -> setof int4; \
+         int8, int8, step: int8 = 1 -> setof int8; \
+         numeric, numeric, step: numeric = 1 -> setof numeric; \
+         timestamp, timestamp, interval -> setof timestamp; \
          timestamptz, timestamptz, interval -> setof timestamptz",
         generate_series,
     );

@@ -24,11 +24,26 @@ fn find_sequence(context: &mut CallContext<'_, '_>, name: &SqlValue) -> SqlResul
     context.session.catalog.find_sequence(name.str(), context.path)
 }
 
-fn enqueue(context: &mut CallContext<'_, '_>, method: &str, url: &SqlValue, body: &SqlValue, rest: &[SqlValue]) -> SqlResult<SqlValue> {
-    let (Text(url), Int(timeout_ms)) = (url, &rest[2]) else { bail!("22004", "the URL and the timeout must not be null") };
+fn enqueue(
+    context: &mut CallContext<'_, '_>,
+    method: &str,
+    url: &SqlValue,
+    body: &SqlValue,
+    rest: &[SqlValue],
+) -> SqlResult<SqlValue> {
+    let (Text(url), Int(timeout_ms)) = (url, &rest[2]) else {
+        bail!("22004", "the URL and the timeout must not be null")
+    };
     let (body, parameters, headers) = (body.to_json()?, rest[0].to_json()?, rest[1].to_json()?);
     context.meter().count_write(url.len() + body.measure().0 + SqlValue::count_bytes(rest))?;
-    let request = HttpRequest { method: method.to_owned(), url: url.to_string(), parameters, headers, body, timeout_ms: *timeout_ms };
+    let request = HttpRequest {
+        method: method.to_owned(),
+        url: url.to_string(),
+        parameters,
+        headers,
+        body,
+        timeout_ms: *timeout_ms,
+    };
     context.session.host.enqueue_request(request).map(Int)
 }
 
@@ -41,30 +56,57 @@ fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
         other => host.read_setting(other),
     };
     match value {
-        None if !arguments[1].is_true() => bail!("42704", "unrecognized configuration parameter \"{name}\""),
+        None if !arguments[1].is_true() => {
+            bail!("42704", "unrecognized configuration parameter \"{name}\"")
+        }
         value => Ok(value.map_or(Null, SqlValue::text)),
     }
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
-    r.add("now current_timestamp transaction_timestamp statement_timestamp clock_timestamp", "-> timestamptz", |c, _| Ok(TimestampTz(c.session.host.now_micros())));
+    r.add(
+        "now current_timestamp transaction_timestamp statement_timestamp clock_timestamp",
+        "-> timestamptz",
+        |c, _| Ok(TimestampTz(c.session.host.now_micros())),
+    );
     r.add("localtimestamp", "-> timestamp", |c, _| Ok(Timestamp(c.session.host.now_micros())));
     r.add("current_date", "-> date", |c, _| Ok(Date(c.session.host.now_micros().div_euclid(DAY))));
     r.add("localtime", "-> time", |c, _| Ok(Time(c.session.host.now_micros().rem_euclid(DAY))));
 
-    r.add("auth.uid", "-> uuid", |c, _| read_claim(c, "sub").cast(&SqlType::Text, &SqlType::Uuid, c.meter()));
+    r.add("auth.uid", "-> uuid", |c, _| {
+        read_claim(c, "sub").cast(&SqlType::Text, &SqlType::Uuid, c.meter())
+    });
     r.add("auth.role", "-> text", |c, _| Ok(read_claim(c, "role")));
     r.add("auth.email", "-> text", |c, _| Ok(read_claim(c, "email")));
-    r.add("auth.jwt", "-> jsonb", |c, _| Ok(c.session.host.caller().claims.clone().map_or(Null, Json)));
-    r.add("current_user user", "-> text", |c, _| Ok(SqlValue::text(if c.session.is_definer { "postgres" } else { &c.session.host.caller().role })));
+    r.add("auth.jwt", "-> jsonb", |c, _| {
+        Ok(c.session.host.caller().claims.clone().map_or(Null, Json))
+    });
+    r.add("current_user user", "-> text", |c, _| {
+        Ok(SqlValue::text(if c.session.is_definer {
+            "postgres"
+        } else {
+            &c.session.host.caller().role
+        }))
+    });
+    r.add("session_user", "-> text", |c, _| {
+        Ok(SqlValue::text(if c.session.host.caller().is_owner {
+            "postgres"
+        } else {
+            "authenticator"
+        }))
+    });
     r.add("current_setting", "text, missing_ok: bool = false -> text", read_setting);
     r.add("pg_trigger_depth", "-> int4", |c, _| Ok(Int(c.session.trigger_depth as i64)));
     // Writes are serial, so a lock for the transaction is always free.
     r.add("pg_advisory_xact_lock", "int8 -> void; int4, int4 -> void", |_, _| Ok(Null));
     r.add("pg_try_advisory_xact_lock", "int8 -> bool; int4, int4 -> bool", |_, _| Ok(Bool(true)));
 
-    let mut add_volatile = |names, signatures, body: ScalarBody| r.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_volatile = true);
-    add_volatile("random", "-> float8", |c, _| Ok(Float((u64::from_le_bytes(draw_bytes(c)) >> 11) as f64 / (1_u64 << 53) as f64)));
+    let mut add_volatile = |names, signatures, body: ScalarBody| {
+        r.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_volatile = true)
+    };
+    add_volatile("random", "-> float8", |c, _| {
+        Ok(Float((u64::from_le_bytes(draw_bytes(c)) >> 11) as f64 / (1_u64 << 53) as f64))
+    });
     add_volatile("gen_random_uuid uuid_generate_v4", "-> uuid", |c, _| {
         let mut bytes: [u8; 16] = draw_bytes(c);
         (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x40, bytes[8] & 0x3f | 0x80);
@@ -80,12 +122,16 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     add_volatile("currval", "text -> int8", |c, a| {
         let name = find_sequence(c, &a[0])?;
-        c.session.sequence_values.get(&name).copied().map(Int).ok_or_else(|| error!("55000", "currval of sequence \"{name}\" is not yet defined in this session"))
+        c.session.sequence_values.get(&name).copied().map(Int).ok_or_else(|| {
+            error!("55000", "currval of sequence \"{name}\" is not yet defined in this session")
+        })
     });
 
-    let mut add_writing = |names, signatures, body: ScalarBody| r.register(names, signatures, FunctionBody::Scalar(body), |it| {
-        (it.is_volatile, it.is_writing, it.is_strict) = (true, true, it.parameters.len() < 4);
-    });
+    let mut add_writing = |names, signatures, body: ScalarBody| {
+        r.register(names, signatures, FunctionBody::Scalar(body), |it| {
+            (it.is_volatile, it.is_writing, it.is_strict) = (true, true, it.parameters.len() < 4);
+        })
+    };
     add_writing("nextval", "text -> int8", |c, a| {
         let name = find_sequence(c, &a[0])?;
         let value = c.session.host.advance_sequence(&name, None)?;
@@ -93,18 +139,23 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         Ok(Int(value))
     });
     add_writing("setval", "text, int8, is_called: bool = true -> int8", |c, a| {
-        let (name, next) = (find_sequence(c, &a[0])?, a[1].int().saturating_add(a[2].is_true().into()));
+        let (name, next) =
+            (find_sequence(c, &a[0])?, a[1].int().saturating_add(a[2].is_true().into()));
         c.session.host.advance_sequence(&name, Some(next))?;
         c.session.sequence_values.extend(a[2].is_true().then_some((name, a[1].int())));
         Ok(a[1].clone())
     });
     add_writing(
         "net.http_post",
-        "url: text, body: jsonb = {}, params: jsonb = {}, headers: jsonb = {\"Content-Type\":\"application/json\"}, \
+        "url: text, body: jsonb = {}, params: jsonb = {}, \
+         headers: jsonb = {\"Content-Type\":\"application/json\"}, \
          timeout_milliseconds: int4 = 5000 -> int8",
         |c, a| enqueue(c, "POST", &a[0], &a[1], &a[2..]),
     );
-    add_writing("net.http_get", "url: text, params: jsonb = {}, headers: jsonb = {}, timeout_milliseconds: int4 = 5000 -> int8", |c, a| {
-        enqueue(c, "GET", &a[0], &Null, &a[1..])
-    });
+    add_writing(
+        "net.http_get",
+        "url: text, params: jsonb = {}, headers: jsonb = {}, \
+         timeout_milliseconds: int4 = 5000 -> int8",
+        |c, a| enqueue(c, "GET", &a[0], &Null, &a[1..]),
+    );
 }

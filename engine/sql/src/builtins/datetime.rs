@@ -5,12 +5,27 @@ use crate::SqlValue::{self, *};
 use crate::value::time::*;
 use crate::{ExactDecimal, SqlError, SqlResult, TimeInterval};
 
-const MONTHS: [&str; 12] = ["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"];
-const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
+const MONTHS: [&str; 12] = [
+    "January",
+    "February",
+    "March",
+    "April",
+    "May",
+    "June",
+    "July",
+    "August",
+    "September",
+    "October",
+    "November",
+    "December",
+];
+const WEEKDAYS: [&str; 7] =
+    ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 
 /// The patterns of `to_char`. A pattern precedes its prefixes.
 const DATE_PATTERNS: [&str; 25] = [
-    "YYYY", "IYYY", "MONTH", "HH24", "HH12", "DDD", "DAY", "MON", "YY", "MM", "DD", "DY", "HH", "MI", "SS", "MS", "US", "AM", "PM", "IW", "WW", "TZ", "OF", "Q", "D",
+    "YYYY", "IYYY", "MONTH", "HH24", "HH12", "DDD", "DAY", "MON", "YY", "MM", "DD", "DY", "HH",
+    "MI", "SS", "MS", "US", "AM", "PM", "IW", "WW", "TZ", "OF", "Q", "D",
 ];
 
 pub(super) fn shift(value: &SqlValue, interval: TimeInterval) -> SqlResult<SqlValue> {
@@ -40,9 +55,28 @@ fn find_iso_week(days: i64) -> SqlResult<(i64, i64)> {
 }
 
 fn reject_unit(unit: &str) -> SqlError {
-    let known = ["year", "quarter", "month", "week", "day", "dow", "isodow", "doy", "isoyear", "decade", "century", "epoch", "julian", "millennium", "timezone"];
+    let known = [
+        "year",
+        "quarter",
+        "month",
+        "week",
+        "day",
+        "dow",
+        "isodow",
+        "doy",
+        "isoyear",
+        "decade",
+        "century",
+        "epoch",
+        "julian",
+        "millennium",
+        "timezone",
+    ];
     let is_known = known.contains(&unit) || find_unit_micros(unit).is_some();
-    error!(if is_known { "0A000" } else { "22023" }, "unit \"{unit}\" is not supported for this type")
+    error!(
+        if is_known { "0A000" } else { "22023" },
+        "unit \"{unit}\" is not supported for this type"
+    )
 }
 
 fn extract(arguments: &[SqlValue]) -> SqlResult<ExactDecimal> {
@@ -55,7 +89,12 @@ fn extract(arguments: &[SqlValue]) -> SqlResult<ExactDecimal> {
     };
     let whole = match (unit.as_str(), value, days, clock) {
         ("epoch", Date(days), ..) => days * 86_400,
-        ("epoch", Interval(it), ..) => return ExactDecimal::new(it.total_micros() + i128::from(it.months / 12) * i128::from(DAY * 21 / 4), 6),
+        ("epoch", Interval(it), ..) => {
+            return ExactDecimal::new(
+                it.total_micros() + i128::from(it.months / 12) * i128::from(DAY * 21 / 4),
+                6,
+            );
+        }
         ("epoch", ..) => return ExactDecimal::new(value.int(), 6),
         ("second", .., Some(clock)) => return ExactDecimal::new(clock % MINUTE, 6),
         ("millisecond", .., Some(clock)) => return ExactDecimal::new(clock % MINUTE, 3),
@@ -93,16 +132,17 @@ fn truncate(unit: &SqlValue, micros: i64) -> SqlResult<i64> {
         return Ok(micros - micros.rem_euclid(length));
     }
     let (year, month, _) = split_date(days);
-    Ok(DAY * match unit.as_str() {
-        "day" => days,
-        "week" => days - find_weekday(days),
-        "month" => join_date(year, month, 1)?,
-        "quarter" => join_date(year, month - (month - 1) % 3, 1)?,
-        "year" => join_date(year, 1, 1)?,
-        "decade" => join_date(year - year % 10, 1, 1)?,
-        "century" => join_date(year - (year - 1) % 100, 1, 1)?,
-        _ => return Err(reject_unit(&unit)),
-    })
+    Ok(DAY
+        * match unit.as_str() {
+            "day" => days,
+            "week" => days - find_weekday(days),
+            "month" => join_date(year, month, 1)?,
+            "quarter" => join_date(year, month - (month - 1) % 3, 1)?,
+            "year" => join_date(year, 1, 1)?,
+            "decade" => join_date(year - year % 10, 1, 1)?,
+            "century" => join_date(year - (year - 1) % 100, 1, 1)?,
+            _ => return Err(reject_unit(&unit)),
+        })
 }
 
 fn compute_age(later: i64, earlier: i64) -> SqlResult<TimeInterval> {
@@ -111,7 +151,8 @@ fn compute_age(later: i64, earlier: i64) -> SqlResult<TimeInterval> {
     }
     let (end, start) = (split_date(later.div_euclid(DAY)), split_date(earlier.div_euclid(DAY)));
     let micros = later.rem_euclid(DAY) - earlier.rem_euclid(DAY);
-    let (mut months, mut days) = ((end.0 - start.0) * 12 + end.1 - start.1, end.2 - start.2 - i64::from(micros < 0));
+    let (mut months, mut days) =
+        ((end.0 - start.0) * 12 + end.1 - start.1, end.2 - start.2 - i64::from(micros < 0));
     while days < 0 {
         (months, days) = (months - 1, days + count_month_days(start.0, start.1));
     }
@@ -120,8 +161,10 @@ fn compute_age(later: i64, earlier: i64) -> SqlResult<TimeInterval> {
 
 fn make_time(arguments: &[SqlValue]) -> SqlResult<i64> {
     let (hour, minute, second) = (arguments[0].int(), arguments[1].int(), arguments[2].float());
-    let is_valid = (0..=24).contains(&hour) && (0..60).contains(&minute) && (0.0..=60.0).contains(&second);
-    let micros = is_valid.then(|| hour * HOUR + minute * MINUTE + (second * 1e6).round_ties_even() as i64);
+    let is_valid =
+        (0..=24).contains(&hour) && (0..60).contains(&minute) && (0.0..=60.0).contains(&second);
+    let micros =
+        is_valid.then(|| hour * HOUR + minute * MINUTE + (second * 1e6).round_ties_even() as i64);
     micros.filter(|micros| *micros <= DAY).ok_or_else(out_of_range)
 }
 
@@ -129,11 +172,18 @@ fn make_timestamp(a: &[SqlValue]) -> SqlResult<i64> {
     check_timestamp(join_date(a[0].int(), a[1].int(), a[2].int())? * DAY + make_time(&a[3..])?)
 }
 
-fn format_field(pattern: &str, written: &str, value: &SqlValue, is_padded: bool) -> SqlResult<String> {
+fn format_field(
+    pattern: &str,
+    written: &str,
+    value: &SqlValue,
+    is_padded: bool,
+) -> SqlResult<String> {
     let (days, clock) = (value.int().div_euclid(DAY), value.int().rem_euclid(DAY));
     let ((year, month, day), hour) = (split_date(days), clock / HOUR);
-    let (month_name, day_name) = (MONTHS[month as usize - 1], WEEKDAYS[find_weekday(days) as usize]);
-    let number = |number: i64, width: usize| format!("{number:0>0$}", if is_padded { width } else { 0 });
+    let (month_name, day_name) =
+        (MONTHS[month as usize - 1], WEEKDAYS[find_weekday(days) as usize]);
+    let number =
+        |number: i64, width: usize| format!("{number:0>0$}", if is_padded { width } else { 0 });
     let word = |word: &str, width: usize| {
         let word = format!("{word:0$}", if is_padded { width } else { 0 });
         match written.chars().take(2).filter(char::is_ascii_uppercase).count() {
@@ -169,19 +219,34 @@ fn format_field(pattern: &str, written: &str, value: &SqlValue, is_padded: bool)
     })
 }
 
-fn format_with_pattern(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+fn format_with_pattern(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<SqlValue> {
     let (mut rest, mut output) = (arguments[1].str(), String::new());
     context.meter().spend(rest.len() * 8)?;
-    let starts_with = |text: &str, prefix: &str| text.get(..prefix.len()).is_some_and(|it| it.eq_ignore_ascii_case(prefix));
+    let starts_with = |text: &str, prefix: &str| {
+        text.get(..prefix.len()).is_some_and(|it| it.eq_ignore_ascii_case(prefix))
+    };
     while let Some(first) = rest.chars().next() {
         let is_padded = !starts_with(rest, "FM");
         rest = &rest[if is_padded { 0 } else { 2 }..];
-        let is_unknown = ["SSSS", "TZH", "TZM", "DDTH", "A.M.", "P.M."].iter().any(|it| starts_with(rest, it));
-        if let Some(pattern) = DATE_PATTERNS.iter().find(|it| !is_unknown && starts_with(rest, it)) {
+        let is_unknown =
+            ["SSSS", "TZH", "TZM", "DDTH", "A.M.", "P.M."].iter().any(|it| starts_with(rest, it));
+        if let Some(pattern) = DATE_PATTERNS.iter().find(|it| !is_unknown && starts_with(rest, it))
+        {
             output += &format_field(pattern, rest, &arguments[0], is_padded)?;
             rest = &rest[pattern.len()..];
-        } else if !is_padded || is_unknown || first.is_ascii_alphabetic() && !matches!(first, 'T' | 'Z') || starts_with(rest, "TH") || starts_with(rest, "TM") {
-            refuse!(format!("the to_char pattern at \"{rest}\""), "Put literal text in double quotes.");
+        } else if !is_padded
+            || is_unknown
+            || first.is_ascii_alphabetic() && !matches!(first, 'T' | 'Z')
+            || starts_with(rest, "TH")
+            || starts_with(rest, "TM")
+        {
+            refuse!(
+                format!("the to_char pattern at \"{rest}\""),
+                "Put literal text in double quotes."
+            );
         } else if let Some(quoted) = rest.strip_prefix('"') {
             let (literal, after) = quoted.split_once('"').unwrap_or((quoted, ""));
             output += literal;
@@ -195,22 +260,41 @@ fn format_with_pattern(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
-    const SHIFTS: &str = "date, interval -> timestamp; timestamp, interval -> timestamp; timestamptz, interval -> timestamptz; \
-        time, interval -> time; interval, interval -> interval";
+    const SHIFTS: &str = "date, interval -> timestamp; timestamp, interval -> timestamp; \
+         timestamptz, interval -> timestamptz; time, interval -> time; \
+         interval, interval -> interval";
     r.add("+", SHIFTS, |_, a| shift(&a[0], a[1].interval()));
     r.add("-", SHIFTS, |_, a| shift(&a[0], negate(a[1].interval())?));
-    r.add("+", "interval, date -> timestamp; interval, timestamp -> timestamp; interval, timestamptz -> timestamptz", |_, a| shift(&a[1], a[0].interval()));
-    r.add("+", "date, int4 -> date; int4, date -> date", |_, a| check_date(a[0].int() + a[1].int()).map(Date));
-    r.add("+", "date, time -> timestamp", |_, a| check_timestamp(a[0].int() * DAY + a[1].int()).map(Timestamp));
+    r.add(
+        "+",
+        "interval, date -> timestamp; interval, timestamp -> timestamp; \
+         interval, timestamptz -> timestamptz",
+        |_, a| shift(&a[1], a[0].interval()),
+    );
+    r.add("+", "date, int4 -> date; int4, date -> date", |_, a| {
+        check_date(a[0].int() + a[1].int()).map(Date)
+    });
+    r.add("+", "date, time -> timestamp", |_, a| {
+        check_timestamp(a[0].int() * DAY + a[1].int()).map(Timestamp)
+    });
     r.add("-", "date, int4 -> date", |_, a| check_date(a[0].int() - a[1].int()).map(Date));
     r.add("-", "date, date -> int4", |_, a| Ok(Int(a[0].int() - a[1].int())));
-    r.add("-", "timestamp, timestamp -> interval; timestamptz, timestamptz -> interval; time, time -> interval", |_, a| {
-        let micros = a[0].int() - a[1].int();
-        TimeInterval::new(0, micros / DAY, (micros % DAY).into()).map(Interval)
-    });
+    r.add(
+        "-",
+        "timestamp, timestamp -> interval; timestamptz, timestamptz -> interval; \
+         time, time -> interval",
+        |_, a| {
+            let micros = a[0].int() - a[1].int();
+            TimeInterval::new(0, micros / DAY, (micros % DAY).into()).map(Interval)
+        },
+    );
     r.add("-", "interval -> interval", |_, a| negate(a[0].interval()).map(Interval));
-    r.add("*", "interval, float8 -> interval", |_, a| a[0].interval().scale(|part| part * a[1].float()).map(Interval));
-    r.add("*", "float8, interval -> interval", |_, a| a[1].interval().scale(|part| part * a[0].float()).map(Interval));
+    r.add("*", "interval, float8 -> interval", |_, a| {
+        a[0].interval().scale(|part| part * a[1].float()).map(Interval)
+    });
+    r.add("*", "float8, interval -> interval", |_, a| {
+        a[1].interval().scale(|part| part * a[0].float()).map(Interval)
+    });
     r.add("/", "interval, float8 -> interval", |_, a| {
         if a[1].float() == 0.0 {
             bail!("22012", "division by zero");
@@ -218,35 +302,72 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         a[0].interval().scale(|part| part / a[1].float()).map(Interval)
     });
 
-    r.add("extract", "text, date -> numeric; text, time -> numeric; text, timestamp -> numeric; text, timestamptz -> numeric; text, interval -> numeric", |_, a| extract(a).map(Numeric));
-    r.add("date_part", "text, time -> float8; text, timestamp -> float8; text, timestamptz -> float8; text, interval -> float8", |_, a| Ok(Float(extract(a)?.to_float())));
-    r.add("date_trunc", "text, timestamp -> timestamp", |_, a| truncate(&a[0], a[1].int()).map(Timestamp));
-    r.add("date_trunc", "text, timestamptz, zone: text = UTC -> timestamptz", |_, a| {
-        shift_zone(truncate(&a[0], shift_zone(a[1].int(), a[2].str(), true)?)?, a[2].str(), false).map(TimestampTz)
+    r.add(
+        "extract",
+        "text, date -> numeric; text, time -> numeric; text, timestamp -> numeric; \
+         text, timestamptz -> numeric; text, interval -> numeric",
+        |_, a| extract(a).map(Numeric),
+    );
+    r.add(
+        "date_part",
+        "text, time -> float8; text, timestamp -> float8; \
+         text, timestamptz -> float8; text, interval -> float8",
+        |_, a| Ok(Float(extract(a)?.to_float())),
+    );
+    r.add("date_trunc", "text, timestamp -> timestamp", |_, a| {
+        truncate(&a[0], a[1].int()).map(Timestamp)
     });
-    r.add("timezone", "text, timestamptz -> timestamp", |_, a| shift_zone(a[1].int(), a[0].str(), true).map(Timestamp));
-    r.add("timezone", "text, timestamp -> timestamptz", |_, a| shift_zone(a[1].int(), a[0].str(), false).map(TimestampTz));
+    r.add("date_trunc", "text, timestamptz, zone: text = UTC -> timestamptz", |_, a| {
+        shift_zone(truncate(&a[0], shift_zone(a[1].int(), a[2].str(), true)?)?, a[2].str(), false)
+            .map(TimestampTz)
+    });
+    r.add("timezone", "text, timestamptz -> timestamp", |_, a| {
+        shift_zone(a[1].int(), a[0].str(), true).map(Timestamp)
+    });
+    r.add("timezone", "text, timestamp -> timestamptz", |_, a| {
+        shift_zone(a[1].int(), a[0].str(), false).map(TimestampTz)
+    });
     r.add("date", "date -> date", |_, a| Ok(a[0].clone()));
-    r.add("date", "timestamp -> date; timestamptz -> date", |_, a| Ok(Date(a[0].int().div_euclid(DAY))));
-    r.add("age", "timestamp, timestamp -> interval; timestamptz, timestamptz -> interval", |_, a| compute_age(a[0].int(), a[1].int()).map(Interval));
-    r.add("age", "timestamp -> interval; timestamptz -> interval", |c, a| compute_age(c.session.host.now_micros().div_euclid(DAY) * DAY, a[0].int()).map(Interval));
+    r.add("date", "timestamp -> date; timestamptz -> date", |_, a| {
+        Ok(Date(a[0].int().div_euclid(DAY)))
+    });
+    r.add(
+        "age",
+        "timestamp, timestamp -> interval; timestamptz, timestamptz -> interval",
+        |_, a| compute_age(a[0].int(), a[1].int()).map(Interval),
+    );
+    r.add("age", "timestamp -> interval; timestamptz -> interval", |c, a| {
+        compute_age(c.session.host.now_micros().div_euclid(DAY) * DAY, a[0].int()).map(Interval)
+    });
     r.add("to_char", "timestamp, text -> text; timestamptz, text -> text", format_with_pattern);
     r.add("to_timestamp", "float8 -> timestamptz", |_, a| {
-        let micros = Some((a[0].float() * 1e6).round_ties_even()).filter(|micros| micros.is_finite());
+        let micros =
+            Some((a[0].float() * 1e6).round_ties_even()).filter(|micros| micros.is_finite());
         check_timestamp(micros.ok_or_else(out_of_range)? as i64).map(TimestampTz)
     });
-    r.add("make_date", "year: int4, month: int4, day: int4 -> date", |_, a| join_date(a[0].int(), a[1].int(), a[2].int()).map(Date));
+    r.add("make_date", "year: int4, month: int4, day: int4 -> date", |_, a| {
+        join_date(a[0].int(), a[1].int(), a[2].int()).map(Date)
+    });
     r.add("make_time", "hour: int4, min: int4, sec: float8 -> time", |_, a| make_time(a).map(Time));
-    r.add("make_timestamp", "int4, int4, int4, int4, int4, float8 -> timestamp", |_, a| make_timestamp(a).map(Timestamp));
-    r.add("make_timestamptz", "int4, int4, int4, int4, int4, float8, timezone: text = UTC -> timestamptz", |_, a| shift_zone(make_timestamp(a)?, a[6].str(), false).map(TimestampTz));
+    r.add("make_timestamp", "int4, int4, int4, int4, int4, float8 -> timestamp", |_, a| {
+        make_timestamp(a).map(Timestamp)
+    });
+    r.add(
+        "make_timestamptz",
+        "int4, int4, int4, int4, int4, float8, timezone: text = UTC -> timestamptz",
+        |_, a| shift_zone(make_timestamp(a)?, a[6].str(), false).map(TimestampTz),
+    );
     r.add(
         "make_interval",
-        "years: int4 = 0, months: int4 = 0, weeks: int4 = 0, days: int4 = 0, hours: int4 = 0, mins: int4 = 0, \
-         secs: float8 = 0 -> interval",
+        "years: int4 = 0, months: int4 = 0, weeks: int4 = 0, days: int4 = 0, \
+         hours: int4 = 0, mins: int4 = 0, secs: float8 = 0 -> interval",
         |_, a| {
             let seconds = TimeInterval::from_micros(SECOND).scale(|part| part * a[6].float())?;
-            let micros = i128::from(a[4].int() * HOUR) + i128::from(a[5].int() * MINUTE);
-            TimeInterval::new(a[0].int() * 12 + a[1].int(), a[2].int() * 7 + a[3].int(), micros)?.add(seconds, 1).map(Interval)
+            let micros =
+                i128::from(a[4].int()) * i128::from(HOUR) + i128::from(a[5].int() * MINUTE);
+            TimeInterval::new(a[0].int() * 12 + a[1].int(), a[2].int() * 7 + a[3].int(), micros)?
+                .add(seconds, 1)
+                .map(Interval)
         },
     );
 }

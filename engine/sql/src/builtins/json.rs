@@ -9,14 +9,24 @@ use crate::{JsonValue, SqlResult, SqlType};
 
 /// The position of an element, counted from the end if `index` is negative.
 fn resolve_index(items: &[JsonValue], index: i64) -> Option<usize> {
-    usize::try_from(if index < 0 { index + items.len() as i64 } else { index }).ok().filter(|at| *at < items.len())
+    usize::try_from(if index < 0 { index + items.len() as i64 } else { index })
+        .ok()
+        .filter(|at| *at < items.len())
 }
 
-fn find_child<'j>(json: &'j JsonValue, step: &SqlValue, reads_numbers: bool) -> Option<&'j JsonValue> {
+fn find_child<'j>(
+    json: &'j JsonValue,
+    step: &SqlValue,
+    reads_numbers: bool,
+) -> Option<&'j JsonValue> {
     match (json, step) {
         (JsonValue::Array(items), Int(index)) => Some(&items[resolve_index(items, *index)?]),
-        (JsonValue::Array(items), Text(index)) if reads_numbers => Some(&items[resolve_index(items, index.parse::<i32>().ok()?.into())?]),
+        (JsonValue::Array(items), Text(index)) if reads_numbers => {
+            Some(&items[resolve_index(items, index.parse::<i32>().ok()?.into())?])
+        }
         (_, Text(key)) => json.get(key),
+        // PostgreSQL stores a scalar as an array of one element, and `->` shows it.
+        (_, Int(0 | -1)) if json.is_scalar() && !reads_numbers => Some(json),
         _ => None,
     }
 }
@@ -38,11 +48,19 @@ fn list_elements(json: &JsonValue) -> &[JsonValue] {
 }
 
 fn require_array(json: &SqlValue) -> SqlResult<&[JsonValue]> {
-    if let JsonValue::Array(items) = json.json() { Ok(items) } else { Err(error!("22023", "expected a JSON array, not {}", json.json().kind().1)) }
+    if let JsonValue::Array(items) = json.json() {
+        Ok(items)
+    } else {
+        Err(error!("22023", "expected a JSON array, not {}", json.json().kind().1))
+    }
 }
 
 fn require_object(json: &JsonValue) -> SqlResult<&[(Arc<str>, JsonValue)]> {
-    if let JsonValue::Object(members) = json { Ok(members) } else { Err(error!("22023", "expected a JSON object, not {}", json.kind().1)) }
+    if let JsonValue::Object(members) = json {
+        Ok(members)
+    } else {
+        Err(error!("22023", "expected a JSON object, not {}", json.kind().1))
+    }
 }
 
 fn is_string(json: &JsonValue, wanted: &SqlValue) -> bool {
@@ -50,16 +68,25 @@ fn is_string(json: &JsonValue, wanted: &SqlValue) -> bool {
 }
 
 fn has_key(json: &JsonValue, key: &SqlValue) -> bool {
-    find_child(json, key, false).is_some() || list_elements(json).iter().any(|item| is_string(item, key))
+    find_child(json, key, false).is_some()
+        || list_elements(json).iter().any(|item| is_string(item, key))
 }
 
 /// Charges for comparing each part of the first argument with each element of the second.
 fn charge_pairs(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<()> {
-    context.meter().spend(arguments[0].measure().0 / (2 * BYTES_PER_STEP) * arguments[1].items().len())
+    context
+        .meter()
+        .spend(arguments[0].measure().0 / (2 * BYTES_PER_STEP) * arguments[1].items().len())
 }
 
-fn contains(context: &mut CallContext<'_, '_>, outer: &JsonValue, inner: &JsonValue) -> SqlResult<bool> {
-    context.meter().spend(1 + if inner.is_scalar() { inner.measure().0 / BYTES_PER_STEP } else { 0 })?;
+fn contains(
+    context: &mut CallContext<'_, '_>,
+    outer: &JsonValue,
+    inner: &JsonValue,
+) -> SqlResult<bool> {
+    context
+        .meter()
+        .spend(1 + if inner.is_scalar() { inner.measure().0 / BYTES_PER_STEP } else { 0 })?;
     match (outer, inner) {
         (JsonValue::Object(_), JsonValue::Object(wanted)) => {
             for (key, value) in wanted.iter() {
@@ -71,7 +98,8 @@ fn contains(context: &mut CallContext<'_, '_>, outer: &JsonValue, inner: &JsonVa
         }
         (JsonValue::Array(present), JsonValue::Array(wanted)) => {
             for item in wanted.iter() {
-                let mut results = present.iter().map(|candidate| contains(context, candidate, item));
+                let mut results =
+                    present.iter().map(|candidate| contains(context, candidate, item));
                 if results.find(|result| !matches!(result, Ok(false))).transpose()?.is_none() {
                     return Ok(false);
                 }
@@ -82,8 +110,16 @@ fn contains(context: &mut CallContext<'_, '_>, outer: &JsonValue, inner: &JsonVa
     }
 }
 
-fn test_containment(context: &mut CallContext<'_, '_>, outer: &JsonValue, inner: &JsonValue) -> SqlResult<SqlValue> {
-    Ok(Bool(if inner.is_scalar() { list_elements(outer).contains(inner) } else { contains(context, outer, inner)? }))
+fn test_containment(
+    context: &mut CallContext<'_, '_>,
+    outer: &JsonValue,
+    inner: &JsonValue,
+) -> SqlResult<SqlValue> {
+    Ok(Bool(if inner.is_scalar() {
+        list_elements(outer).contains(inner)
+    } else {
+        contains(context, outer, inner)?
+    }))
 }
 
 #[derive(Clone, Copy)]
@@ -98,22 +134,34 @@ fn edit_path(json: &JsonValue, path: &[SqlValue], edit: PathEdit<'_>) -> SqlResu
     let Text(key) = step else { bail!("22004", "a path element is null") };
     Ok(match json {
         JsonValue::Object(members) => match (json.get(key), edit) {
-            (Some(child), _) if !rest.is_empty() => json.with_member(key, edit_path(child, rest, edit)?),
+            (Some(child), _) if !rest.is_empty() => {
+                json.with_member(key, edit_path(child, rest, edit)?)
+            }
             _ if !rest.is_empty() => json.clone(),
-            (_, PathEdit::Delete) => JsonValue::object(members.iter().filter(|it| it.0 != *key).cloned().collect()),
+            (_, PathEdit::Delete) => {
+                JsonValue::object(members.iter().filter(|it| it.0 != *key).cloned().collect())
+            }
             (Some(_), PathEdit::Insert { .. }) => bail!("22023", "cannot replace existing key"),
             (None, PathEdit::Set { creates: false, .. }) => json.clone(),
-            (_, PathEdit::Set { value, .. } | PathEdit::Insert { value, .. }) => json.with_member(key, value.clone()),
+            (_, PathEdit::Set { value, .. } | PathEdit::Insert { value, .. }) => {
+                json.with_member(key, value.clone())
+            }
         },
         JsonValue::Array(items) => {
-            let index = key.parse::<i32>().map_err(|_| error!("22P02", "the path element \"{key}\" is not an integer"))?;
+            let index = key
+                .parse::<i32>()
+                .map_err(|_| error!("22P02", "the path element \"{key}\" is not an integer"))?;
             let mut items = items.to_vec();
             match (resolve_index(&items, index.into()), edit) {
                 (Some(at), _) if !rest.is_empty() => items[at] = edit_path(&items[at], rest, edit)?,
                 (Some(at), PathEdit::Delete) => drop(items.remove(at)),
                 (Some(at), PathEdit::Set { value, .. }) => items[at] = value.clone(),
-                (Some(at), PathEdit::Insert { value, is_after }) => items.insert(at + usize::from(is_after), value.clone()),
-                (None, PathEdit::Set { value, creates: true } | PathEdit::Insert { value, .. }) if rest.is_empty() => {
+                (Some(at), PathEdit::Insert { value, is_after }) => {
+                    items.insert(at + usize::from(is_after), value.clone())
+                }
+                (None, PathEdit::Set { value, creates: true } | PathEdit::Insert { value, .. })
+                    if rest.is_empty() =>
+                {
                     items.insert(if index < 0 { 0 } else { items.len() }, value.clone());
                 }
                 (None, _) => {}
@@ -128,7 +176,8 @@ fn edit(json: &SqlValue, path: &[SqlValue], edit: PathEdit<'_>) -> SqlResult<Sql
     if json.json().is_scalar() {
         bail!("22023", "cannot change a path in a scalar");
     }
-    let is_empty = list_elements(json.json()).is_empty() || matches!(json.json(), JsonValue::Object(members) if members.is_empty());
+    let is_empty = list_elements(json.json()).is_empty()
+        || matches!(json.json(), JsonValue::Object(members) if members.is_empty());
     if is_empty && matches!(edit, PathEdit::Delete | PathEdit::Set { creates: false, .. }) {
         return Ok(json.clone());
     }
@@ -137,8 +186,12 @@ fn edit(json: &SqlValue, path: &[SqlValue], edit: PathEdit<'_>) -> SqlResult<Sql
 
 fn delete_keys(json: &JsonValue, keys: &[SqlValue]) -> SqlResult<SqlValue> {
     Ok(Json(match json {
-        JsonValue::Object(members) => JsonValue::object(members.iter().filter(|it| !keys.contains(&Text(it.0.clone()))).cloned().collect()),
-        JsonValue::Array(items) => JsonValue::array(items.iter().filter(|it| !keys.iter().any(|key| is_string(it, key))).cloned().collect()),
+        JsonValue::Object(members) => JsonValue::object(
+            members.iter().filter(|it| !keys.contains(&Text(it.0.clone()))).cloned().collect(),
+        ),
+        JsonValue::Array(items) => JsonValue::array(
+            items.iter().filter(|it| !keys.iter().any(|key| is_string(it, key))).cloned().collect(),
+        ),
         _ => bail!("22023", "cannot delete from scalar"),
     }))
 }
@@ -146,9 +199,13 @@ fn delete_keys(json: &JsonValue, keys: &[SqlValue]) -> SqlResult<SqlValue> {
 fn strip_nulls(json: &JsonValue) -> JsonValue {
     match json {
         JsonValue::Array(items) => JsonValue::array(items.iter().map(strip_nulls).collect()),
-        JsonValue::Object(members) => {
-            JsonValue::object(members.iter().filter(|it| it.1 != JsonValue::Null).map(|(key, value)| (key.clone(), strip_nulls(value))).collect())
-        }
+        JsonValue::Object(members) => JsonValue::object(
+            members
+                .iter()
+                .filter(|it| it.1 != JsonValue::Null)
+                .map(|(key, value)| (key.clone(), strip_nulls(value)))
+                .collect(),
+        ),
         scalar => scalar.clone(),
     }
 }
@@ -168,17 +225,26 @@ fn build_object(_: &mut CallContext<'_, '_>, pairs: &[SqlValue]) -> SqlResult<Sq
     Ok(Json(JsonValue::object(pairs.chunks(2).map(build).collect::<SqlResult<_>>()?)))
 }
 
-fn list_entries(context: &mut CallContext<'_, '_>, json: &SqlValue, convert: fn(Option<&JsonValue>) -> SqlResult<SqlValue>) -> SqlResult<SqlValue> {
+fn list_entries(
+    context: &mut CallContext<'_, '_>,
+    json: &SqlValue,
+    convert: fn(Option<&JsonValue>) -> SqlResult<SqlValue>,
+) -> SqlResult<SqlValue> {
     let SqlType::Row(entry) = context.result else { return Ok(Null) };
-    context.collect(require_object(json.json())?.iter().map(|(key, value)| Ok(SqlValue::row(entry, vec![Text(key.clone()), convert(Some(value))?]))))
+    context.collect(require_object(json.json())?.iter().map(|(key, value)| {
+        Ok(SqlValue::row(entry, vec![Text(key.clone()), convert(Some(value))?]))
+    }))
 }
 
 /// The row that `json` describes. Fields that it lacks come from `base`.
 fn read_record(result: &SqlType, base: &SqlValue, json: &JsonValue) -> SqlResult<SqlValue> {
-    let SqlType::Row(row_type) = result else { bail!("0A000", "the function needs a row type or a column definition list") };
+    let SqlType::Row(row_type) = result else {
+        bail!("0A000", "the function needs a row type or a column definition list")
+    };
     require_object(json)?;
     let mut values = row_type.read_document(json)?;
-    for ((value, (name, _)), fallback) in values.iter_mut().zip(&row_type.fields).zip(base.items()) {
+    for ((value, (name, _)), fallback) in values.iter_mut().zip(&row_type.fields).zip(base.items())
+    {
         if json.get(name).is_none() && name != crate::UNDECLARED_FIELDS {
             value.clone_from(fallback);
         }
@@ -186,35 +252,78 @@ fn read_record(result: &SqlType, base: &SqlValue, json: &JsonValue) -> SqlResult
     Ok(SqlValue::row(row_type, values))
 }
 
-fn read_records(context: &mut CallContext<'_, '_>, base: &SqlValue, json: &SqlValue) -> SqlResult<SqlValue> {
+fn read_records(
+    context: &mut CallContext<'_, '_>,
+    base: &SqlValue,
+    json: &SqlValue,
+) -> SqlResult<SqlValue> {
     let result = context.result;
-    if json.is_null() { Ok(Null) } else { context.collect(require_array(json)?.iter().map(|item| read_record(result, base, item))) }
+    if json.is_null() {
+        Ok(Null)
+    } else {
+        context.collect(require_array(json)?.iter().map(|item| read_record(result, base, item)))
+    }
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
-    r.add_accessor("->", "jsonb, text -> jsonb; jsonb, int4 -> jsonb; json, text -> json; json, int4 -> json", |_, a| as_json(find_child(a[0].json(), &a[1], false)));
-    r.add_accessor("->>", "jsonb, text -> text; jsonb, int4 -> text; json, text -> text; json, int4 -> text", |_, a| as_text(find_child(a[0].json(), &a[1], false)));
-    r.add_accessor("[]", "jsonb, text -> jsonb; jsonb, int4 -> jsonb", |_, a| as_json(follow_path(&a[0], &a[1..])));
-    r.add_accessor("#>", "jsonb, text[] -> jsonb; json, text[] -> json", |_, a| as_json(follow_path(&a[0], a[1].items())));
-    r.add_accessor("#>>", "jsonb, text[] -> text; json, text[] -> text", |_, a| as_text(follow_path(&a[0], a[1].items())));
-    r.add_accessor("json*_extract_path", "jsonb, text... -> jsonb", |_, a| as_json(follow_path(&a[0], &a[1..])));
-    r.add_accessor("json*_extract_path_text", "jsonb, text... -> text", |_, a| as_text(follow_path(&a[0], &a[1..])));
-    r.add_accessor("json*_typeof", "jsonb -> text", |_, a| Ok(SqlValue::text(a[0].json().kind().1)));
-    r.add_accessor("json*_array_length", "jsonb -> int4", |_, a| Ok(Int(require_array(&a[0])?.len() as i64)));
+    r.add_accessor(
+        "->",
+        "jsonb, text -> jsonb; jsonb, int4 -> jsonb; json, text -> json; json, int4 -> json",
+        |_, a| as_json(find_child(a[0].json(), &a[1], false)),
+    );
+    r.add_accessor(
+        "->>",
+        "jsonb, text -> text; jsonb, int4 -> text; json, text -> text; json, int4 -> text",
+        |_, a| as_text(find_child(a[0].json(), &a[1], false)),
+    );
+    r.add_accessor("[]", "jsonb, text -> jsonb; jsonb, int4 -> jsonb", |_, a| {
+        as_json(follow_path(&a[0], &a[1..]))
+    });
+    r.add_accessor("#>", "jsonb, text[] -> jsonb; json, text[] -> json", |_, a| {
+        as_json(follow_path(&a[0], a[1].items()))
+    });
+    r.add_accessor("#>>", "jsonb, text[] -> text; json, text[] -> text", |_, a| {
+        as_text(follow_path(&a[0], a[1].items()))
+    });
+    r.add_accessor("json*_extract_path", "jsonb, text... -> jsonb", |_, a| {
+        as_json(follow_path(&a[0], &a[1..]))
+    });
+    r.add_accessor("json*_extract_path_text", "jsonb, text... -> text", |_, a| {
+        as_text(follow_path(&a[0], &a[1..]))
+    });
+    r.add_accessor("json*_typeof", "jsonb -> text", |_, a| {
+        Ok(SqlValue::text(a[0].json().kind().1))
+    });
+    r.add_accessor("json*_array_length", "jsonb -> int4", |_, a| {
+        Ok(Int(require_array(&a[0])?.len() as i64))
+    });
     r.add("@>", "jsonb, jsonb -> bool", |c, a| test_containment(c, a[0].json(), a[1].json()));
     r.add("<@", "jsonb, jsonb -> bool", |c, a| test_containment(c, a[1].json(), a[0].json()));
     r.add("?", "jsonb, text -> bool", |_, a| Ok(Bool(has_key(a[0].json(), &a[1]))));
-    r.add("?|", "jsonb, text[] -> bool", |c, a| charge_pairs(c, a).map(|()| Bool(a[1].items().iter().any(|key| has_key(a[0].json(), key)))));
-    r.add("?&", "jsonb, text[] -> bool", |c, a| charge_pairs(c, a).map(|()| Bool(a[1].items().iter().all(|key| key.is_null() || has_key(a[0].json(), key)))));
+    r.add("?|", "jsonb, text[] -> bool", |c, a| {
+        charge_pairs(c, a).map(|()| Bool(a[1].items().iter().any(|key| has_key(a[0].json(), key))))
+    });
+    r.add("?&", "jsonb, text[] -> bool", |c, a| {
+        charge_pairs(c, a).map(|()| {
+            Bool(a[1].items().iter().all(|key| key.is_null() || has_key(a[0].json(), key)))
+        })
+    });
     r.add("||", "jsonb, jsonb -> jsonb", |_, a| {
         Ok(Json(match (a[0].json(), a[1].json()) {
-            (JsonValue::Object(a), JsonValue::Object(b)) => JsonValue::object([&a[..], &b[..]].concat()),
+            (JsonValue::Object(a), JsonValue::Object(b)) => {
+                JsonValue::object([&a[..], &b[..]].concat())
+            }
             (a, b) => JsonValue::array([list_elements(a), list_elements(b)].concat()),
         }))
     });
     r.add("-", "jsonb, text -> jsonb", |_, a| delete_keys(a[0].json(), &a[1..]));
-    r.add("-", "jsonb, text[] -> jsonb", |c, a| charge_pairs(c, a).and_then(|()| delete_keys(a[0].json(), a[1].items())));
-    r.add("-", "jsonb, int4 -> jsonb", |_, a| require_array(&a[0]).and_then(|_| edit(&a[0], &[SqlValue::text(a[1].to_string())], PathEdit::Delete)));
+    r.add("-", "jsonb, text[] -> jsonb", |c, a| {
+        charge_pairs(c, a).and_then(|()| delete_keys(a[0].json(), a[1].items()))
+    });
+    r.add("-", "jsonb, int4 -> jsonb", |_, a| {
+        require_array(&a[0])
+            .and_then(|_| edit(&a[0], &[SqlValue::text(a[1].to_string())], PathEdit::Delete))
+    });
     r.add("#-", "jsonb, text[] -> jsonb", |_, a| edit(&a[0], a[1].items(), PathEdit::Delete));
     r.add("jsonb_set", "jsonb, text[], jsonb, create_if_missing: bool = true -> jsonb", |_, a| {
         edit(&a[0], a[1].items(), PathEdit::Set { value: a[2].json(), creates: a[3].is_true() })
@@ -230,13 +339,23 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_lenient("json*_build_object", "any... -> jsonb", build_object);
     r.add_collector("json*_agg", "any -> jsonb", build_array);
     r.add_collector("json*_object_agg", "any, any -> jsonb", build_object);
-    r.add("json*_array_elements", "jsonb -> setof jsonb", |c, a| c.collect(require_array(&a[0])?.iter().map(Some).map(as_json)));
-    r.add("json*_array_elements_text", "jsonb -> setof text", |c, a| c.collect(require_array(&a[0])?.iter().map(Some).map(as_text)));
-    r.add("json*_object_keys", "jsonb -> setof text", |c, a| c.collect(require_object(a[0].json())?.iter().map(|it| Ok(Text(it.0.clone())))));
+    r.add("json*_array_elements", "jsonb -> setof jsonb", |c, a| {
+        c.collect(require_array(&a[0])?.iter().map(Some).map(as_json))
+    });
+    r.add("json*_array_elements_text", "jsonb -> setof text", |c, a| {
+        c.collect(require_array(&a[0])?.iter().map(Some).map(as_text))
+    });
+    r.add("json*_object_keys", "jsonb -> setof text", |c, a| {
+        c.collect(require_object(a[0].json())?.iter().map(|it| Ok(Text(it.0.clone()))))
+    });
     r.add("json*_each", "jsonb -> setof entry jsonb", |c, a| list_entries(c, &a[0], as_json));
     r.add("json*_each_text", "jsonb -> setof entry text", |c, a| list_entries(c, &a[0], as_text));
     r.add("json*_to_record", "jsonb -> record", |c, a| read_record(c.result, &Null, a[0].json()));
     r.add("json*_to_recordset", "jsonb -> setof record", |c, a| read_records(c, &Null, &a[0]));
-    r.add_lenient("json*_populate_record", "T, jsonb -> T", |c, a| if a[1].is_null() { Ok(a[0].clone()) } else { read_record(c.result, &a[0], a[1].json()) });
-    r.add_lenient("json*_populate_recordset", "T, jsonb -> setof T", |c, a| read_records(c, &a[0], &a[1]));
+    r.add_lenient("json*_populate_record", "T, jsonb -> T", |c, a| {
+        if a[1].is_null() { Ok(a[0].clone()) } else { read_record(c.result, &a[0], a[1].json()) }
+    });
+    r.add_lenient("json*_populate_recordset", "T, jsonb -> setof T", |c, a| {
+        read_records(c, &a[0], &a[1])
+    });
 }

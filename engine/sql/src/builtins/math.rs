@@ -9,9 +9,12 @@ use crate::value::decimal::RoundingMode;
 use crate::{ExactDecimal, SqlResult, SqlType};
 
 const INTEGERS: &str = "int2, int2 -> int2; int4, int4 -> int4; int8, int8 -> int8";
-const NUMBERS: &str = "int2, int2 -> int2; int4, int4 -> int4; int8, int8 -> int8; numeric, numeric -> numeric; \
-    float4, float4 -> float4; float8, float8 -> float8; float4, float8 -> float8; float8, float4 -> float8";
-const NUMBER: &str = "int2 -> int2; int4 -> int4; int8 -> int8; numeric -> numeric; float4 -> float4; float8 -> float8";
+const NUMBERS: &str = "int2, int2 -> int2; int4, int4 -> int4; int8, int8 -> int8; \
+         numeric, numeric -> numeric; float4, float4 -> float4; \
+         float8, float8 -> float8; float4, float8 -> float8; \
+         float8, float4 -> float8";
+const NUMBER: &str = "int2 -> int2; int4 -> int4; int8 -> int8; numeric -> numeric; \
+         float4 -> float4; float8 -> float8";
 const FRACTION: &str = "numeric -> numeric; float8 -> float8";
 
 fn checked(number: Option<i64>) -> SqlResult<SqlValue> {
@@ -25,7 +28,11 @@ fn check_float(result: f64, inputs: &[&SqlValue], can_be_zero: bool) -> SqlResul
     if is_finite && (result.is_infinite() || result == 0.0 && !can_be_zero) {
         bail!("22003", "value out of range: overflow or underflow");
     }
-    if inputs.iter().all(|input| matches!(input, Real(_))) { narrow_float(result) } else { Ok(Float(result)) }
+    if inputs.iter().all(|input| matches!(input, Real(_))) {
+        narrow_float(result)
+    } else {
+        Ok(Float(result))
+    }
 }
 
 pub(crate) fn add_values(a: &SqlValue, b: &SqlValue) -> SqlResult<SqlValue> {
@@ -47,32 +54,60 @@ fn negate(value: &SqlValue) -> SqlResult<SqlValue> {
 }
 
 fn check_divisor(divisor: &SqlValue) -> SqlResult<()> {
-    if matches!(divisor, Int(0) | Real(0.0) | Float(0.0)) { Err(error!("22012", "division by zero")) } else { Ok(()) }
+    if matches!(divisor, Int(0) | Real(0.0) | Float(0.0)) {
+        Err(error!("22012", "division by zero"))
+    } else {
+        Ok(())
+    }
 }
 
-fn round(arguments: &[SqlValue], mode: RoundingMode, round_float: fn(f64) -> f64) -> SqlResult<SqlValue> {
+fn round(
+    arguments: &[SqlValue],
+    mode: RoundingMode,
+    round_float: fn(f64) -> f64,
+) -> SqlResult<SqlValue> {
     match &arguments[0] {
-        Numeric(number) => number.round(arguments.get(1).map_or(0, SqlValue::int), mode).map(Numeric),
+        Numeric(number) => {
+            number.round(arguments.get(1).map_or(0, SqlValue::int), mode).map(Numeric)
+        }
         other => Ok(Float(round_float(other.float()))),
     }
 }
 
 /// Applies a transcendental function. For `numeric`, the result has 15 significant digits.
-fn approximate(arguments: &[SqlValue], compute: impl Fn(&[f64]) -> SqlResult<f64>) -> SqlResult<SqlValue> {
-    let inputs: Vec<_> = arguments.iter().map(|it| if let Numeric(number) = it { number.to_float() } else { it.float() }).collect();
+fn approximate(
+    arguments: &[SqlValue],
+    compute: impl Fn(&[f64]) -> SqlResult<f64>,
+) -> SqlResult<SqlValue> {
+    let inputs: Vec<_> = arguments
+        .iter()
+        .map(|it| if let Numeric(number) = it { number.to_float() } else { it.float() })
+        .collect();
     let result = compute(&inputs)?;
     if result.is_infinite() && inputs.iter().all(|input| input.is_finite()) {
         bail!("22003", "value out of range: overflow");
     }
-    if matches!(arguments[0], Numeric(_)) { ExactDecimal::from_float(result, 15).map(Numeric) } else { Ok(Float(result)) }
+    if matches!(arguments[0], Numeric(_)) {
+        ExactDecimal::from_float(result, 15).map(Numeric)
+    } else {
+        Ok(Float(result))
+    }
 }
 
 fn check_logarithm(number: f64) -> SqlResult<f64> {
-    if number <= 0.0 { Err(error!("2201E", "cannot take logarithm of zero or a negative number")) } else { Ok(number) }
+    if number <= 0.0 {
+        Err(error!("2201E", "cannot take logarithm of zero or a negative number"))
+    } else {
+        Ok(number)
+    }
 }
 
 fn raise(arguments: &[SqlValue]) -> SqlResult<SqlValue> {
-    if let [Numeric(base), Numeric(exponent)] = arguments && base.sign() != 0 && exponent.is_integer() && let Some(exponent) = exponent.to_integer() {
+    if let [Numeric(base), Numeric(exponent)] = arguments
+        && base.sign() != 0
+        && exponent.is_integer()
+        && let Some(exponent) = exponent.to_integer()
+    {
         return base.raise(exponent).map(Numeric);
     }
     approximate(arguments, |it| {
@@ -96,6 +131,64 @@ fn multiply_vectors(a: &SqlValue, b: &SqlValue) -> SqlResult<f64> {
     sum_terms(a, b, |a, b| a * b)
 }
 
+/// `to_char` with the patterns `9`, `0`, `,` and `.`, after an optional `FM`.
+fn format_number(number: &ExactDecimal, template: &str) -> SqlResult<SqlValue> {
+    let pattern = template.strip_prefix("FM").or(template.strip_prefix("fm")).unwrap_or(template);
+    let (is_padded, has_point) = (pattern.len() == template.len(), pattern.contains('.'));
+    let (whole, fraction) = pattern.split_once('.').unwrap_or((pattern, ""));
+    let is_digit = |symbol: char| matches!(symbol, '9' | '0');
+    if !whole.starts_with(is_digit)
+        || !whole.chars().all(|it| is_digit(it) || it == ',')
+        || !fraction.chars().all(is_digit)
+        || pattern.ends_with('.')
+    {
+        refuse!(format!("the to_char pattern \"{template}\""), "Use FM, 9, 0, comma and point.");
+    }
+    let rounded = number.round(fraction.len() as i64, RoundingMode::HalfAwayFromZero)?;
+    let (written, sign) = (
+        rounded.to_string(),
+        if rounded.sign() < 0 {
+            "-"
+        } else if is_padded {
+            " "
+        } else {
+            ""
+        },
+    );
+    let (digits, decimals) = written
+        .trim_start_matches('-')
+        .split_once('.')
+        .unwrap_or((written.trim_start_matches('-'), ""));
+    let Some(unused) = whole.matches(is_digit).count().checked_sub(digits.len()) else {
+        return Ok(SqlValue::text(sign.to_owned() + &pattern.replace(is_digit, "#")));
+    };
+    let decimals = if is_padded {
+        decimals
+    } else {
+        &decimals
+            [..decimals.trim_end_matches('0').len().max(fraction.rfind('0').map_or(0, |at| at + 1))]
+    };
+    // A zero before the point is shown only if the pattern asks for it or nothing else would be.
+    let hides_zero = digits == "0" && !decimals.is_empty();
+    let (mut source, mut output) =
+        (std::iter::repeat_n('0', unused).chain(digits.chars()), String::new());
+    for symbol in whole.chars() {
+        let digit = if symbol == ',' { None } else { source.next() };
+        let is_last = digit.is_some() && source.clone().next().is_none();
+        if !output.is_empty()
+            || symbol == '0'
+            || digit.is_some_and(|it| it != '0')
+            || is_last && !hides_zero
+        {
+            output.push(digit.unwrap_or(','));
+        }
+    }
+    let output = format!("{sign}{output}{}{decimals}", if has_point { "." } else { "" });
+    Ok(SqlValue::text(
+        " ".repeat(if is_padded { pattern.len() + 1 - output.len() } else { 0 }) + &output,
+    ))
+}
+
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("+", NUMBERS, |_, a| add_values(&a[0], &a[1]));
     r.add("-", NUMBERS, |_, a| match a {
@@ -105,16 +198,26 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("*", NUMBERS, |_, a| match a {
         [Int(a), Int(b)] => checked(a.checked_mul(*b)),
         [Numeric(a), Numeric(b)] => a.multiply(b).map(Numeric),
-        _ => check_float(a[0].float() * a[1].float(), &[&a[0], &a[1]], a[0].float() == 0.0 || a[1].float() == 0.0),
+        _ => check_float(
+            a[0].float() * a[1].float(),
+            &[&a[0], &a[1]],
+            a[0].float() == 0.0 || a[1].float() == 0.0,
+        ),
     });
     r.add("/", NUMBERS, |_, a| match check_divisor(&a[1]).map(|()| a)? {
         [Int(a), Int(b)] => checked(a.checked_div(*b)),
         [Numeric(a), Numeric(b)] => a.divide(b).map(Numeric),
         _ => check_float(a[0].float() / a[1].float(), &[&a[0], &a[1]], a[0].float() == 0.0),
     });
-    r.add("% mod", INTEGERS, |_, a| check_divisor(&a[1]).map(|()| Int(a[0].int().wrapping_rem(a[1].int()))));
-    r.add("% mod", "numeric, numeric -> numeric", |_, a| a[0].decimal().remainder(a[1].decimal()).map(Numeric));
-    r.add("div", "numeric, numeric -> numeric", |_, a| a[0].decimal().divide_to(a[1].decimal(), 0, RoundingMode::TowardZero).map(Numeric));
+    r.add("% mod", INTEGERS, |_, a| {
+        check_divisor(&a[1]).map(|()| Int(a[0].int().wrapping_rem(a[1].int())))
+    });
+    r.add("% mod", "numeric, numeric -> numeric", |_, a| {
+        a[0].decimal().remainder(a[1].decimal()).map(Numeric)
+    });
+    r.add("div", "numeric, numeric -> numeric", |_, a| {
+        a[0].decimal().divide_to(a[1].decimal(), 0, RoundingMode::TowardZero).map(Numeric)
+    });
     r.add("-", NUMBER, |_, a| negate(&a[0]));
     r.add("+", NUMBER, |_, a| Ok(a[0].clone()));
     r.add("abs", NUMBER, |_, a| {
@@ -129,9 +232,13 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("|", INTEGERS, |_, a| Ok(Int(a[0].int() | a[1].int())));
     r.add("#", INTEGERS, |_, a| Ok(Int(a[0].int() ^ a[1].int())));
     r.add("~", "int2 -> int2; int4 -> int4; int8 -> int8", |_, a| Ok(Int(!a[0].int())));
-    r.add("<<", "int4, int4 -> int4", |_, a| Ok(Int((a[0].int() as i32).wrapping_shl(a[1].int() as u32).into())));
+    r.add("<<", "int4, int4 -> int4", |_, a| {
+        Ok(Int((a[0].int() as i32).wrapping_shl(a[1].int() as u32).into()))
+    });
     r.add("<<", "int8, int4 -> int8", |_, a| Ok(Int(a[0].int().wrapping_shl(a[1].int() as u32))));
-    r.add(">>", "int4, int4 -> int4", |_, a| Ok(Int((a[0].int() as i32).wrapping_shr(a[1].int() as u32).into())));
+    r.add(">>", "int4, int4 -> int4", |_, a| {
+        Ok(Int((a[0].int() as i32).wrapping_shr(a[1].int() as u32).into()))
+    });
     r.add(">>", "int8, int4 -> int8", |_, a| Ok(Int(a[0].int().wrapping_shr(a[1].int() as u32))));
 
     const SCALED: &str = "numeric -> numeric; float8 -> float8; numeric, int4 -> numeric";
@@ -140,19 +247,40 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("floor", FRACTION, |_, a| round(a, RoundingMode::Floor, f64::floor));
     r.add("ceil ceiling", FRACTION, |_, a| round(a, RoundingMode::Ceiling, f64::ceil));
     r.add("sign", "numeric -> numeric", |_, a| Ok(Numeric(a[0].decimal().sign().into())));
-    r.add("sign", "float8 -> float8", |_, a| Ok(Float(f64::from(i8::from(a[0].float() > 0.0) - i8::from(a[0].float() < 0.0)))));
+    r.add("sign", "float8 -> float8", |_, a| {
+        Ok(Float(f64::from(i8::from(a[0].float() > 0.0) - i8::from(a[0].float() < 0.0))))
+    });
+    r.add(
+        "to_char",
+        "int4, text -> text; int8, text -> text; numeric, text -> text; float8, text -> text",
+        |c, a| {
+            c.meter().spend(16 + a[1].str().len())?;
+            format_number(
+                a[0].clone().cast(&SqlType::Unknown, &SqlType::NUMERIC, c.meter())?.decimal(),
+                a[1].str(),
+            )
+        },
+    );
     r.add("scale", "numeric -> int4", |_, a| Ok(Int(a[0].decimal().scale())));
     r.add("trim_scale", "numeric -> numeric", |_, a| Ok(Numeric(a[0].decimal().trim_scale())));
     r.add("sqrt", FRACTION, |_, a| match &a[0] {
         Numeric(number) => number.square_root().map(Numeric),
-        other if other.float() < 0.0 => bail!("2201F", "cannot take square root of a negative number"),
+        other if other.float() < 0.0 => {
+            bail!("2201F", "cannot take square root of a negative number")
+        }
         other => Ok(Float(other.float().sqrt())),
     });
-    r.add("^ power pow", "numeric, numeric -> numeric; float8, float8 -> float8", |c, a| c.meter().spend(64).and_then(|()| raise(a)));
+    r.add("^ power pow", "numeric, numeric -> numeric; float8, float8 -> float8", |c, a| {
+        c.meter().spend(64).and_then(|()| raise(a))
+    });
     r.add("exp", FRACTION, |_, a| approximate(a, |it| Ok(it[0].exp())));
     r.add("ln", FRACTION, |_, a| approximate(a, |it| check_logarithm(it[0]).map(f64::ln)));
-    r.add("log log10", FRACTION, |_, a| approximate(a, |it| check_logarithm(it[0]).map(f64::log10)));
-    r.add("log", "numeric, numeric -> numeric", |_, a| approximate(a, |it| Ok(check_logarithm(it[1])?.log(check_logarithm(it[0])?))));
+    r.add("log log10", FRACTION, |_, a| {
+        approximate(a, |it| check_logarithm(it[0]).map(f64::log10))
+    });
+    r.add("log", "numeric, numeric -> numeric", |_, a| {
+        approximate(a, |it| Ok(check_logarithm(it[1])?.log(check_logarithm(it[0])?)))
+    });
     r.add("pi", "-> float8", |_, _| Ok(Float(std::f64::consts::PI)));
     r.add("cbrt", "float8 -> float8", |_, a| Ok(Float(a[0].float().cbrt())));
     r.add("radians", "float8 -> float8", |_, a| Ok(Float(a[0].float().to_radians())));
@@ -166,7 +294,9 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("atan2", "float8, float8 -> float8", |_, a| Ok(Float(a[0].float().atan2(a[1].float()))));
 
     const VECTORS: &str = "vector, vector -> float8";
-    r.add("<-> l2_distance", VECTORS, |_, a| Ok(Float(sum_terms(&a[0], &a[1], |a, b| (a - b) * (a - b))?.sqrt())));
+    r.add("<-> l2_distance", VECTORS, |_, a| {
+        Ok(Float(sum_terms(&a[0], &a[1], |a, b| (a - b) * (a - b))?.sqrt()))
+    });
     r.add("inner_product", VECTORS, |_, a| multiply_vectors(&a[0], &a[1]).map(Float));
     r.add("<#>", VECTORS, |_, a| Ok(Float(-multiply_vectors(&a[0], &a[1])?)));
     r.add("<=> cosine_distance", VECTORS, |_, a| {
@@ -176,8 +306,18 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("vector_dims", "vector -> int4", |_, a| Ok(Int(a[0].vector().len() as i64)));
 
     r.add_aggregate("count", "-> int8; any -> int8", AggregateKind::Count);
-    r.add_aggregate("sum", "int2 -> int8; int4 -> int8; int8 -> numeric; numeric -> numeric; float4 -> float4; float8 -> float8; interval -> interval", AggregateKind::Sum);
-    r.add_aggregate("avg", "int2 -> numeric; int4 -> numeric; int8 -> numeric; numeric -> numeric; float8 -> float8; interval -> interval", AggregateKind::Average);
+    r.add_aggregate(
+        "sum",
+        "int2 -> int8; int4 -> int8; int8 -> numeric; numeric -> numeric; \
+         float4 -> float4; float8 -> float8; interval -> interval",
+        AggregateKind::Sum,
+    );
+    r.add_aggregate(
+        "avg",
+        "int2 -> numeric; int4 -> numeric; int8 -> numeric; numeric -> numeric; \
+         float8 -> float8; interval -> interval",
+        AggregateKind::Average,
+    );
     r.add_aggregate("min", "T -> T", AggregateKind::Extreme(Ordering::Less));
     r.add_aggregate("max", "T -> T", AggregateKind::Extreme(Ordering::Greater));
     r.add_aggregate("bool_and every", "bool -> bool", AggregateKind::Extreme(Ordering::Less));
@@ -201,5 +341,9 @@ pub(super) fn register(r: &mut FunctionRegistry) {
 
 fn apply_to_angle(input: &SqlValue, function: fn(f64) -> f64) -> SqlResult<SqlValue> {
     let result = function(input.float());
-    if result.is_nan() && !input.float().is_nan() { Err(error!("22003", "input is out of range")) } else { Ok(Float(result)) }
+    if result.is_nan() && !input.float().is_nan() {
+        Err(error!("22003", "input is out of range"))
+    } else {
+        Ok(Float(result))
+    }
 }

@@ -140,8 +140,10 @@ fn parse_pattern(text: &str) -> TypePattern {
         ("any", _) => TypePattern::Any,
         (_, Some(exact)) => TypePattern::Exact(if name == text { exact } else { exact.to_array() }),
         _ => {
-            let value = text.strip_prefix("entry ").and_then(SqlType::from_name).expect("a known type");
-            let entry = RowType::new(vec![("key".to_owned(), SqlType::Text), ("value".to_owned(), value)]);
+            let value =
+                text.strip_prefix("entry ").and_then(SqlType::from_name).expect("a known type");
+            let entry =
+                RowType::new(vec![("key".to_owned(), SqlType::Text), ("value".to_owned(), value)]);
             TypePattern::Exact(SqlType::Row(entry.expect("a small row type")))
         }
     }
@@ -149,10 +151,13 @@ fn parse_pattern(text: &str) -> TypePattern {
 
 fn parse_parameter(text: &'static str) -> BuiltInParameter {
     let (name, rest) = text.split_once(": ").unwrap_or(("", text));
-    let (pattern, default) = rest.split_once(" = ").map_or((rest, None), |(pattern, default)| (pattern, Some(default)));
+    let (pattern, default) =
+        rest.split_once(" = ").map_or((rest, None), |(pattern, default)| (pattern, Some(default)));
     let pattern = parse_pattern(pattern.trim_end_matches("..."));
     let default = default.map(|text| match &pattern {
-        TypePattern::Exact(exact) => SqlValue::parse(text.trim_matches('\''), exact).expect("a valid default"),
+        TypePattern::Exact(exact) => {
+            SqlValue::parse(text.trim_matches('\''), exact).expect("a valid default")
+        }
         _ => SqlValue::Null,
     });
     BuiltInParameter { name, pattern, default }
@@ -164,13 +169,31 @@ struct FunctionRegistry(BTreeMap<String, Vec<BuiltInFunction>>);
 impl FunctionRegistry {
     /// Registers each signature under each name. A name that contains `json*` is registered for
     /// `json` and for `jsonb`, and `jsonb` in its signatures follows.
-    fn register(&mut self, names: &str, signatures: &'static str, body: FunctionBody, adjust: fn(&mut BuiltInFunction)) {
-        for name in names.split(' ').map(|name| name.replace('_', if name.starts_with("is_") { " " } else { "_" })) {
-            let variants: &[_] = if name.contains("json*") { &["jsonb", "json"] } else { &["jsonb"] };
-            for (variant, signature) in variants.iter().flat_map(|it| signatures.split("; ").map(move |signature| (*it, signature))) {
+    fn register(
+        &mut self,
+        names: &str,
+        signatures: &'static str,
+        body: FunctionBody,
+        adjust: fn(&mut BuiltInFunction),
+    ) {
+        for name in names
+            .split(' ')
+            .map(|name| name.replace('_', if name.starts_with("is_") { " " } else { "_" }))
+        {
+            let variants: &[_] =
+                if name.contains("json*") { &["jsonb", "json"] } else { &["jsonb"] };
+            for (variant, signature) in variants
+                .iter()
+                .flat_map(|it| signatures.split("; ").map(move |signature| (*it, signature)))
+            {
                 let (parameters, result) = signature.split_once("-> ").expect("a result type");
                 let mut function = BuiltInFunction {
-                    parameters: parameters.trim().split(", ").filter(|it| !it.is_empty()).map(parse_parameter).collect(),
+                    parameters: parameters
+                        .trim()
+                        .split(", ")
+                        .filter(|it| !it.is_empty())
+                        .map(parse_parameter)
+                        .collect(),
                     result: parse_pattern(result.trim_start_matches("setof ")),
                     body,
                     is_variadic: parameters.contains("..."),
@@ -181,7 +204,12 @@ impl FunctionRegistry {
                     reads_arguments: true,
                     steps: if name.starts_with(char::is_alphabetic) { 6 } else { 1 },
                 };
-                for pattern in function.parameters.iter_mut().map(|it| &mut it.pattern).chain([&mut function.result]) {
+                for pattern in function
+                    .parameters
+                    .iter_mut()
+                    .map(|it| &mut it.pattern)
+                    .chain([&mut function.result])
+                {
                     if variant == "json" && matches!(pattern, TypePattern::Exact(SqlType::Jsonb)) {
                         *pattern = TypePattern::Exact(SqlType::Json);
                     }
@@ -204,7 +232,9 @@ impl FunctionRegistry {
 
     /// A function that picks one part of a large value.
     fn add_accessor(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
-        self.register(names, signatures, FunctionBody::Scalar(body), |it| (it.reads_arguments, it.steps) = (false, 4));
+        self.register(names, signatures, FunctionBody::Scalar(body), |it| {
+            (it.reads_arguments, it.steps) = (false, 4)
+        });
     }
 
     fn add_aggregate(&mut self, names: &str, signatures: &'static str, kind: AggregateKind) {
@@ -213,13 +243,26 @@ impl FunctionRegistry {
 
     /// An aggregate that keeps nulls.
     fn add_collector(&mut self, names: &str, signatures: &'static str, build: ScalarBody) {
-        self.register(names, signatures, FunctionBody::Aggregate(AggregateKind::Collect(build)), |it| it.is_strict = false);
+        self.register(
+            names,
+            signatures,
+            FunctionBody::Aggregate(AggregateKind::Collect(build)),
+            |it| it.is_strict = false,
+        );
     }
 }
 
 static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
     let mut registry = FunctionRegistry::default();
-    let modules = [arrays::register, context::register, datetime::register, json::register, math::register, patterns::register, strings::register];
+    let modules = [
+        arrays::register,
+        context::register,
+        datetime::register,
+        json::register,
+        math::register,
+        patterns::register,
+        strings::register,
+    ];
     modules.iter().for_each(|register| register(&mut registry));
     registry
 });
@@ -238,7 +281,8 @@ pub(crate) fn find_function(name: &QualifiedName) -> &'static [BuiltInFunction] 
 }
 
 pub(crate) fn is_function(name: &QualifiedName) -> bool {
-    !find_function(name).is_empty() || matches!(name.name.as_str(), "coalesce" | "nullif" | "row" | "pg_typeof")
+    !find_function(name).is_empty()
+        || matches!(name.name.as_str(), "coalesce" | "nullif" | "row" | "pg_typeof")
 }
 
 pub(crate) fn is_writing(name: &QualifiedName) -> bool {
@@ -253,8 +297,17 @@ pub(crate) fn is_operator(symbol: &str) -> bool {
 /// not its first call.
 pub(crate) fn refuse_known_gap(name: &QualifiedName) -> SqlResult<()> {
     let alternative = match (name.schema.as_deref(), name.name.as_str()) {
-        (Some("vault" | "pgsodium"), _) | (_, "crypt" | "gen_salt" | "pgp_sym_encrypt" | "pgp_sym_decrypt") => "Handle secrets in a JavaScript function.",
-        (_, "to_tsvector" | "to_tsquery" | "plainto_tsquery" | "websearch_to_tsquery" | "ts_rank") => "Use a search index through the API.",
+        (Some("vault" | "pgsodium"), _)
+        | (_, "crypt" | "gen_salt" | "pgp_sym_encrypt" | "pgp_sym_decrypt") => {
+            "Handle secrets in a JavaScript function."
+        }
+        (
+            _,
+            "to_tsvector" | "to_tsquery" | "plainto_tsquery" | "websearch_to_tsquery" | "ts_rank",
+        ) => "Use a search index through the API.",
+        (None | Some("extensions"), "http" | "http_get" | "http_post") => {
+            "Use net.http_post, which does not wait for the response."
+        }
         (_, "pg_notify") => "Subscribe to the collection's changes.",
         (_, "set_config") => "Pass the value as an argument.",
         (_, "pg_sleep") => "Wait in the client.",

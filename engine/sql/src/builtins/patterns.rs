@@ -11,8 +11,13 @@ use regex_automata::util::syntax;
 use super::strings::change_case;
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
-use crate::limits::{CACHED_REGEXES_MAX, PATTERN_BYTES_MAX, REGEX_BYTES_MAX};
+use crate::limits::{
+    CACHED_REGEX_BYTES_MAX, CACHED_REGEXES_MAX, PATTERN_BYTES_MAX, REGEX_BYTES_MAX,
+};
 use crate::{SqlError, SqlResult};
+
+/// About how many letters Unicode has.
+const LETTER_CODE_POINTS: usize = 150_000;
 
 /// The compiled regular expressions of a catalog.
 #[derive(Debug, Default)]
@@ -24,7 +29,11 @@ pub(crate) type ActiveRegex = (pikevm::PikeVM, pikevm::Cache);
 /// The whole match, then each group.
 type MatchGroups = Vec<Option<Range<usize>>>;
 
-fn match_like(context: &mut CallContext<'_, '_>, arguments: &[SqlValue], ignores_case: bool) -> SqlResult<bool> {
+fn match_like(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+    ignores_case: bool,
+) -> SqlResult<bool> {
     let fold = |it: char| if ignores_case { change_case(it, false) } else { it };
     let (mut text, mut pattern) = (arguments[0].str().chars(), arguments[1].str().chars());
     // Where to resume after a mismatch: just past the last `%`, one character further on.
@@ -38,7 +47,9 @@ fn match_like(context: &mut CallContext<'_, '_>, arguments: &[SqlValue], ignores
             }
             Some('_') => text.next().is_some(),
             Some('\\') if !text.as_str().is_empty() => {
-                let escaped = pattern.next().ok_or_else(|| error!("22025", "LIKE pattern must not end with escape character"))?;
+                let escaped = pattern.next().ok_or_else(|| {
+                    error!("22025", "LIKE pattern must not end with escape character")
+                })?;
                 text.next().map(fold) == Some(fold(escaped))
             }
             Some(literal) => text.next().map(fold) == Some(fold(literal)),
@@ -55,11 +66,21 @@ fn match_like(context: &mut CallContext<'_, '_>, arguments: &[SqlValue], ignores
     }
 }
 
-/// Rewrites PostgreSQL's syntax as that of `regex-syntax`.
-fn translate_pattern(pattern: &str) -> SqlResult<String> {
+/// Rewrites PostgreSQL's syntax as that of `regex-syntax`. For text that `is_ascii`, it avoids the
+/// Unicode classes, which are hundreds of times larger. Also estimates the code points in bracket
+/// expressions, each of which a compilation that ignores case visits.
+fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)> {
+    let mut code_points = 0;
     let (mut output, mut characters, mut class_start) = (String::new(), pattern.chars(), None);
     while let Some(character) = characters.next() {
         let rest = characters.as_str();
+        code_points += match (class_start.map(|_| character), rest.chars().next()) {
+            (Some('\\'), Some('W' | 'S' | 'D' | 'U' | 'x')) => char::MAX as usize,
+            (Some('\\'), Some('u')) => usize::from(u16::MAX),
+            (Some('\\'), Some('w')) | (Some('['), Some(':')) if !is_ascii => LETTER_CODE_POINTS,
+            (Some('\\' | '-'), Some(end)) => end as usize,
+            _ => 0,
+        };
         match (character, class_start) {
             ('\\', _) => match characters.next() {
                 Some('y') => output += r"\b",
@@ -68,24 +89,35 @@ fn translate_pattern(pattern: &str) -> SqlResult<String> {
                 Some('M') => output += r"\b{end}",
                 Some('Z') => output += r"\z",
                 Some('b') => output += r"\x08",
+                Some('w') if is_ascii => output += "[0-9A-Za-z_]",
+                Some('W') if is_ascii => output += "[^0-9A-Za-z_]",
                 Some('d') => output += "[0-9]",
                 Some('D') => output += "[^0-9]",
-                Some('1'..='9') => refuse!("a back reference in a pattern", "Compare the groups of regexp_match."),
+                Some('1'..='9') => {
+                    refuse!("a back reference in a pattern", "Compare the groups of regexp_match.")
+                }
                 Some(letter) if "AsSwWnrtfvxuU".contains(letter) => output.extend(['\\', letter]),
-                Some(symbol) if !symbol.is_ascii_alphanumeric() => output += &format!(r"\x{{{:x}}}", u32::from(symbol)),
+                Some(symbol) if !symbol.is_ascii_alphanumeric() => {
+                    output += &format!(r"\x{{{:x}}}", u32::from(symbol))
+                }
                 _ => bail!("2201B", "invalid regular expression: invalid escape sequence"),
             },
-            ('(', None) if ["?=", "?!", "?<"].iter().any(|it| rest.starts_with(it)) => refuse!("lookahead or lookbehind", "Test several patterns."),
+            ('(', None) if ["?=", "?!", "?<"].iter().any(|it| rest.starts_with(it)) => {
+                refuse!("lookahead or lookbehind", "Test several patterns.")
+            }
             ('{', None) if !rest.starts_with(|it: char| it.is_ascii_digit()) => output += r"\{",
             ('[', None) => {
                 output.push('[');
                 class_start = Some(output.len() + usize::from(rest.starts_with('^')));
             }
-            ('[', Some(_)) if rest.starts_with(':') && let Some((name, after)) = rest[1..].split_once(":]") => {
+            ('[', Some(_))
+                if rest.starts_with(':')
+                    && let Some((name, after)) = rest[1..].split_once(":]") =>
+            {
                 output += &match name {
-                    "alpha" => r"\p{Alphabetic}".to_owned(),
-                    "alnum" => r"\p{Alphabetic}0-9".to_owned(),
-                    "upper" | "lower" => format!(r"\p{{{name}case}}"),
+                    "alpha" if !is_ascii => r"\p{Alphabetic}".to_owned(),
+                    "alnum" if !is_ascii => r"\p{Alphabetic}0-9".to_owned(),
+                    "upper" | "lower" if !is_ascii => format!(r"\p{{{name}case}}"),
                     _ => format!("[:{name}:]"),
                 };
                 characters = after.chars();
@@ -98,7 +130,7 @@ fn translate_pattern(pattern: &str) -> SqlResult<String> {
             _ => output.push(character),
         }
     }
-    Ok(output)
+    Ok((output, code_points))
 }
 
 fn compile(context: &mut CallContext<'_, '_>, source: &str) -> SqlResult<pikevm::PikeVM> {
@@ -107,11 +139,16 @@ fn compile(context: &mut CallContext<'_, '_>, source: &str) -> SqlResult<pikevm:
         return Ok(regex.clone());
     }
     let mut builder = pikevm::PikeVM::builder();
-    builder.syntax(syntax::Config::new().nest_limit(32)).thompson(thompson::Config::new().nfa_size_limit(Some(REGEX_BYTES_MAX)));
+    builder
+        .syntax(syntax::Config::new().nest_limit(32))
+        .thompson(thompson::Config::new().nfa_size_limit(Some(REGEX_BYTES_MAX)));
     let regex = builder.build(source).map_err(|error| match error.size_limit() {
         Some(_) => SqlError::limit("54000", "regex_bytes_max", REGEX_BYTES_MAX),
         None => error!("2201B", "invalid regular expression"),
     })?;
+    if regex.get_nfa().memory_usage() > CACHED_REGEX_BYTES_MAX {
+        return Ok(regex);
+    }
     let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
     if shared.len() >= CACHED_REGEXES_MAX {
         shared.clear();
@@ -120,21 +157,32 @@ fn compile(context: &mut CallContext<'_, '_>, source: &str) -> SqlResult<pikevm:
 }
 
 /// Finds the first match, or all if `flags` has `g`.
-fn find_matches(context: &mut CallContext<'_, '_>, text: &str, pattern: &str, flags: &str) -> SqlResult<Vec<MatchGroups>> {
+fn find_matches(
+    context: &mut CallContext<'_, '_>,
+    text: &str,
+    pattern: &str,
+    flags: &str,
+) -> SqlResult<Vec<MatchGroups>> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(SqlError::limit("54000", "pattern_bytes_max", PATTERN_BYTES_MAX));
     }
     if let Some(flag) = flags.chars().find(|flag| !"gimn".contains(*flag)) {
         refuse!(format!("the regular expression flag \"{flag}\""), "Use g, i or n.");
     }
-    let (case, lines) = (if flags.contains('i') { "i" } else { "" }, if flags.contains(['m', 'n']) { "m" } else { "s" });
-    let source = format!("(?{case}{lines}){}", translate_pattern(pattern)?);
+    let (case, lines) = (
+        if flags.contains('i') { "i" } else { "" },
+        if flags.contains(['m', 'n']) { "m" } else { "s" },
+    );
+    let (translated, code_points) = translate_pattern(pattern, text.is_ascii())?;
+    let source = format!("(?{case}{lines}){translated}");
     context.meter().spend(16 + pattern.len())?;
     // Compiling is charged once per session, whether or not the catalog has the result.
     let (regex, mut cache) = match context.session.regexes.remove(&source) {
         Some(active) => active,
         None => {
-            context.meter().spend(256 + 32 * source.len())?;
+            let sets_flags = pattern.split("(?").skip(1).any(|group| !group.starts_with(':'));
+            let folded = if flags.contains('i') || sets_flags { code_points } else { 0 };
+            context.meter().spend(256 + 32 * source.len() + folded / 4)?;
             let regex = compile(context, &source)?;
             let nfa = regex.get_nfa();
             let bytes = nfa.memory_usage() + 16 * nfa.states().len() * nfa.group_info().slot_len();
@@ -144,18 +192,29 @@ fn find_matches(context: &mut CallContext<'_, '_>, text: &str, pattern: &str, fl
         }
     };
     // Few of the states of a large character class are active at once.
-    let width = regex.get_nfa().states().len().min(source.len() * if source.contains('{') { 64 } else { 1 });
+    let width = regex
+        .get_nfa()
+        .states()
+        .len()
+        .min(source.len() * if source.contains('{') { 64 } else { 1 });
     let steps_per_byte = 1 + width * regex.get_nfa().group_info().slot_len().div_ceil(8) / 8;
     let (mut matches, mut captures, mut start) = (Vec::new(), regex.create_captures(), 0);
     while start <= text.len() {
         let remaining = text.len() - start;
         // Later searches usually stop early, but each can read to the end.
-        context.meter().spend(8 + remaining * steps_per_byte / if matches.is_empty() { 1 } else { 8 })?;
+        context
+            .meter()
+            .spend(8 + remaining * steps_per_byte / if matches.is_empty() { 1 } else { 8 })?;
         regex.search(&mut cache, &Input::new(text).range(start..), &mut captures);
         let Some(found) = captures.get_match() else { break };
         context.meter().reserve(captures.group_len() * 32)?;
         matches.push(captures.iter().map(|group| group.map(|span| span.range())).collect());
-        start = found.end() + if found.is_empty() { text[found.end()..].chars().next().map_or(1, char::len_utf8) } else { 0 };
+        start = found.end()
+            + if found.is_empty() {
+                text[found.end()..].chars().next().map_or(1, char::len_utf8)
+            } else {
+                0
+            };
         if !flags.contains('g') {
             break;
         }
@@ -164,30 +223,55 @@ fn find_matches(context: &mut CallContext<'_, '_>, text: &str, pattern: &str, fl
     Ok(matches)
 }
 
-fn is_match(context: &mut CallContext<'_, '_>, arguments: &[SqlValue], flags: &str) -> SqlResult<bool> {
+fn is_match(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+    flags: &str,
+) -> SqlResult<bool> {
     Ok(!find_matches(context, arguments[0].str(), arguments[1].str(), flags)?.is_empty())
 }
 
 /// For each match, an array of its groups, or of the whole match if there are none.
 fn list_groups(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let text = arguments[0].str();
-    let matches = find_matches(context, text, arguments[1].str(), arguments.get(2).map_or("", SqlValue::str))?;
+    let matches = find_matches(
+        context,
+        text,
+        arguments[1].str(),
+        arguments.get(2).map_or("", SqlValue::str),
+    )?;
     context.meter().reserve(matches.iter().flatten().flatten().map(Range::len).sum())?;
-    let read = |group: &Option<Range<usize>>| group.clone().map_or(Null, |range| SqlValue::text(&text[range]));
-    context.collect(matches.iter().map(|groups| Ok(SqlValue::array(groups[usize::from(groups.len() > 1)..].iter().map(read).collect()))))
+    let read = |group: &Option<Range<usize>>| {
+        group.clone().map_or(Null, |range| SqlValue::text(&text[range]))
+    };
+    context.collect(matches.iter().map(|groups| {
+        Ok(SqlValue::array(groups[usize::from(groups.len() > 1)..].iter().map(read).collect()))
+    }))
 }
 
-fn replace_matches(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+fn replace_matches(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<SqlValue> {
     let (text, mut output, mut copied) = (arguments[0].str(), String::new(), 0);
     for groups in find_matches(context, text, arguments[1].str(), arguments[3].str())? {
-        let (whole, mut replacement) = (groups[0].clone().unwrap_or_default(), arguments[2].str().chars().peekable());
+        let (whole, mut replacement) =
+            (groups[0].clone().unwrap_or_default(), arguments[2].str().chars().peekable());
         output += &text[copied..whole.start];
         copied = whole.end;
         while let Some(character) = replacement.next() {
             let before = output.len();
-            match replacement.next_if(|next| character == '\\' && matches!(next, '1'..='9' | '&' | '\\')) {
+            match replacement
+                .next_if(|next| character == '\\' && matches!(next, '1'..='9' | '&' | '\\'))
+            {
                 None | Some('\\') => output.push(character),
-                Some(group) => output += &text[groups.get(group.to_digit(10).unwrap_or(0) as usize).cloned().flatten().unwrap_or_default()],
+                Some(group) => {
+                    output += &text[groups
+                        .get(group.to_digit(10).unwrap_or(0) as usize)
+                        .cloned()
+                        .flatten()
+                        .unwrap_or_default()]
+                }
             }
             context.meter().retain(output.len() - before + 4)?;
             context.meter().spend(1)?;
@@ -196,7 +280,10 @@ fn replace_matches(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) ->
     Ok(SqlValue::text(output + &text[copied..]))
 }
 
-fn split_at_matches(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+fn split_at_matches(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<SqlValue> {
     let (text, mut parts, mut start) = (arguments[0].str(), Vec::new(), 0);
     for groups in find_matches(context, text, arguments[1].str(), &format!("g{}", arguments[2]))? {
         let separator = groups[0].clone().unwrap_or_default();
@@ -217,7 +304,9 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("!~~*", TEST, |c, a| Ok(Bool(!match_like(c, a, true)?)));
     r.add("like_escape", "text, text -> text", |_, a| {
         let (mut escapes, mut output, mut is_escaped) = (a[1].str().chars(), String::new(), false);
-        let (escape, None) = (escapes.next(), escapes.next()) else { bail!("22025", "invalid escape string") };
+        let (escape, None) = (escapes.next(), escapes.next()) else {
+            bail!("22025", "invalid escape string")
+        };
         for character in a[0].str().chars() {
             let is_escape = Some(character) == escape && !is_escaped;
             output.extend((character == '\\' && !is_escape && !is_escaped).then_some('\\'));
@@ -230,11 +319,17 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("~*", TEST, |c, a| is_match(c, a, "i").map(Bool));
     r.add("!~", TEST, |c, a| Ok(Bool(!is_match(c, a, "")?)));
     r.add("!~*", TEST, |c, a| Ok(Bool(!is_match(c, a, "i")?)));
-    r.add("regexp_like", "text, text, flags: text = '' -> bool", |c, a| is_match(c, a, a[2].str()).map(Bool));
+    r.add("regexp_like", "text, text, flags: text = '' -> bool", |c, a| {
+        is_match(c, a, a[2].str()).map(Bool)
+    });
     r.add("regexp_replace", "text, text, text, flags: text = '' -> text", replace_matches);
     r.add("regexp_matches", "text, text, flags: text = '' -> setof text[]", list_groups);
-    r.add("regexp_match", "text, text, flags: text = '' -> text[]", |c, a| Ok(list_groups(c, a)?.items().first().cloned().unwrap_or_default()));
-    r.add("substring", "text, text -> text", |c, a| Ok(list_groups(c, a)?.items().first().map_or(Null, |groups| groups.items()[0].clone())));
+    r.add("regexp_match", "text, text, flags: text = '' -> text[]", |c, a| {
+        Ok(list_groups(c, a)?.items().first().cloned().unwrap_or_default())
+    });
+    r.add("substring", "text, text -> text", |c, a| {
+        Ok(list_groups(c, a)?.items().first().map_or(Null, |groups| groups.items()[0].clone()))
+    });
     r.add("regexp_split_to_array", "text, text, flags: text = '' -> text[]", split_at_matches);
     r.add("regexp_split_to_table", "text, text, flags: text = '' -> setof text", split_at_matches);
 }

@@ -36,43 +36,90 @@ fn substring(value: &SqlValue, from: i64, count: Option<i64>) -> SqlResult<Strin
 /// Maps case one character at a time, as PostgreSQL does.
 pub(super) fn change_case(character: char, is_upper: bool) -> char {
     let mut upper = character.to_uppercase();
-    let mapped = if is_upper { upper.next().filter(|_| upper.next().is_none()) } else { character.to_lowercase().next() };
+    let mapped = if is_upper {
+        upper.next().filter(|_| upper.next().is_none())
+    } else {
+        character.to_lowercase().next()
+    };
     mapped.unwrap_or(character)
 }
 
-fn trim(arguments: &[SqlValue], trims_start: bool, trims_end: bool) -> SqlResult<SqlValue> {
+fn trim(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+    trims_start: bool,
+    trims_end: bool,
+) -> SqlResult<SqlValue> {
+    context.meter().spend(arguments[1].str().len())?;
     let set: BTreeSet<_> = arguments[1].str().chars().collect();
-    text(arguments[0].str().trim_start_matches(|it| trims_start && set.contains(&it)).trim_end_matches(|it| trims_end && set.contains(&it)))
+    text(
+        arguments[0]
+            .str()
+            .trim_start_matches(|it| trims_start && set.contains(&it))
+            .trim_end_matches(|it| trims_end && set.contains(&it)),
+    )
 }
 
-fn pad(context: &mut CallContext<'_, '_>, arguments: &[SqlValue], is_left: bool) -> SqlResult<SqlValue> {
-    let (length, missing) = (arguments[1].int(), (arguments[1].int() - count_chars(&arguments[0])).max(0) as usize);
+fn pad(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+    is_left: bool,
+) -> SqlResult<SqlValue> {
+    let (length, missing) =
+        (arguments[1].int(), (arguments[1].int() - count_chars(&arguments[0])).max(0) as usize);
     context.meter().reserve(missing * 4)?;
-    let (kept, fill) = (slice(&arguments[0], 0, length), arguments[2].str().chars().cycle().take(missing).collect::<String>());
+    let (kept, fill) = (
+        slice(&arguments[0], 0, length),
+        arguments[2].str().chars().cycle().take(missing).collect::<String>(),
+    );
     text(if is_left { fill + &kept } else { kept + &fill })
 }
 
 fn split<'t>(whole: &'t str, delimiter: &'t str) -> Box<dyn Iterator<Item = &'t str> + 't> {
-    if delimiter.is_empty() { Box::new(std::iter::once(whole)) } else { Box::new(whole.split(delimiter)) }
+    if delimiter.is_empty() {
+        Box::new(std::iter::once(whole))
+    } else {
+        Box::new(whole.split(delimiter))
+    }
 }
 
-fn concatenate(context: &mut CallContext<'_, '_>, values: &[SqlValue], separator: &str) -> SqlResult<SqlValue> {
+fn concatenate(
+    context: &mut CallContext<'_, '_>,
+    values: &[SqlValue],
+    separator: &str,
+) -> SqlResult<SqlValue> {
     context.meter().reserve(values.len() * separator.len())?;
-    text(values.iter().filter(|it| !it.is_null()).map(|it| context.format(it)).collect::<SqlResult<Vec<_>>>()?.join(separator))
+    text(
+        values
+            .iter()
+            .filter(|it| !it.is_null())
+            .map(|it| context.format(it))
+            .collect::<SqlResult<Vec<_>>>()?
+            .join(separator),
+    )
 }
 
 fn quote_literal(value: &str) -> String {
-    format!("{}'{}'", if value.contains('\\') { "E" } else { "" }, value.replace('\\', "\\\\").replace('\'', "''"))
+    format!(
+        "{}'{}'",
+        if value.contains('\\') { "E" } else { "" },
+        value.replace('\\', "\\\\").replace('\'', "''")
+    )
 }
 
-fn format_template(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+fn format_template(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<SqlValue> {
     let Text(template) = &arguments[0] else { return Ok(Null) };
     let (mut rest, mut output, mut next) = (&**template, String::new(), 1);
     while let Some((before, after)) = rest.split_once('%') {
         output += before;
         rest = after;
         let digits = after.bytes().take_while(u8::is_ascii_digit).count();
-        if let (Ok(position @ 1..), Some(after)) = (after[..digits].parse(), after[digits..].strip_prefix('$')) {
+        if let (Ok(position @ 1..), Some(after)) =
+            (after[..digits].parse(), after[digits..].strip_prefix('$'))
+        {
             (next, rest) = (position, after);
         }
         match (rest.chars().next(), arguments.get(next)) {
@@ -81,7 +128,9 @@ fn format_template(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) ->
             (Some('L'), Some(Null)) => output += "NULL",
             (Some('L'), Some(value)) => output += &quote_literal(&context.format(value)?),
             (Some('s'), Some(value)) => output += &context.format(value)?,
-            (Some('I' | '-' | '*' | '0'..='9'), _) => refuse!("%I or a width in format()", "Use %s, with lpad or rpad."),
+            (Some('I' | '-' | '*' | '0'..='9'), _) => {
+                refuse!("%I or a width in format()", "Use %s, with lpad or rpad.")
+            }
             _ => bail!("22023", "unrecognized format() type specifier"),
         }
         (next, rest) = (next + usize::from(!rest.starts_with('%')), &rest[1..]);
@@ -99,6 +148,32 @@ fn compute_digest(data: &[u8], algorithm: &str) -> SqlResult<Vec<u8>> {
     })
 }
 
+/// Bob Jenkins's `lookup3` hash, with PostgreSQL's initial state and final block.
+fn hash_text(bytes: &[u8]) -> i32 {
+    let mut state = [0x9e37_79b9_u32.wrapping_add(bytes.len() as u32).wrapping_add(3_923_095); 3];
+    let absorb = |state: &mut [u32; 3], block: &[u8], last_shift: usize| {
+        for (at, byte) in block.iter().enumerate() {
+            let shift = at % 4 * 8 + if at >= 8 { last_shift } else { 0 };
+            state[at / 4] = state[at / 4].wrapping_add(u32::from(*byte) << shift);
+        }
+    };
+    let (blocks, tail) = bytes.as_chunks::<12>();
+    for block in blocks {
+        absorb(&mut state, block, 0);
+        for (round, rotation) in [4, 6, 8, 16, 19, 4].into_iter().enumerate() {
+            let (x, y, z) = (round % 3, (round + 1) % 3, (round + 2) % 3);
+            state[x] = state[x].wrapping_sub(state[z]) ^ state[z].rotate_left(rotation);
+            state[z] = state[z].wrapping_add(state[y]);
+        }
+    }
+    absorb(&mut state, tail, 8);
+    for (round, rotation) in [14, 11, 25, 16, 4, 14, 24].into_iter().enumerate() {
+        let (x, y) = ((round + 2) % 3, (round + 1) % 3);
+        state[x] = (state[x] ^ state[y]).wrapping_sub(state[y].rotate_left(rotation));
+    }
+    state[2] as i32
+}
+
 fn require_utf8(encoding: &SqlValue) -> SqlResult<()> {
     if !["utf8", "utf-8"].iter().any(|name| encoding.str().eq_ignore_ascii_case(name)) {
         refuse!(format!("the encoding {encoding}"), "Use UTF8.");
@@ -110,30 +185,65 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     const TRIMMED: &str = "text, characters: text = ' ' -> text";
     const PADDED: &str = "text, int4, fill: text = ' ' -> text";
     r.add("||", "text, text -> text", |_, a| text([a[0].str(), a[1].str()].concat()));
-    r.add("||", "bytea, bytea -> bytea", |_, a| Ok(Bytes([a[0].bytes(), a[1].bytes()].concat().into())));
-    r.add("length char_length character_length", "text -> int4", |_, a| Ok(Int(count_chars(&a[0]))));
+    r.add("||", "bytea, bytea -> bytea", |_, a| {
+        Ok(Bytes([a[0].bytes(), a[1].bytes()].concat().into()))
+    });
+    r.add("length char_length character_length", "text -> int4", |_, a| {
+        Ok(Int(count_chars(&a[0])))
+    });
     r.add("length", "bytea -> int4", |_, a| Ok(Int(a[0].bytes().len() as i64)));
     r.add("octet_length", "text -> int4; bytea -> int4", |_, a| Ok(Int(a[0].bytes().len() as i64)));
-    r.add("lower", "text -> text", |_, a| text(a[0].str().chars().map(|it| change_case(it, false)).collect::<String>()));
-    r.add("upper", "text -> text", |_, a| text(a[0].str().chars().map(|it| change_case(it, true)).collect::<String>()));
+    r.add("lower", "text -> text", |_, a| {
+        text(a[0].str().chars().map(|it| change_case(it, false)).collect::<String>())
+    });
+    r.add("upper", "text -> text", |_, a| {
+        text(a[0].str().chars().map(|it| change_case(it, true)).collect::<String>())
+    });
     r.add("initcap", "text -> text", |_, a| {
         let previous = std::iter::once(' ').chain(a[0].str().chars());
-        text(a[0].str().chars().zip(previous).map(|(it, previous)| change_case(it, !previous.is_alphanumeric())).collect::<String>())
+        text(
+            a[0].str()
+                .chars()
+                .zip(previous)
+                .map(|(it, previous)| change_case(it, !previous.is_alphanumeric()))
+                .collect::<String>(),
+        )
     });
-    r.add("btrim", TRIMMED, |_, a| trim(a, true, true));
-    r.add("ltrim", TRIMMED, |_, a| trim(a, true, false));
-    r.add("rtrim", TRIMMED, |_, a| trim(a, false, true));
+    r.add("btrim", TRIMMED, |c, a| trim(c, a, true, true));
+    r.add("ltrim", TRIMMED, |c, a| trim(c, a, true, false));
+    r.add("rtrim", TRIMMED, |c, a| trim(c, a, false, true));
     r.add("lpad", PADDED, |c, a| pad(c, a, true));
     r.add("rpad", PADDED, |c, a| pad(c, a, false));
-    r.add("substr substring", "text, int4 -> text; text, int4, int4 -> text", |_, a| text(substring(&a[0], a[1].int(), a.get(2).map(SqlValue::int))?));
-    r.add("left", "text, int4 -> text", |_, a| text(slice(&a[0], 0, a[1].int() + if a[1].int() < 0 { count_chars(&a[0]) } else { 0 })));
-    r.add("right", "text, int4 -> text", |_, a| text(slice(&a[0], if a[1].int() < 0 { 0 } else { count_chars(&a[0]) } - a[1].int(), i64::MAX)));
+    r.add("substr substring", "text, int4 -> text; text, int4, int4 -> text", |_, a| {
+        text(substring(&a[0], a[1].int(), a.get(2).map(SqlValue::int))?)
+    });
+    r.add("left", "text, int4 -> text", |_, a| {
+        text(slice(&a[0], 0, a[1].int() + if a[1].int() < 0 { count_chars(&a[0]) } else { 0 }))
+    });
+    r.add("right", "text, int4 -> text", |_, a| {
+        text(slice(
+            &a[0],
+            if a[1].int() < 0 { 0 } else { count_chars(&a[0]) } - a[1].int(),
+            i64::MAX,
+        ))
+    });
     r.add("overlay", "text, text, int4 -> text; text, text, int4, int4 -> text", |_, a| {
         let (from, count) = (a[2].int(), a.get(3).map_or(count_chars(&a[1]), SqlValue::int));
-        text(substring(&a[0], 1, Some(from - 1))? + a[1].str() + &substring(&a[0], from + count, None)?)
+        text(
+            substring(&a[0], 1, Some(from - 1))?
+                + a[1].str()
+                + &substring(&a[0], from + count, None)?,
+        )
     });
-    r.add("strpos position", "text, text -> int4", |_, a| Ok(Int(a[0].str().find(a[1].str()).map_or(0, |at| a[0].str()[..at].chars().count() as i64 + 1))));
-    r.add("starts_with ^@", "text, text -> bool", |_, a| Ok(Bool(a[0].str().starts_with(a[1].str()))));
+    r.add("strpos position", "text, text -> int4", |_, a| {
+        Ok(Int(a[0]
+            .str()
+            .find(a[1].str())
+            .map_or(0, |at| a[0].str()[..at].chars().count() as i64 + 1)))
+    });
+    r.add("starts_with ^@", "text, text -> bool", |_, a| {
+        Ok(Bool(a[0].str().starts_with(a[1].str())))
+    });
     r.add("reverse", "text -> text", |_, a| text(a[0].str().chars().rev().collect::<String>()));
     r.add("repeat", "text, int4 -> text", |c, a| {
         let count = a[1].int().max(0) as usize;
@@ -149,7 +259,12 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         c.meter().spend(a[0].str().len() / 2 + a[1].str().len())?;
         let (mut map, mut targets) = (BTreeMap::new(), a[2].str().chars());
         a[1].str().chars().for_each(|from| _ = map.entry(from).or_insert(targets.next()));
-        text(a[0].str().chars().filter_map(|it| map.get(&it).copied().unwrap_or(Some(it))).collect::<String>())
+        text(
+            a[0].str()
+                .chars()
+                .filter_map(|it| map.get(&it).copied().unwrap_or(Some(it)))
+                .collect::<String>(),
+        )
     });
     r.add("split_part", "text, text, int4 -> text", |_, a| {
         let parts = || split(a[0].str(), a[1].str());
@@ -167,13 +282,21 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             (Text(whole), _) => Box::new(whole.split_inclusive(|_| true)),
             _ => return Ok(Null),
         };
-        c.collect(parts.map(SqlValue::text).map(|part| Ok(if a.get(2) == Some(&part) { Null } else { part })))
+        c.collect(
+            parts
+                .map(SqlValue::text)
+                .map(|part| Ok(if a.get(2) == Some(&part) { Null } else { part })),
+        )
     });
     r.add_lenient("concat", "any, any... -> text", |c, a| concatenate(c, a, ""));
-    r.add_lenient("concat_ws", "text, any, any... -> text", |c, a| if a[0].is_null() { Ok(Null) } else { concatenate(c, &a[1..], a[0].str()) });
+    r.add_lenient("concat_ws", "text, any, any... -> text", |c, a| {
+        if a[0].is_null() { Ok(Null) } else { concatenate(c, &a[1..], a[0].str()) }
+    });
     r.add_lenient("format", "text, any... -> text", format_template);
     r.add("quote_literal", "text -> text", |_, a| text(quote_literal(a[0].str())));
-    r.add("ascii", "text -> int4", |_, a| Ok(Int(a[0].str().chars().next().map_or(0, |it| u32::from(it).into()))));
+    r.add("ascii", "text -> int4", |_, a| {
+        Ok(Int(a[0].str().chars().next().map_or(0, |it| u32::from(it).into())))
+    });
     r.add("chr", "int4 -> text", |_, a| match u32::try_from(a[0].int()).map(char::from_u32) {
         Ok(Some(character @ '\u{1}'..)) => text(character.to_string()),
         Ok(_) => bail!("54000", "requested character is not valid: {}", a[0]),
@@ -181,19 +304,35 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     r.add("to_hex", "int4 -> text", |_, a| text(format!("{:x}", a[0].int() as i32)));
     r.add("to_hex", "int8 -> text", |_, a| text(format!("{:x}", a[0].int())));
-    r.add_aggregate("string_agg", "text, text -> text", AggregateKind::Collect(|_, a| {
-        let parts = a.chunks(2).flat_map(|pair| [&pair[1], &pair[0]]).skip(1);
-        text(parts.filter(|part| !part.is_null()).map(SqlValue::str).collect::<String>())
-    }));
+    r.add_aggregate(
+        "string_agg",
+        "text, text -> text",
+        AggregateKind::Collect(|_, a| {
+            let parts = a.chunks(2).flat_map(|pair| [&pair[1], &pair[0]]).skip(1);
+            text(parts.filter(|part| !part.is_null()).map(SqlValue::str).collect::<String>())
+        }),
+    );
 
-    r.add("md5", "text -> text; bytea -> text", |_, a| text(encode_hex(&compute_digest(a[0].bytes(), "md5")?)));
-    r.add("sha256", "bytea -> bytea", |_, a| Ok(Bytes(compute_digest(a[0].bytes(), "sha256")?.into())));
-    r.add("digest", "text, text -> bytea; bytea, text -> bytea", |_, a| Ok(Bytes(compute_digest(a[0].bytes(), a[1].str())?.into())));
+    r.add("md5", "text -> text; bytea -> text", |_, a| {
+        text(encode_hex(&compute_digest(a[0].bytes(), "md5")?))
+    });
+    r.add("hashtext", "text -> int4", |_, a| Ok(Int(hash_text(a[0].bytes()).into())));
+    r.add("sha256", "bytea -> bytea", |_, a| {
+        Ok(Bytes(compute_digest(a[0].bytes(), "sha256")?.into()))
+    });
+    r.add("digest", "text, text -> bytea; bytea, text -> bytea", |_, a| {
+        Ok(Bytes(compute_digest(a[0].bytes(), a[1].str())?.into()))
+    });
     r.add("encode", "bytea, text -> text", |_, a| match a[1].str().to_ascii_lowercase().as_str() {
         "hex" => text(encode_hex(a[0].bytes())),
         "base64" => {
             let line_bytes = BASE64_LINE_CHARS / 4 * 3;
-            text(a[0].bytes().chunks(line_bytes).map(|it| STANDARD.encode(it) + if it.len() == line_bytes { "\n" } else { "" }).collect::<String>())
+            text(
+                a[0].bytes()
+                    .chunks(line_bytes)
+                    .map(|it| STANDARD.encode(it) + if it.len() == line_bytes { "\n" } else { "" })
+                    .collect::<String>(),
+            )
         }
         other => refuse!(format!("the encoding \"{other}\""), "Use hex or base64."),
     });
@@ -204,15 +343,30 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             "base64" => STANDARD.decode(compact).ok(),
             other => refuse!(format!("the encoding \"{other}\""), "Use hex or base64."),
         };
-        bytes.map(|bytes| Bytes(bytes.into())).ok_or_else(|| error!("22023", "invalid {} data", a[1]))
+        bytes
+            .map(|bytes| Bytes(bytes.into()))
+            .ok_or_else(|| error!("22023", "invalid {} data", a[1]))
     });
-    r.add("convert_to", "text, text -> bytea", |_, a| require_utf8(&a[1]).map(|()| Bytes(a[0].bytes().into())));
+    r.add("convert_to", "text, text -> bytea", |_, a| {
+        require_utf8(&a[1]).map(|()| Bytes(a[0].bytes().into()))
+    });
     r.add("convert_from", "bytea, text -> text", |_, a| {
         require_utf8(&a[1])?;
-        text(str::from_utf8(a[0].bytes()).ok().filter(|it| !it.contains('\0')).ok_or_else(|| error!("22021", "invalid byte sequence for UTF8"))?)
+        text(
+            str::from_utf8(a[0].bytes())
+                .ok()
+                .filter(|it| !it.contains('\0'))
+                .ok_or_else(|| error!("22021", "invalid byte sequence for UTF8"))?,
+        )
     });
 
-    r.add("storage.foldername", "text -> text[]", |c, a| c.collect(a[0].str().rsplit_once('/').into_iter().flat_map(|it| it.0.split('/')).map(text)));
-    r.add("storage.filename", "text -> text", |_, a| text(a[0].str().rsplit('/').next().unwrap_or("")));
-    r.add("storage.extension", "text -> text", |_, a| text(a[0].str().rsplit(['/', '.']).next().unwrap_or("")));
+    r.add("storage.foldername", "text -> text[]", |c, a| {
+        c.collect(a[0].str().rsplit_once('/').into_iter().flat_map(|it| it.0.split('/')).map(text))
+    });
+    r.add("storage.filename", "text -> text", |_, a| {
+        text(a[0].str().rsplit('/').next().unwrap_or(""))
+    });
+    r.add("storage.extension", "text -> text", |_, a| {
+        text(a[0].str().rsplit(['/', '.']).next().unwrap_or(""))
+    });
 }

@@ -21,7 +21,11 @@ struct AggregateState {
 
 impl<'a> SqlSession<'a> {
     /// The call's sort keys, then whether the row passes `FILTER`, then its arguments.
-    fn read_input(&mut self, frame: &mut QueryFrame<'_>, call: &AggregateCall) -> SqlResult<Vec<SqlValue>> {
+    fn read_input(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        call: &AggregateCall,
+    ) -> SqlResult<Vec<SqlValue>> {
         let is_included = self.test_all(frame, call.filter.as_slice())?;
         if !is_included && call.window.is_none() {
             return Ok(Vec::new());
@@ -34,9 +38,16 @@ impl<'a> SqlSession<'a> {
         Ok(input)
     }
 
-    fn accumulate(&mut self, call: &AggregateCall, state: &mut AggregateState, input: &[SqlValue]) -> SqlResult<()> {
+    fn accumulate(
+        &mut self,
+        call: &AggregateCall,
+        state: &mut AggregateState,
+        input: &[SqlValue],
+    ) -> SqlResult<()> {
         self.meter.spend(1)?;
-        let (FunctionBody::Aggregate(kind), Some([SqlValue::Bool(true), arguments @ ..])) = (call.function.body, input.get(call.order.len()..)) else {
+        let (FunctionBody::Aggregate(kind), Some([SqlValue::Bool(true), arguments @ ..])) =
+            (call.function.body, input.get(call.order.len()..))
+        else {
             return Ok(());
         };
         let value = match arguments.first() {
@@ -53,7 +64,8 @@ impl<'a> SqlSession<'a> {
             }
             AggregateKind::Sum | AggregateKind::Average => {
                 let value = value.cast(&call.arguments[0].result, &call.result, &mut self.meter)?;
-                state.value = if state.count == 1 { value } else { add_values(&state.value, &value)? };
+                state.value =
+                    if state.count == 1 { value } else { add_values(&state.value, &value)? };
             }
             AggregateKind::Extreme(wanted) => {
                 if state.count == 1 || value.cmp(&state.value) != wanted.reverse() {
@@ -65,7 +77,11 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
-    fn finish_aggregate(&mut self, call: &AggregateCall, state: &mut AggregateState) -> SqlResult<SqlValue> {
+    fn finish_aggregate(
+        &mut self,
+        call: &AggregateCall,
+        state: &mut AggregateState,
+    ) -> SqlResult<SqlValue> {
         let mut inputs = std::mem::take(&mut state.deferred);
         self.charge_sort(inputs.len(), inputs.iter().map(|input| count_row_bytes(input)).sum())?;
         let arguments = call.order.len()..;
@@ -81,11 +97,16 @@ impl<'a> SqlSession<'a> {
             _ if state.count == 0 => SqlValue::Null,
             (FunctionBody::Aggregate(AggregateKind::Collect(build)), _) => {
                 self.meter.reserve(SqlValue::count_bytes(&state.collected))?;
-                build(&mut CallContext { session: self, result: &SqlType::Unknown, path: None }, &state.collected)?
+                build(
+                    &mut CallContext { session: self, result: &SqlType::Unknown, path: None },
+                    &state.collected,
+                )?
             }
             (FunctionBody::Aggregate(AggregateKind::Average), sum) => match sum {
                 SqlValue::Numeric(sum) => SqlValue::Numeric(sum.divide(&state.count.into())?),
-                SqlValue::Interval(sum) => SqlValue::Interval(sum.scale(|part| part / state.count as f64)?),
+                SqlValue::Interval(sum) => {
+                    SqlValue::Interval(sum.scale(|part| part / state.count as f64)?)
+                }
                 sum => SqlValue::Float(sum.float() / state.count as f64),
             },
             (_, value) => value.clone(),
@@ -93,7 +114,15 @@ impl<'a> SqlSession<'a> {
         self.meter.admit(value)
     }
 
-    pub(super) fn run_aggregate(&mut self, frame: &mut QueryFrame<'_>, input: &PlanNode, keys: &[BoundExpr], calls: &[AggregateCall], carried: &[usize], sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+    pub(super) fn run_aggregate(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        input: &PlanNode,
+        keys: &[BoundExpr],
+        calls: &[AggregateCall],
+        carried: &[usize],
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
         let mut groups = BTreeMap::new();
         let new_states = || vec![AggregateState::default(); calls.len()];
         frame.rows_wanted = None;
@@ -103,8 +132,13 @@ impl<'a> SqlSession<'a> {
             let (_, states) = match groups.entry(key) {
                 std::collections::btree_map::Entry::Occupied(group) => group.into_mut(),
                 std::collections::btree_map::Entry::Vacant(group) => {
-                    session.meter.retain(count_row_bytes(group.key()) + calls.len() * size_of::<AggregateState>())?;
-                    group.insert((session.retain_row(frame.save(carried.iter().copied()))?, new_states()))
+                    session.meter.retain(
+                        count_row_bytes(group.key()) + calls.len() * size_of::<AggregateState>(),
+                    )?;
+                    group.insert((
+                        session.retain_row(frame.save(carried.iter().copied()))?,
+                        new_states(),
+                    ))
                 }
             };
             for (call, state) in calls.iter().zip(states) {
@@ -131,7 +165,14 @@ impl<'a> SqlSession<'a> {
         Ok(true)
     }
 
-    pub(super) fn run_window(&mut self, frame: &mut QueryFrame<'_>, input: &PlanNode, calls: &[AggregateCall], carried: &[usize], sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+    pub(super) fn run_window(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        input: &PlanNode,
+        calls: &[AggregateCall],
+        carried: &[usize],
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
         let mut inputs = vec![RowList::new(); calls.len()];
         let mut rows = self.collect_rows(frame, input, |session, frame| {
             for (call, inputs) in calls.iter().zip(&mut inputs) {
@@ -142,7 +183,10 @@ impl<'a> SqlSession<'a> {
         })?;
         let mut order: Vec<_> = (0..rows.len()).collect();
         for (call, inputs) in calls.iter().zip(&inputs) {
-            self.charge_sort(inputs.len(), inputs.iter().map(|input| count_row_bytes(input)).sum())?;
+            self.charge_sort(
+                inputs.len(),
+                inputs.iter().map(|input| count_row_bytes(input)).sum(),
+            )?;
             order.sort_by(|a, b| compare_rows(&call.directions, &inputs[*a], &inputs[*b]));
             let width = call.window.map_or(0, |(width, _)| width);
             for partition in order.chunk_by(|a, b| inputs[*a][..width] == inputs[*b][..width]) {
@@ -157,33 +201,57 @@ impl<'a> SqlSession<'a> {
     }
 
     /// The value of `call` for each row of a sorted partition.
-    fn compute_window(&mut self, call: &AggregateCall, rows: &[&[SqlValue]]) -> SqlResult<Vec<SqlValue>> {
-        let (Some((_, bounds)), keys, count) = (call.window, call.order.len(), rows.len() as i64) else { return Ok(Vec::new()) };
-        let argument = |row: i64, index: usize| rows.get(usize::try_from(row).ok()?)?.get(keys + 1 + index).cloned();
+    fn compute_window(
+        &mut self,
+        call: &AggregateCall,
+        rows: &[&[SqlValue]],
+    ) -> SqlResult<Vec<SqlValue>> {
+        let (Some((_, bounds)), keys, count) = (call.window, call.order.len(), rows.len() as i64)
+        else {
+            return Ok(Vec::new());
+        };
+        let argument = |row: i64, index: usize| {
+            rows.get(usize::try_from(row).ok()?)?.get(keys + 1 + index).cloned()
+        };
         let (mut values, mut state, mut folded) = (Vec::new(), AggregateState::default(), 0..0);
         for (dense_rank, peers) in (1..).zip(rows.chunk_by(|a, b| a[..keys] == b[..keys])) {
             let (first, last) = (values.len() as i64, (values.len() + peers.len()) as i64 - 1);
             for row in first..=last {
                 let (low, high) = if bounds.includes_peers { (first, last) } else { (row, row) };
                 let start = bounds.start.map_or(0, |offset| (low + offset).clamp(0, count));
-                let end = bounds.end.map_or(count, |offset| (high + offset + 1).clamp(start, count));
+                let end =
+                    bounds.end.map_or(count, |offset| (high + offset + 1).clamp(start, count));
                 let value = match call.function.body {
                     FunctionBody::Window(WindowKind::RowNumber) => SqlValue::Int(row + 1),
                     FunctionBody::Window(WindowKind::Rank) => SqlValue::Int(first + 1),
                     FunctionBody::Window(WindowKind::DenseRank) => SqlValue::Int(dense_rank),
-                    FunctionBody::Window(WindowKind::PercentRank) => SqlValue::Float(first as f64 / (count - 1).max(1) as f64),
-                    FunctionBody::Window(WindowKind::CumulativeShare) => SqlValue::Float((last + 1) as f64 / count as f64),
-                    FunctionBody::Window(WindowKind::Shift(direction)) => match argument(row, 1).unwrap_or(SqlValue::Int(1)) {
-                        SqlValue::Int(offset) => argument(row + direction * offset, 0).or_else(|| argument(row, 2)).unwrap_or_default(),
-                        _ => SqlValue::Null,
-                    },
-                    FunctionBody::Window(WindowKind::First) => argument(start, 0).filter(|_| start < end).unwrap_or_default(),
-                    FunctionBody::Window(WindowKind::Last) => argument(end - 1, 0).filter(|_| start < end).unwrap_or_default(),
+                    FunctionBody::Window(WindowKind::PercentRank) => {
+                        SqlValue::Float(first as f64 / (count - 1).max(1) as f64)
+                    }
+                    FunctionBody::Window(WindowKind::CumulativeShare) => {
+                        SqlValue::Float((last + 1) as f64 / count as f64)
+                    }
+                    FunctionBody::Window(WindowKind::Shift(direction)) => {
+                        match argument(row, 1).unwrap_or(SqlValue::Int(1)) {
+                            SqlValue::Int(offset) => argument(row + direction * offset, 0)
+                                .or_else(|| argument(row, 2))
+                                .unwrap_or_default(),
+                            _ => SqlValue::Null,
+                        }
+                    }
+                    FunctionBody::Window(WindowKind::First) => {
+                        argument(start, 0).filter(|_| start < end).unwrap_or_default()
+                    }
+                    FunctionBody::Window(WindowKind::Last) => {
+                        argument(end - 1, 0).filter(|_| start < end).unwrap_or_default()
+                    }
                     FunctionBody::Aggregate(_) | FunctionBody::Scalar(_) => {
                         if folded.start != start {
                             (state, folded) = (AggregateState::default(), start..start);
                         }
-                        (folded.end..end).try_for_each(|at| self.accumulate(call, &mut state, rows[at as usize]))?;
+                        (folded.end..end).try_for_each(|at| {
+                            self.accumulate(call, &mut state, rows[at as usize])
+                        })?;
                         folded.end = end;
                         self.finish_aggregate(call, &mut state)?
                     }

@@ -18,7 +18,10 @@ fn to_truth(value: &SqlValue) -> Option<bool> {
 }
 
 /// `OR` if `decisive` is true and `AND` otherwise, in three-valued logic.
-fn fold_truths(decisive: bool, truths: impl Iterator<Item = SqlResult<Option<bool>>>) -> SqlResult<SqlValue> {
+fn fold_truths(
+    decisive: bool,
+    truths: impl Iterator<Item = SqlResult<Option<bool>>>,
+) -> SqlResult<SqlValue> {
     let mut result = Some(!decisive);
     for truth in truths {
         match truth? {
@@ -32,7 +35,11 @@ fn fold_truths(decisive: bool, truths: impl Iterator<Item = SqlResult<Option<boo
 
 impl SqlSession<'_> {
     #[inline]
-    pub(super) fn eval(&mut self, frame: &mut QueryFrame<'_>, expr: &BoundExpr) -> SqlResult<SqlValue> {
+    pub(super) fn eval(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        expr: &BoundExpr,
+    ) -> SqlResult<SqlValue> {
         self.meter.spend(1)?;
         match &expr.kind {
             ExprKind::Constant(value) => Ok(value.clone()),
@@ -42,7 +49,11 @@ impl SqlSession<'_> {
         }
     }
 
-    pub(super) fn eval_all(&mut self, frame: &mut QueryFrame<'_>, exprs: &[BoundExpr]) -> SqlResult<Vec<SqlValue>> {
+    pub(super) fn eval_all(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        exprs: &[BoundExpr],
+    ) -> SqlResult<Vec<SqlValue>> {
         let mut values = Vec::with_capacity(exprs.len());
         for expr in exprs {
             values.push(self.eval(frame, expr)?);
@@ -50,7 +61,11 @@ impl SqlSession<'_> {
         Ok(values)
     }
 
-    pub(super) fn test_all(&mut self, frame: &mut QueryFrame<'_>, conditions: &[BoundExpr]) -> SqlResult<bool> {
+    pub(super) fn test_all(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        conditions: &[BoundExpr],
+    ) -> SqlResult<bool> {
         for condition in conditions {
             if !self.eval(frame, condition)?.is_true() {
                 return Ok(false);
@@ -59,15 +74,26 @@ impl SqlSession<'_> {
         Ok(true)
     }
 
-    fn compare(&mut self, comparison: ValueComparison, a: &SqlValue, b: &SqlValue) -> SqlResult<Option<bool>> {
+    fn compare(
+        &mut self,
+        comparison: ValueComparison,
+        a: &SqlValue,
+        b: &SqlValue,
+    ) -> SqlResult<Option<bool>> {
         self.meter.spend(1 + a.measure().0.max(b.measure().0) / (4 * BYTES_PER_STEP))?;
         Ok(comparison.test(a, b))
     }
 
-    fn eval_compound(&mut self, frame: &mut QueryFrame<'_>, expr: &BoundExpr) -> SqlResult<SqlValue> {
+    fn eval_compound(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        expr: &BoundExpr,
+    ) -> SqlResult<SqlValue> {
         let operands = &expr.operands[..];
         let value = match &expr.kind {
-            ExprKind::Constant(_) | ExprKind::Slot(_) | ExprKind::Variable(_) => self.eval(frame, expr)?,
+            ExprKind::Constant(_) | ExprKind::Slot(_) | ExprKind::Variable(_) => {
+                self.eval(frame, expr)?
+            }
             ExprKind::Subject => frame.subject.clone(),
             ExprKind::Let => {
                 let subject = self.eval(frame, &operands[0])?;
@@ -76,13 +102,19 @@ impl SqlSession<'_> {
                 frame.subject = outer;
                 value
             }
-            ExprKind::Field(at) => self.eval(frame, &operands[0])?.items().get(*at).cloned().unwrap_or_default(),
+            ExprKind::Field(at) => {
+                self.eval(frame, &operands[0])?.items().get(*at).cloned().unwrap_or_default()
+            }
             ExprKind::Member(name) => match self.eval(frame, &operands[0])? {
-                SqlValue::Json(object) => SqlValue::from_json(object.get(name).unwrap_or(&JsonValue::Null), &SqlType::Dynamic)?,
+                SqlValue::Json(object) => SqlValue::from_json(
+                    object.get(name).unwrap_or(&JsonValue::Null),
+                    &SqlType::Dynamic,
+                )?,
                 _ => SqlValue::Null,
             },
             ExprKind::Cast(source, target) => {
-                let value = self.eval(frame, &operands[0])?.cast(source, target, &mut self.meter)?;
+                let value =
+                    self.eval(frame, &operands[0])?.cast(source, target, &mut self.meter)?;
                 self.meter.admit(value)?
             }
             ExprKind::BuiltIn(function) => match operands {
@@ -112,13 +144,17 @@ impl SqlSession<'_> {
                 from_truth(self.compare(*comparison, &a, &b)?)
             }
             ExprKind::Quantified { test, is_all } => {
-                let (subject, array) = (self.eval(frame, &operands[0])?, self.eval(frame, &operands[1])?);
+                let (subject, array) =
+                    (self.eval(frame, &operands[0])?, self.eval(frame, &operands[1])?);
                 self.eval_quantified(frame, *test, *is_all, &subject, &array)?
             }
-            ExprKind::And | ExprKind::Or => {
-                fold_truths(matches!(expr.kind, ExprKind::Or), operands.iter().map(|it| Ok(to_truth(&self.eval(frame, it)?))))?
+            ExprKind::And | ExprKind::Or => fold_truths(
+                matches!(expr.kind, ExprKind::Or),
+                operands.iter().map(|it| Ok(to_truth(&self.eval(frame, it)?))),
+            )?,
+            ExprKind::Not => {
+                from_truth(to_truth(&self.eval(frame, &operands[0])?).map(|truth| !truth))
             }
-            ExprKind::Not => from_truth(to_truth(&self.eval(frame, &operands[0])?).map(|truth| !truth)),
             ExprKind::Case => {
                 let mut rest = operands;
                 while let [condition, _, after @ ..] = rest {
@@ -131,7 +167,10 @@ impl SqlSession<'_> {
             }
             ExprKind::Coalesce => {
                 let mut values = operands.iter().map(|operand| self.eval(frame, operand));
-                values.find(|value| !matches!(value, Ok(SqlValue::Null))).transpose()?.unwrap_or_default()
+                values
+                    .find(|value| !matches!(value, Ok(SqlValue::Null)))
+                    .transpose()?
+                    .unwrap_or_default()
             }
             ExprKind::Array => {
                 let array = SqlValue::array(self.eval_all(frame, operands)?);
@@ -146,47 +185,92 @@ impl SqlSession<'_> {
         Ok(value)
     }
 
-    fn eval_quantified(&mut self, frame: &QueryFrame<'_>, test: ElementTest, is_all: bool, subject: &SqlValue, array: &SqlValue) -> SqlResult<SqlValue> {
+    fn eval_quantified(
+        &mut self,
+        frame: &QueryFrame<'_>,
+        test: ElementTest,
+        is_all: bool,
+        subject: &SqlValue,
+        array: &SqlValue,
+    ) -> SqlResult<SqlValue> {
         let items = array.items();
         match test {
             _ if array.is_null() => Ok(SqlValue::Null),
-            ElementTest::Compare(comparison) => fold_truths(!is_all, items.iter().map(|item| self.compare(comparison, subject, item))),
+            ElementTest::Compare(comparison) => fold_truths(
+                !is_all,
+                items.iter().map(|item| self.compare(comparison, subject, item)),
+            ),
             ElementTest::Search => {
                 self.meter.spend(8 + subject.measure().0 / BYTES_PER_STEP)?;
                 let is_found = !subject.is_null() && items.binary_search(subject).is_ok();
-                let is_certain = is_found || items.last().is_none_or(|last| !last.is_null() && !subject.is_null());
+                let is_certain = is_found
+                    || items.last().is_none_or(|last| !last.is_null() && !subject.is_null());
                 Ok(from_truth(is_certain.then_some(is_found)))
             }
             ElementTest::BuiltIn(function) => {
-                let call = |item: &SqlValue| self.call_built_in(frame, function, &[subject.clone(), item.clone()], &SqlType::Bool);
+                let call = |item: &SqlValue| {
+                    self.call_built_in(
+                        frame,
+                        function,
+                        &[subject.clone(), item.clone()],
+                        &SqlType::Bool,
+                    )
+                };
                 fold_truths(!is_all, items.iter().map(call).map(|value| Ok(to_truth(&value?))))
             }
         }
     }
 
-    fn call_built_in(&mut self, frame: &QueryFrame<'_>, function: &BuiltInFunction, arguments: &[SqlValue], result: &SqlType) -> SqlResult<SqlValue> {
-        let FunctionBody::Scalar(body) = function.body else { bail!("42803", "an aggregate is not allowed here") };
+    fn call_built_in(
+        &mut self,
+        frame: &QueryFrame<'_>,
+        function: &BuiltInFunction,
+        arguments: &[SqlValue],
+        result: &SqlType,
+    ) -> SqlResult<SqlValue> {
+        let FunctionBody::Scalar(body) = function.body else {
+            bail!("42803", "an aggregate is not allowed here")
+        };
         if function.is_strict && arguments.iter().any(SqlValue::is_null) {
             return self.meter.spend(1).map(|()| SqlValue::Null);
         }
-        let bytes = if function.reads_arguments { arguments.iter().map(|it| it.measure().0).sum() } else { 0 };
+        let bytes = if function.reads_arguments {
+            arguments.iter().map(|it| it.measure().0).sum()
+        } else {
+            0
+        };
         self.meter.spend(function.steps + bytes / (BYTES_PER_STEP / 2))?;
-        match (body(&mut CallContext { session: self, result, path: frame.path }, arguments)?, function.integer_result()) {
-            (SqlValue::Int(number), Some(declared)) => crate::value::cast::check_integer(Some(number), declared),
+        match (
+            body(&mut CallContext { session: self, result, path: frame.path }, arguments)?,
+            function.integer_result(),
+        ) {
+            (SqlValue::Int(number), Some(declared)) => {
+                crate::value::cast::check_integer(Some(number), declared)
+            }
             (value, _) => self.meter.admit(value),
         }
     }
 
-    fn eval_subquery(&mut self, frame: &mut QueryFrame<'_>, subquery: &BoundSubquery) -> SqlResult<SqlValue> {
+    fn eval_subquery(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        subquery: &BoundSubquery,
+    ) -> SqlResult<SqlValue> {
         if let Some(cached) = &frame.buffers[subquery.buffer] {
             return Ok(cached[0][0].clone());
         }
         frame.rows_wanted = (subquery.kind == SubqueryKind::Exists).then_some(1);
         let value = match subquery.kind {
             SubqueryKind::Scalar => self.eval_single(frame, &subquery.plan, &subquery.output)?,
-            SubqueryKind::Exists => SqlValue::Bool(!self.run_plan(frame, &subquery.plan, &mut |_, _| Ok(false))?),
+            SubqueryKind::Exists => {
+                SqlValue::Bool(!self.run_plan(frame, &subquery.plan, &mut |_, _| Ok(false))?)
+            }
             SubqueryKind::Array | SubqueryKind::Rows => {
-                let mut items = self.collect_rows(frame, &subquery.plan, |session, frame| Ok(vec![session.eval(frame, &subquery.output)?]))?.concat();
+                let mut items = self
+                    .collect_rows(frame, &subquery.plan, |session, frame| {
+                        Ok(vec![session.eval(frame, &subquery.output)?])
+                    })?
+                    .concat();
                 if subquery.kind == SubqueryKind::Rows {
                     self.charge_sort(items.len(), SqlValue::count_bytes(&items))?;
                     items.sort();

@@ -3,7 +3,9 @@
 use super::program::{ControlFlow, ProgramRun};
 use super::write::RowChange;
 use crate::syntax::program::ProgramSyntax;
-use crate::{RowOperation, SqlError, SqlFunction, SqlResult, SqlSession, SqlTrigger, SqlType, SqlValue};
+use crate::{
+    RowOperation, SqlError, SqlFunction, SqlResult, SqlSession, SqlTrigger, SqlType, SqlValue,
+};
 
 pub(super) fn name_operation(operation: RowOperation) -> &'static str {
     match operation {
@@ -15,34 +17,68 @@ pub(super) fn name_operation(operation: RowOperation) -> &'static str {
 
 impl SqlSession<'_> {
     /// Calls `function`. An input that is `None` takes its default.
-    pub(crate) fn call_function(&mut self, function: &SqlFunction, inputs: Vec<Option<SqlValue>>) -> SqlResult<SqlValue> {
+    pub(crate) fn call_function(
+        &mut self,
+        function: &SqlFunction,
+        inputs: Vec<Option<SqlValue>>,
+    ) -> SqlResult<SqlValue> {
         let (syntax, caller) = (&function.syntax, self.host.caller());
-        if !(self.is_definer || caller.is_owner || function.grantees.contains("public") || function.grantees.contains(&caller.role)) {
+        if !(self.is_definer
+            || caller.is_owner
+            || function.grantees.contains("public")
+            || function.grantees.contains(&caller.role))
+        {
             bail!("42501", "permission denied for function {}", syntax.name.name);
         }
         if syntax.options.is_definer && !self.is_definer {
             self.host.authorize_definer()?;
         }
-        let cache = self.catalog.load_program(&syntax.program, None, &function.parameter_types, syntax.options.search_path.as_deref())?;
+        let cache = self.catalog.load_program(
+            &syntax.program,
+            None,
+            &function.parameter_types,
+            syntax.options.search_path.as_deref(),
+        )?;
         let mut run = ProgramRun::new(&syntax.program, &cache, Some(function), &function.result);
         for (&slot, input) in function.inputs.iter().zip(inputs) {
             let parameter = &syntax.parameters[slot];
             run.values[slot] = match (input, &parameter.default) {
                 (Some(value), _) => value,
                 // A default can call the function itself.
-                (None, Some(default)) => self.descend(|it| it.evaluate_standalone(default, &[], &[], &function.parameter_types[slot]))?,
-                (None, None) => bail!("42883", "function {} needs the argument \"{}\"", syntax.name, parameter.name),
+                (None, Some(default)) => self.descend(|it| {
+                    it.evaluate_standalone(default, &[], &[], &function.parameter_types[slot])
+                })?,
+                (None, None) => bail!(
+                    "42883",
+                    "function {} needs the argument \"{}\"",
+                    syntax.name,
+                    parameter.name
+                ),
             };
             if syntax.options.is_strict && run.values[slot].is_null() {
-                return Ok(if function.returns_set() { SqlValue::array(Vec::new()) } else { SqlValue::Null });
+                return Ok(if function.returns_set() {
+                    SqlValue::array(Vec::new())
+                } else {
+                    SqlValue::Null
+                });
             }
         }
         self.run_function(function, run)
     }
 
-    pub(super) fn call_trigger(&mut self, function: &SqlFunction, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<SqlValue> {
+    pub(super) fn call_trigger(
+        &mut self,
+        function: &SqlFunction,
+        trigger: &SqlTrigger,
+        change: &RowChange,
+    ) -> SqlResult<SqlValue> {
         let (syntax, table) = (&function.syntax, &change.table.definition);
-        let cache = self.catalog.load_program(&syntax.program, Some(table.id), &[], syntax.options.search_path.as_deref())?;
+        let cache = self.catalog.load_program(
+            &syntax.program,
+            Some(table.id),
+            &[],
+            syntax.options.search_path.as_deref(),
+        )?;
         let row_type = SqlType::Row(change.table.row_type.clone());
         let result = if trigger.syntax.is_before { &row_type } else { &SqlType::Void };
         let mut run = ProgramRun::new(&syntax.program, &cache, Some(function), result);
@@ -60,7 +96,11 @@ impl SqlSession<'_> {
             SqlValue::text(&*table.name),
             SqlValue::text(&*table.schema),
             SqlValue::Int(arguments.len() as i64),
-            if arguments.is_empty() { SqlValue::Null } else { SqlValue::array(arguments.iter().map(|it| SqlValue::text(&**it)).collect()) },
+            if arguments.is_empty() {
+                SqlValue::Null
+            } else {
+                SqlValue::array(arguments.iter().map(|it| SqlValue::text(&**it)).collect())
+            },
         ];
         run.values.splice(first..first + values.len(), values);
         run.types[first..first + 2].fill(row_type.clone());
@@ -72,12 +112,20 @@ impl SqlSession<'_> {
 
     pub(crate) fn run_anonymous(&mut self, program: &ProgramSyntax) -> SqlResult<()> {
         let cache = self.catalog.prepare_program(program, &[], None)?;
-        self.run_statements(&mut ProgramRun::new(program, &cache, None, &SqlType::Void), &program.body).map(drop)
+        self.run_statements(
+            &mut ProgramRun::new(program, &cache, None, &SqlType::Void),
+            &program.body,
+        )
+        .map(drop)
     }
 
     fn descend<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
         if self.call_depth >= self.meter.limits.call_depth_max {
-            return Err(SqlError::limit("54001", "call_depth_max", self.meter.limits.call_depth_max));
+            return Err(SqlError::limit(
+                "54001",
+                "call_depth_max",
+                self.meter.limits.call_depth_max,
+            ));
         }
         self.call_depth += 1;
         let result = run(self);
@@ -85,20 +133,31 @@ impl SqlSession<'_> {
         result
     }
 
-    fn run_function<'p>(&mut self, function: &'p SqlFunction, mut run: ProgramRun<'p>) -> SqlResult<SqlValue> {
+    fn run_function<'p>(
+        &mut self,
+        function: &'p SqlFunction,
+        mut run: ProgramRun<'p>,
+    ) -> SqlResult<SqlValue> {
         let (options, held) = (&function.syntax.options, self.meter.function_bytes);
         self.meter.spend(16 + run.values.len())?;
         self.meter.function_bytes += SqlValue::count_bytes(&run.values);
         let was_definer = self.set_definer(self.is_definer || options.is_definer);
-        let flow = self.descend(|session| session.run_statements(&mut run, &function.syntax.program.body));
+        let flow =
+            self.descend(|session| session.run_statements(&mut run, &function.syntax.program.body));
         self.set_definer(was_definer);
         self.meter.function_bytes = held;
         match flow? {
             _ if options.returns_set => Ok(SqlValue::array(run.results)),
             _ if options.is_sql => Ok(run.results.pop().unwrap_or_default()),
             ControlFlow::Return(Some(value)) => Ok(value),
-            _ if !function.outputs.is_empty() || function.result == SqlType::Void => Ok(run.read_outputs()),
-            _ => bail!("2F005", "control reached end of function {} without RETURN", function.syntax.name),
+            _ if !function.outputs.is_empty() || function.result == SqlType::Void => {
+                Ok(run.read_outputs())
+            }
+            _ => bail!(
+                "2F005",
+                "control reached end of function {} without RETURN",
+                function.syntax.name
+            ),
         }
     }
 }

@@ -23,7 +23,8 @@ const BIND_STEPS_PER_NODE: usize = 64;
 type RowList = Vec<Vec<SqlValue>>;
 
 /// Receives each row, and returns whether it wants more.
-type RowSink<'s, 'a> = &'s mut dyn FnMut(&mut SqlSession<'a>, &mut QueryFrame<'_>) -> SqlResult<bool>;
+type RowSink<'s, 'a> =
+    &'s mut dyn FnMut(&mut SqlSession<'a>, &mut QueryFrame<'_>) -> SqlResult<bool>;
 
 /// A program with the current values of its variables.
 pub(crate) struct QuerySite<'p> {
@@ -56,7 +57,11 @@ impl QueryFrame<'_> {
         slots.into_iter().map(|slot| self.slots[slot].clone()).collect()
     }
 
-    fn restore(&mut self, slots: impl IntoIterator<Item = usize>, values: impl IntoIterator<Item = SqlValue>) {
+    fn restore(
+        &mut self,
+        slots: impl IntoIterator<Item = usize>,
+        values: impl IntoIterator<Item = SqlValue>,
+    ) {
         slots.into_iter().zip(values).for_each(|(slot, value)| self.slots[slot] = value);
     }
 }
@@ -70,14 +75,19 @@ impl SqlSession<'_> {
         run: impl FnOnce(&mut Self, &BoundQuery, &mut QueryFrame<'_>) -> SqlResult<T>,
     ) -> SqlResult<T> {
         let variants = &site.cache.plans[id];
-        let holds = |query: &&BoundQuery| query.assumptions.iter().all(|(slot, assumed)| site.types[*slot] == *assumed);
+        let holds = |query: &&BoundQuery| {
+            query.assumptions.iter().all(|(slot, assumed)| site.types[*slot] == *assumed)
+        };
         let uncached;
         let query = match variants.iter().map_while(|it| it.get().map(|it| &**it)).find(holds) {
             Some(query) => query,
             None => {
-                let (bound, nodes) = bind_query(self.catalog, site.path, site.program, id, site.types);
+                let (bound, nodes) =
+                    bind_query(self.catalog, site.path, site.program, id, site.types);
                 let mut bound = bound.map(Box::new).map(Some);
-                if let Ok(bound) = &mut bound && let Some(free) = variants.iter().find(|it| it.get().is_none()) {
+                if let Ok(bound) = &mut bound
+                    && let Some(free) = variants.iter().find(|it| it.get().is_none())
+                {
                     // If another thread was faster, this call keeps its own plan.
                     *bound = bound.take().and_then(|it| free.set(it).err());
                 }
@@ -85,8 +95,12 @@ impl SqlSession<'_> {
                     self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
                 }
                 uncached = bound?;
-                let cached = || variants.iter().map_while(|it| it.get().map(|it| &**it)).find(holds);
-                uncached.as_deref().or_else(cached).ok_or_else(|| error!("XX000", "a plan was lost"))?
+                let cached =
+                    || variants.iter().map_while(|it| it.get().map(|it| &**it)).find(holds);
+                uncached
+                    .as_deref()
+                    .or_else(cached)
+                    .ok_or_else(|| error!("XX000", "a plan was lost"))?
             }
         };
         if query.is_write && site.is_stable {
@@ -103,7 +117,8 @@ impl SqlSession<'_> {
             rows_wanted: None,
             events: Vec::new(),
         };
-        let (held, mark) = (self.meter.statement_bytes, query.is_write.then(|| self.host.mark_writes()));
+        let (held, mark) =
+            (self.meter.statement_bytes, query.is_write.then(|| self.host.mark_writes()));
         let result = run(self, query, &mut frame).and_then(|result| {
             mark.map(|mark| self.finish_statement(mark, frame.events)).transpose()?;
             Ok(result)
@@ -114,9 +129,15 @@ impl SqlSession<'_> {
 
     /// Runs a query and keeps its first `rows_max` rows. Also tells whether it returns rows, and
     /// whether it writes.
-    pub(crate) fn run_query(&mut self, site: &QuerySite<'_>, id: QueryId, rows_max: usize) -> SqlResult<(QueryResult, bool, bool)> {
+    pub(crate) fn run_query(
+        &mut self,
+        site: &QuerySite<'_>,
+        id: QueryId,
+        rows_max: usize,
+    ) -> SqlResult<(QueryResult, bool, bool)> {
         self.with_query(site, id, |session, query, frame| {
-            let mut result = QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count: 0 };
+            let mut result =
+                QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count: 0 };
             frame.rows_wanted = (1..usize::MAX).contains(&rows_max).then_some(rows_max);
             session.run_plan(frame, &query.plan, &mut |session, frame| {
                 let row = session.eval_all(frame, &query.outputs)?;
@@ -133,29 +154,55 @@ impl SqlSession<'_> {
     /// Evaluates a query that has one column and at most one row.
     fn evaluate(&mut self, site: &QuerySite<'_>, id: QueryId) -> SqlResult<(SqlValue, SqlType)> {
         self.with_query(site, id, |session, query, frame| {
-            let [output] = &query.outputs[..] else { bail!("42601", "query returned {} columns", query.outputs.len()) };
+            let [output] = &query.outputs[..] else {
+                bail!("42601", "query returned {} columns", query.outputs.len())
+            };
             Ok((session.eval_single(frame, &query.plan, output)?, output.result.or_text()))
         })
     }
 
-    fn evaluate_as(&mut self, site: &QuerySite<'_>, id: QueryId, target: &SqlType) -> SqlResult<SqlValue> {
+    fn evaluate_as(
+        &mut self,
+        site: &QuerySite<'_>,
+        id: QueryId,
+        target: &SqlType,
+    ) -> SqlResult<SqlValue> {
         let (value, source) = self.evaluate(site, id)?;
         value.cast(&source, target, &mut self.meter)
     }
 
-    fn eval_single(&mut self, frame: &mut QueryFrame<'_>, plan: &PlanNode, output: &BoundExpr) -> SqlResult<SqlValue> {
+    fn eval_single(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plan: &PlanNode,
+        output: &BoundExpr,
+    ) -> SqlResult<SqlValue> {
         let mut value = None;
-        self.run_plan(frame, plan, &mut |session, frame| match value.replace(session.eval(frame, output)?) {
+        self.run_plan(frame, plan, &mut |session, frame| match value
+            .replace(session.eval(frame, output)?)
+        {
             None => Ok(true),
-            Some(_) => bail!("21000", "more than one row returned by a query used as an expression"),
+            Some(_) => {
+                bail!("21000", "more than one row returned by a query used as an expression")
+            }
         })?;
         Ok(value.unwrap_or_default())
     }
 
     /// Evaluates a check, default, generated column or trigger condition.
-    fn evaluate_standalone(&mut self, program: &ProgramSyntax, values: &[SqlValue], types: &[SqlType], target: &SqlType) -> SqlResult<SqlValue> {
+    fn evaluate_standalone(
+        &mut self,
+        program: &ProgramSyntax,
+        values: &[SqlValue],
+        types: &[SqlType],
+        target: &SqlType,
+    ) -> SqlResult<SqlValue> {
         let cache = self.catalog.load_program(program, None, types, None)?;
-        self.evaluate_as(&QuerySite { program, cache: &cache, path: None, values, types, is_stable: true }, 0, target)
+        self.evaluate_as(
+            &QuerySite { program, cache: &cache, path: None, values, types, is_stable: true },
+            0,
+            target,
+        )
     }
 
     /// Accounts for a row that is kept until the statement ends.

@@ -7,7 +7,10 @@ use crate::catalog::ProgramCache;
 use crate::limits::with_stack;
 use crate::syntax::conditions::find_sqlstate;
 use crate::syntax::program::*;
-use crate::{ErrorKind, RowType, SqlError, SqlFunction, SqlResult, SqlSession, SqlType, SqlValue, UNDECLARED_FIELDS};
+use crate::{
+    ErrorKind, RowType, SqlError, SqlFunction, SqlResult, SqlSession, SqlType, SqlValue,
+    UNDECLARED_FIELDS,
+};
 
 /// One running function.
 pub(super) struct ProgramRun<'p> {
@@ -31,22 +34,51 @@ pub(super) enum ControlFlow<'p> {
 }
 
 impl<'p> ProgramRun<'p> {
-    pub(super) fn new(program: &'p ProgramSyntax, cache: &'p ProgramCache, function: Option<&'p SqlFunction>, result_type: &'p SqlType) -> Self {
-        let (mut values, types) = (vec![SqlValue::Null; program.variables.len()], cache.variable_types.clone());
+    pub(super) fn new(
+        program: &'p ProgramSyntax,
+        cache: &'p ProgramCache,
+        function: Option<&'p SqlFunction>,
+        result_type: &'p SqlType,
+    ) -> Self {
+        let (mut values, types) =
+            (vec![SqlValue::Null; program.variables.len()], cache.variable_types.clone());
         values[program.found] = SqlValue::Bool(false);
-        Self { program, cache, function, result_type, values, types, results: Vec::new(), row_count: 0, caught: None }
+        Self {
+            program,
+            cache,
+            function,
+            result_type,
+            values,
+            types,
+            results: Vec::new(),
+            row_count: 0,
+            caught: None,
+        }
     }
 
     fn site(&self) -> QuerySite<'_> {
         let options = self.function.map(|function| &function.syntax.options);
-        let (path, is_stable) = (options.and_then(|it| it.search_path.as_deref()), options.is_some_and(|it| it.is_stable));
-        QuerySite { program: self.program, cache: self.cache, path, values: &self.values, types: &self.types, is_stable }
+        let (path, is_stable) = (
+            options.and_then(|it| it.search_path.as_deref()),
+            options.is_some_and(|it| it.is_stable),
+        );
+        QuerySite {
+            program: self.program,
+            cache: self.cache,
+            path,
+            values: &self.values,
+            types: &self.types,
+            is_stable,
+        }
     }
 
     pub(super) fn read_outputs(&self) -> SqlValue {
         match (self.function.map_or(&[][..], |function| &function.outputs), self.result_type) {
             ([only], _) => self.values[*only].clone(),
-            (outputs @ [_, ..], SqlType::Row(row_type)) => SqlValue::row(row_type, outputs.iter().map(|slot| self.values[*slot].clone()).collect()),
+            (outputs @ [_, ..], SqlType::Row(row_type)) => SqlValue::row(
+                row_type,
+                outputs.iter().map(|slot| self.values[*slot].clone()).collect(),
+            ),
             _ => SqlValue::Null,
         }
     }
@@ -66,10 +98,16 @@ fn is_caught_by(codes: &[String], error: &SqlError) -> bool {
 }
 
 impl SqlSession<'_> {
-    pub(super) fn run_statements<'p>(&mut self, run: &mut ProgramRun<'p>, statements: &'p [ProgramStatement]) -> SqlResult<ControlFlow<'p>> {
+    pub(super) fn run_statements<'p>(
+        &mut self,
+        run: &mut ProgramRun<'p>,
+        statements: &'p [ProgramStatement],
+    ) -> SqlResult<ControlFlow<'p>> {
         for statement in statements {
             self.meter.spend(2)?;
-            match with_stack(|| self.run_statement(run, &statement.kind)).map_err(|error| error.at(statement.position))? {
+            match with_stack(|| self.run_statement(run, &statement.kind))
+                .map_err(|error| error.at(statement.position))?
+            {
                 ControlFlow::Next => {}
                 other => return Ok(other),
             }
@@ -78,58 +116,104 @@ impl SqlSession<'_> {
     }
 
     fn test(&mut self, run: &ProgramRun<'_>, condition: Option<QueryId>) -> SqlResult<bool> {
-        condition.map_or(Ok(true), |id| Ok(self.evaluate_as(&run.site(), id, &SqlType::Bool)?.is_true()))
+        condition
+            .map_or(Ok(true), |id| Ok(self.evaluate_as(&run.site(), id, &SqlType::Bool)?.is_true()))
     }
 
-    fn run_statement<'p>(&mut self, run: &mut ProgramRun<'p>, statement: &'p StatementKind) -> SqlResult<ControlFlow<'p>> {
+    fn run_statement<'p>(
+        &mut self,
+        run: &mut ProgramRun<'p>,
+        statement: &'p StatementKind,
+    ) -> SqlResult<ControlFlow<'p>> {
         match statement {
             StatementKind::Block(block) => return self.run_block(run, block),
             StatementKind::Assign(target, value) => self.assign_query(run, target, *value)?,
             StatementKind::Branch { selector, arms, otherwise } => {
-                selector.map(|(variable, value)| self.assign_query(run, &variable.into(), value)).transpose()?;
+                selector
+                    .map(|(variable, value)| self.assign_query(run, &variable.into(), value))
+                    .transpose()?;
                 for (condition, body) in arms {
                     if self.test(run, Some(*condition))? {
                         return self.run_statements(run, body);
                     }
                 }
-                return self.run_statements(run, otherwise.as_ref().ok_or_else(|| error!("20000", "case not found"))?);
+                return self.run_statements(
+                    run,
+                    otherwise.as_ref().ok_or_else(|| error!("20000", "case not found"))?,
+                );
             }
-            StatementKind::Loop { label, source, body } => return self.run_loop(run, label.as_ref(), source, body),
+            StatementKind::Loop { label, source, body } => {
+                return self.run_loop(run, label.as_ref(), source, body);
+            }
             StatementKind::Exit { label, is_continue, condition } => {
                 if self.test(run, *condition)? {
-                    return Ok(ControlFlow::Exit { label: label.as_ref(), is_continue: *is_continue });
+                    return Ok(ControlFlow::Exit {
+                        label: label.as_ref(),
+                        is_continue: *is_continue,
+                    });
                 }
             }
             StatementKind::Return(value) => {
-                return Ok(ControlFlow::Return(value.map(|id| self.evaluate_as(&run.site(), id, run.result_type)).transpose()?));
+                return Ok(ControlFlow::Return(
+                    value
+                        .map(|id| self.evaluate_as(&run.site(), id, run.result_type))
+                        .transpose()?,
+                ));
             }
             StatementKind::ReturnNext(value) => {
-                let value = value.map(|id| self.evaluate_as(&run.site(), id, run.result_type)).transpose()?;
+                let value = value
+                    .map(|id| self.evaluate_as(&run.site(), id, run.result_type))
+                    .transpose()?;
                 let value = value.unwrap_or_else(|| run.read_outputs());
                 self.push_result(run, value)?;
             }
             StatementKind::ReturnQuery(query) => self.return_query(run, *query)?,
             StatementKind::Query { query, into, is_strict, discards_rows } => {
-                let (mut result, returns_rows, is_write) = self.run_query(&run.site(), *query, if into.is_empty() { 0 } else { 1 + usize::from(*is_strict) })?;
+                let (mut result, returns_rows, is_write) = self.run_query(
+                    &run.site(),
+                    *query,
+                    if into.is_empty() { 0 } else { 1 + usize::from(*is_strict) },
+                )?;
                 if !discards_rows && returns_rows == into.is_empty() {
-                    bail!("42601", "{}", if returns_rows { "query has no destination for result data; use PERFORM" } else { "INTO used with a command that cannot return data" });
+                    bail!(
+                        "42601",
+                        "{}",
+                        if returns_rows {
+                            "query has no destination for result data; use PERFORM"
+                        } else {
+                            "INTO used with a command that cannot return data"
+                        }
+                    );
                 }
                 run.row_count = result.row_count;
                 run.set_found(result.row_count > 0);
                 match result.row_count {
                     _ if into.is_empty() => {}
                     0 if *is_strict => bail!("P0002", "query returned no rows"),
-                    2.. if *is_strict || is_write => bail!("P0003", "query returned more than one row"),
-                    _ => self.assign_row(run, into, &result.row_type, result.rows.pop().unwrap_or_default())?,
+                    2.. if *is_strict || is_write => {
+                        bail!("P0003", "query returned more than one row")
+                    }
+                    _ => self.assign_row(
+                        run,
+                        into,
+                        &result.row_type,
+                        result.rows.pop().unwrap_or_default(),
+                    )?,
                 }
             }
             StatementKind::Raise(raise) => self.raise(run, raise)?,
             StatementKind::Reraise => {
-                return Err(run.caught.clone().unwrap_or_else(|| error!("0Z002", "RAISE without parameters cannot be used outside an exception handler")));
+                return Err(run.caught.clone().unwrap_or_else(|| {
+                    error!(
+                        "0Z002",
+                        "RAISE without parameters cannot be used outside an exception handler"
+                    )
+                }));
             }
             StatementKind::Assert(condition, message) => {
                 if !self.test(run, Some(*condition))? {
-                    let message = message.map(|id| self.format_value(run, id)).transpose()?.flatten();
+                    let message =
+                        message.map(|id| self.format_value(run, id)).transpose()?.flatten();
                     bail!("P0004", "{}", message.as_deref().unwrap_or("assertion failed"));
                 }
             }
@@ -137,10 +221,18 @@ impl SqlSession<'_> {
                 for (target, item) in items {
                     let text = match (*item, &run.caught) {
                         ("row_count", _) => run.row_count.to_string(),
-                        (_, None) => bail!("0Z002", "GET STACKED DIAGNOSTICS cannot be used outside an exception handler"),
+                        (_, None) => bail!(
+                            "0Z002",
+                            "GET STACKED DIAGNOSTICS cannot be used outside an exception handler"
+                        ),
                         ("returned_sqlstate", Some(error)) => error.code.clone(),
                         ("message_text", Some(error)) => error.message.clone(),
-                        ("pg_exception_detail", Some(error)) => error.detail.clone().unwrap_or_default(),
+                        ("pg_exception_detail", Some(error)) => {
+                            error.detail.clone().unwrap_or_default()
+                        }
+                        ("constraint_name", Some(error)) => {
+                            error.constraint.clone().unwrap_or_default()
+                        }
                         (_, Some(error)) => error.hint.clone().unwrap_or_default(),
                     };
                     let value = self.meter.admit(SqlValue::text(text))?;
@@ -158,34 +250,48 @@ impl SqlSession<'_> {
     }
 
     fn return_query(&mut self, run: &mut ProgramRun<'_>, query: QueryId) -> SqlResult<()> {
-        let rows_max = if run.function.is_some_and(SqlFunction::returns_set) { usize::MAX } else { 1 };
+        let rows_max =
+            if run.function.is_some_and(SqlFunction::returns_set) { usize::MAX } else { 1 };
         let (result, returns_rows, _) = self.run_query(&run.site(), query, rows_max)?;
         let (fields, wanted) = (&result.row_type.fields, run.result_type);
         let is_single = matches!(&fields[..], [(_, only)] if !wanted.is_row() || only.is_row() && only.casts_to(wanted, crate::value::types::CastContext::Assignment));
-        let source = if is_single { fields[0].1.clone() } else { SqlType::Row(result.row_type.clone()) };
+        let source =
+            if is_single { fields[0].1.clone() } else { SqlType::Row(result.row_type.clone()) };
         let fits = match (&source, wanted) {
-            (SqlType::Row(given), SqlType::Row(wanted)) => given.fields.len() == wanted.fields.len(),
+            (SqlType::Row(given), SqlType::Row(wanted)) => {
+                given.fields.len() == wanted.fields.len()
+            }
             _ => is_single || wanted.is_row(),
         };
         if !returns_rows || !fits {
             let is_sql = run.function.is_some_and(|function| function.syntax.options.is_sql);
-            bail!(if is_sql { "42P13" } else { "42804" }, "structure of query does not match function result type");
+            bail!(
+                if is_sql { "42P13" } else { "42804" },
+                "structure of query does not match function result type"
+            );
         }
         run.row_count = result.row_count;
         run.set_found(result.row_count > 0);
         for mut row in result.rows {
-            let value = if is_single { row.remove(0) } else { SqlValue::row(&result.row_type, row) };
+            let value =
+                if is_single { row.remove(0) } else { SqlValue::row(&result.row_type, row) };
             let value = value.cast(&source, wanted, &mut self.meter)?;
             self.push_result(run, value)?;
         }
         Ok(())
     }
 
-    fn run_block<'p>(&mut self, run: &mut ProgramRun<'p>, block: &'p BlockSyntax) -> SqlResult<ControlFlow<'p>> {
+    fn run_block<'p>(
+        &mut self,
+        run: &mut ProgramRun<'p>,
+        block: &'p BlockSyntax,
+    ) -> SqlResult<ControlFlow<'p>> {
         for slot in block.variables.clone() {
             match run.program.variables[slot].initial {
                 Some(initial) => self.assign_query(run, &slot.into(), initial)?,
-                None => self.assign(run, &slot.into(), SqlValue::Null, &run.cache.variable_types[slot])?,
+                None => {
+                    self.assign(run, &slot.into(), SqlValue::Null, &run.cache.variable_types[slot])?
+                }
             }
         }
         let outcome = if block.handlers.is_empty() {
@@ -195,7 +301,11 @@ impl SqlSession<'_> {
             self.with_savepoint(|session| session.run_statements(run, &block.body))
         };
         let flow = outcome.or_else(|error| {
-            let Some((_, handler)) = block.handlers.iter().find(|(codes, _)| is_caught_by(codes, &error)) else { return Err(error) };
+            let Some((_, handler)) =
+                block.handlers.iter().find(|(codes, _)| is_caught_by(codes, &error))
+            else {
+                return Err(error);
+            };
             self.meter.spend(32 + error.message.len() / crate::limits::BYTES_PER_STEP)?;
             for (slot, text) in (block.error_variables..).zip([&error.code, &error.message]) {
                 self.assign(run, &slot.into(), SqlValue::text(&**text), &SqlType::Text)?;
@@ -206,21 +316,36 @@ impl SqlSession<'_> {
             flow
         })?;
         Ok(match flow {
-            ControlFlow::Exit { label: Some(label), .. } if block.label.as_ref() == Some(label) => ControlFlow::Next,
+            ControlFlow::Exit { label: Some(label), .. } if block.label.as_ref() == Some(label) => {
+                ControlFlow::Next
+            }
             other => other,
         })
     }
 
-    fn run_loop<'p>(&mut self, run: &mut ProgramRun<'p>, label: Option<&String>, source: &LoopSource, body: &'p [ProgramStatement]) -> SqlResult<ControlFlow<'p>> {
+    fn run_loop<'p>(
+        &mut self,
+        run: &mut ProgramRun<'p>,
+        label: Option<&String>,
+        source: &LoopSource,
+        body: &'p [ProgramStatement],
+    ) -> SqlResult<ControlFlow<'p>> {
         // Repeats the body while `advance` prepares another iteration.
-        let repeat = |session: &mut Self, run: &mut ProgramRun<'p>, advance: &mut dyn FnMut(&mut Self, &mut ProgramRun<'p>) -> SqlResult<bool>| {
+        let repeat = |session: &mut Self,
+                      run: &mut ProgramRun<'p>,
+                      advance: &mut dyn FnMut(
+            &mut Self,
+            &mut ProgramRun<'p>,
+        ) -> SqlResult<bool>| {
             let (mut has_run, mut flow) = (false, ControlFlow::Next);
             while advance(session, run)? {
                 session.meter.spend(1)?;
                 has_run = true;
                 match session.run_statements(run, body)? {
                     ControlFlow::Next => {}
-                    ControlFlow::Exit { label: target, is_continue } if target.is_none() || target == label => {
+                    ControlFlow::Exit { label: target, is_continue }
+                        if target.is_none() || target == label =>
+                    {
                         if !is_continue {
                             break;
                         }
@@ -237,18 +362,33 @@ impl SqlSession<'_> {
             Ok(flow)
         };
         match source {
-            LoopSource::While(condition) => repeat(self, run, &mut |session, run| session.test(run, *condition)),
+            LoopSource::While(condition) => {
+                repeat(self, run, &mut |session, run| session.test(run, *condition))
+            }
             LoopSource::Range { variable, from, to, step, is_reverse } => {
-                let mut read = |id: QueryId| match self.evaluate_as(&run.site(), id, &SqlType::Int4)? {
-                    SqlValue::Int(bound) => Ok(bound),
-                    _ => Err(error!("22004", "the bounds and step of a FOR loop cannot be null")),
-                };
-                let (from, to, step, sign) = (read(*from)?, read(*to)?, step.map_or(Ok(1), read)?, if *is_reverse { -1 } else { 1 });
+                let mut read =
+                    |id: QueryId| match self.evaluate_as(&run.site(), id, &SqlType::Int4)? {
+                        SqlValue::Int(bound) => Ok(bound),
+                        _ => {
+                            Err(error!("22004", "the bounds and step of a FOR loop cannot be null"))
+                        }
+                    };
+                let (from, to, step, sign) = (
+                    read(*from)?,
+                    read(*to)?,
+                    step.map_or(Ok(1), read)?,
+                    if *is_reverse { -1 } else { 1 },
+                );
                 if step <= 0 {
                     bail!("22023", "BY value of FOR loop must be greater than zero");
                 }
                 let mut numbers = (from * sign..=to * sign).step_by(step as usize);
-                repeat(self, run, &mut |_, run| Ok(numbers.next().map(|it| run.values[*variable] = SqlValue::Int(it * sign)).is_some()))
+                repeat(self, run, &mut |_, run| {
+                    Ok(numbers
+                        .next()
+                        .map(|it| run.values[*variable] = SqlValue::Int(it * sign))
+                        .is_some())
+                })
             }
             LoopSource::Rows(targets, query) => {
                 let (result, ..) = self.run_query(&run.site(), *query, usize::MAX)?;
@@ -259,7 +399,11 @@ impl SqlSession<'_> {
                 self.meter.function_bytes += bytes;
                 let mut rows = result.rows.into_iter();
                 let flow = repeat(self, run, &mut |session, run| {
-                    Ok(rows.next().map(|row| session.assign_row(run, targets, &result.row_type, row)).transpose()?.is_some())
+                    Ok(rows
+                        .next()
+                        .map(|row| session.assign_row(run, targets, &result.row_type, row))
+                        .transpose()?
+                        .is_some())
                 });
                 self.meter.function_bytes -= bytes;
                 flow
@@ -273,10 +417,16 @@ impl SqlSession<'_> {
                 if array.is_null() {
                     bail!("22004", "FOREACH expression must not be null");
                 }
-                let element = array_type.element().ok_or_else(|| error!("42804", "FOREACH expression must yield an array"))?;
+                let element = array_type
+                    .element()
+                    .ok_or_else(|| error!("42804", "FOREACH expression must yield an array"))?;
                 let mut items = array.items().iter();
                 repeat(self, run, &mut |session, run| {
-                    Ok(items.next().map(|item| session.assign(run, target, item.clone(), element)).transpose()?.is_some())
+                    Ok(items
+                        .next()
+                        .map(|item| session.assign(run, target, item.clone(), element))
+                        .transpose()?
+                        .is_some())
                 })
             }
         }
@@ -294,16 +444,21 @@ impl SqlSession<'_> {
         for (index, part) in raise.format.iter().enumerate() {
             error.message.push_str(part);
             if let Some(argument) = raise.arguments.get(index) {
-                error.message.push_str(self.format_value(run, *argument)?.as_deref().unwrap_or("<NULL>"));
+                error
+                    .message
+                    .push_str(self.format_value(run, *argument)?.as_deref().unwrap_or("<NULL>"));
             }
             self.meter.reserve(error.message.len())?;
         }
         let mut has_message = !raise.format.is_empty();
         for (option, value) in &raise.options {
-            let text = self.format_value(run, *value)?.ok_or_else(|| error!("22004", "RAISE statement option cannot be null"))?;
+            let text = self
+                .format_value(run, *value)?
+                .ok_or_else(|| error!("22004", "RAISE statement option cannot be null"))?;
             match *option {
                 "message" => (error.message, has_message) = (text, true),
                 "detail" => error.detail = Some(text),
+                "constraint" => error.constraint = Some(text),
                 "hint" => error.hint = Some(text),
                 _ => {
                     error.code = find_sqlstate(&text)?.to_owned();
@@ -321,28 +476,55 @@ impl SqlSession<'_> {
         Ok(())
     }
 
-    fn assign_query(&mut self, run: &mut ProgramRun<'_>, target: &AssignTarget, id: QueryId) -> SqlResult<()> {
+    fn assign_query(
+        &mut self,
+        run: &mut ProgramRun<'_>,
+        target: &AssignTarget,
+        id: QueryId,
+    ) -> SqlResult<()> {
         let (value, source) = self.evaluate(&run.site(), id)?;
         self.assign(run, target, value, &source)
     }
 
     /// Assigns the columns of a row to `targets`. Missing values are null.
-    fn assign_row(&mut self, run: &mut ProgramRun<'_>, targets: &[AssignTarget], row_type: &Arc<RowType>, mut row: Vec<SqlValue>) -> SqlResult<()> {
+    fn assign_row(
+        &mut self,
+        run: &mut ProgramRun<'_>,
+        targets: &[AssignTarget],
+        row_type: &Arc<RowType>,
+        mut row: Vec<SqlValue>,
+    ) -> SqlResult<()> {
         row.resize(row_type.fields.len(), SqlValue::Null);
         let sources = row.iter().cloned().zip(row_type.fields.iter().map(|field| &field.1));
         let sources = sources.chain(std::iter::repeat((SqlValue::Null, &SqlType::Unknown)));
         match (targets, &run.cache.variable_types[targets[0].variable]) {
-            ([whole @ AssignTarget { field: None, .. }], SqlType::Record) => self.assign(run, whole, SqlValue::row(row_type, row), &SqlType::Row(row_type.clone())),
+            ([whole @ AssignTarget { field: None, .. }], SqlType::Record) => self.assign(
+                run,
+                whole,
+                SqlValue::row(row_type, row),
+                &SqlType::Row(row_type.clone()),
+            ),
             ([whole @ AssignTarget { field: None, .. }], declared @ SqlType::Row(wanted)) => {
-                let fields = sources.zip(&wanted.fields).map(|((value, source), field)| value.cast(source, &field.1, &mut self.meter));
+                let fields = sources
+                    .zip(&wanted.fields)
+                    .map(|((value, source), field)| value.cast(source, &field.1, &mut self.meter));
                 let value = SqlValue::row(wanted, fields.collect::<SqlResult<_>>()?);
                 self.assign(run, whole, value, declared)
             }
-            _ => targets.iter().zip(sources).try_for_each(|(target, (value, source))| self.assign(run, target, value, source)),
+            _ => targets
+                .iter()
+                .zip(sources)
+                .try_for_each(|(target, (value, source))| self.assign(run, target, value, source)),
         }
     }
 
-    fn assign(&mut self, run: &mut ProgramRun<'_>, target: &AssignTarget, value: SqlValue, source: &SqlType) -> SqlResult<()> {
+    fn assign(
+        &mut self,
+        run: &mut ProgramRun<'_>,
+        target: &AssignTarget,
+        value: SqlValue,
+        source: &SqlType,
+    ) -> SqlResult<()> {
         let slot = target.variable;
         let (variable, current) = (&run.program.variables[slot], &run.values[slot]);
         let value = match (&target.field, &run.types[slot], &run.cache.variable_types[slot]) {
@@ -358,15 +540,28 @@ impl SqlSession<'_> {
                 }
                 value
             }
-            (None, declared, _) => self.merge_element(run, target, current, declared, value, source)?,
+            (None, declared, _) => {
+                self.merge_element(run, target, current, declared, value, source)?
+            }
             (Some(name), SqlType::Row(row_type), _) => {
                 let mut fields = current.items().to_vec();
                 fields.resize(row_type.fields.len(), SqlValue::Null);
                 match (row_type.find(name), row_type.find(UNDECLARED_FIELDS)) {
-                    (Some(at), _) => fields[at] = self.merge_element(run, target, &fields[at], &row_type.fields[at].1, value, source)?,
+                    (Some(at), _) => {
+                        fields[at] = self.merge_element(
+                            run,
+                            target,
+                            &fields[at],
+                            &row_type.fields[at].1,
+                            value,
+                            source,
+                        )?
+                    }
                     (None, Some(rest)) if target.index.is_none() => {
-                        let member = value.cast(source, &SqlType::Dynamic, &mut self.meter)?.to_json()?;
-                        fields[rest] = SqlValue::Json(fields[rest].to_json()?.with_member(name, member));
+                        let member =
+                            value.cast(source, &SqlType::Dynamic, &mut self.meter)?.to_json()?;
+                        fields[rest] =
+                            SqlValue::Json(fields[rest].to_json()?.with_member(name, member));
                     }
                     _ => bail!("42703", "record \"{}\" has no field \"{name}\"", variable.name),
                 }
@@ -376,21 +571,38 @@ impl SqlSession<'_> {
             (Some(_), _, _) => bail!("55000", "record \"{}\" is not assigned yet", variable.name),
         };
         if variable.is_not_null && value.is_null() {
-            bail!("22004", "null value cannot be assigned to variable \"{}\" declared NOT NULL", variable.name);
+            bail!(
+                "22004",
+                "null value cannot be assigned to variable \"{}\" declared NOT NULL",
+                variable.name
+            );
         }
         let (bytes, depth) = value.measure();
         crate::limits::check_value_depth(depth)?;
-        self.meter.function_bytes = self.meter.function_bytes + bytes - run.values[slot].measure().0;
+        self.meter.function_bytes =
+            self.meter.function_bytes + bytes - run.values[slot].measure().0;
         run.values[slot] = value;
         self.meter.reserve(0)
     }
 
     /// `value` as a value of `wanted`, or `current` with the element that `target` names replaced.
-    fn merge_element(&mut self, run: &ProgramRun<'_>, target: &AssignTarget, current: &SqlValue, wanted: &SqlType, value: SqlValue, source: &SqlType) -> SqlResult<SqlValue> {
+    fn merge_element(
+        &mut self,
+        run: &ProgramRun<'_>,
+        target: &AssignTarget,
+        current: &SqlValue,
+        wanted: &SqlType,
+        value: SqlValue,
+        source: &SqlType,
+    ) -> SqlResult<SqlValue> {
         let Some(index) = target.index else { return value.cast(source, wanted, &mut self.meter) };
-        let Some(element) = wanted.element() else { refuse!(format!("assigning to a subscript of {wanted}"), "Use jsonb_set.") };
+        let Some(element) = wanted.element() else {
+            refuse!(format!("assigning to a subscript of {wanted}"), "Use jsonb_set.")
+        };
         let at = match self.evaluate_as(&run.site(), index, &SqlType::Int4)? {
-            SqlValue::Int(index) if index == 1 || index > 1 && !current.items().is_empty() => index as usize - 1,
+            SqlValue::Int(index) if index == 1 || index > 1 && !current.items().is_empty() => {
+                index as usize - 1
+            }
             SqlValue::Null => bail!("22004", "array subscript in assignment must not be null"),
             _ => refuse!("an array whose first subscript is not 1", "Use array_append."),
         };

@@ -10,9 +10,17 @@ use crate::plan::*;
 use crate::syntax::tree::{JoinKind, SetOperator};
 use crate::{ScanCondition, ScanRequest, SortDirection, SqlResult, SqlSession, SqlType, SqlValue};
 
-pub(crate) fn compare_rows(keys: &[(usize, SortDirection)], a: &[SqlValue], b: &[SqlValue]) -> Ordering {
+pub(crate) fn compare_rows(
+    keys: &[(usize, SortDirection)],
+    a: &[SqlValue],
+    b: &[SqlValue],
+) -> Ordering {
     let compare = |&(at, direction): &(usize, SortDirection)| {
-        let is_reversed = if a[at].is_null() || b[at].is_null() { direction.nulls_first } else { direction.is_descending };
+        let is_reversed = if a[at].is_null() || b[at].is_null() {
+            direction.nulls_first
+        } else {
+            direction.is_descending
+        };
         if is_reversed { b[at].cmp(&a[at]) } else { a[at].cmp(&b[at]) }
     };
     keys.iter().map(compare).find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
@@ -28,18 +36,31 @@ struct JoinBuffer {
 
 impl<'a> SqlSession<'a> {
     /// Sends the rows of `plan` to `sink`. Returns false if the sink stopped it.
-    pub(super) fn run_plan(&mut self, frame: &mut QueryFrame<'_>, plan: &PlanNode, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+    pub(super) fn run_plan(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plan: &PlanNode,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
         self.meter.spend(1)?;
         with_stack(|| match plan {
             PlanNode::Unit => sink(self, frame),
             PlanNode::Scan(scan) => self.run_scan(frame, scan, sink),
-            PlanNode::Filter(input, conditions) => self.run_plan(frame, input, &mut |session, frame| {
-                if session.test_all(frame, conditions)? { sink(session, frame) } else { Ok(true) }
-            }),
-            PlanNode::Project(input, outputs, base) => self.run_plan(frame, input, &mut |session, frame| {
-                session.fill_slots(frame, outputs, *base)?;
-                sink(session, frame)
-            }),
+            PlanNode::Filter(input, conditions) => {
+                self.run_plan(frame, input, &mut |session, frame| {
+                    if session.test_all(frame, conditions)? {
+                        sink(session, frame)
+                    } else {
+                        Ok(true)
+                    }
+                })
+            }
+            PlanNode::Project(input, outputs, base) => {
+                self.run_plan(frame, input, &mut |session, frame| {
+                    session.fill_slots(frame, outputs, *base)?;
+                    sink(session, frame)
+                })
+            }
             PlanNode::Values(rows, base) => {
                 for row in rows {
                     self.fill_slots(frame, row, *base)?;
@@ -50,23 +71,46 @@ impl<'a> SqlSession<'a> {
                 Ok(true)
             }
             PlanNode::Expand { input, calls, ordinal_slot } => {
-                self.run_plan(frame, input, &mut |session, frame| session.run_calls(frame, calls, *ordinal_slot, sink))
+                self.run_plan(frame, input, &mut |session, frame| {
+                    session.run_calls(frame, calls, *ordinal_slot, sink)
+                })
             }
             PlanNode::Join(join) => self.run_join(frame, join, sink),
-            PlanNode::Aggregate { input, keys, calls, carried } => self.run_aggregate(frame, input, keys, calls, carried, sink),
-            PlanNode::Window { input, calls, carried } => self.run_window(frame, input, calls, carried, sink),
+            PlanNode::Aggregate { input, keys, calls, carried } => {
+                self.run_aggregate(frame, input, keys, calls, carried, sink)
+            }
+            PlanNode::Window { input, calls, carried } => {
+                self.run_window(frame, input, calls, carried, sink)
+            }
             PlanNode::Sort(sort) => self.run_sort(frame, sort, None, sink),
             PlanNode::Distinct(input, slots) => {
                 let mut seen = BTreeSet::new();
                 self.run_plan(frame, input, &mut |session, frame| {
-                    if session.remember(&mut seen, frame.save(slots.iter().copied()))? { sink(session, frame) } else { Ok(true) }
+                    if session.remember(&mut seen, frame.save(slots.iter().copied()))? {
+                        sink(session, frame)
+                    } else {
+                        Ok(true)
+                    }
                 })
             }
-            PlanNode::Limit { input, limit, offset } => self.run_limit(frame, input, limit.as_deref(), offset.as_deref(), sink),
-            PlanNode::SetOperation { operator, is_all, sides, slots, work_buffer } => match operator {
-                SetOperator::Union => self.run_union(frame, sides, *is_all, slots, *work_buffer, sink),
-                _ => self.run_difference(frame, sides, *operator == SetOperator::Intersect, *is_all, slots, sink),
-            },
+            PlanNode::Limit { input, limit, offset } => {
+                self.run_limit(frame, input, limit.as_deref(), offset.as_deref(), sink)
+            }
+            PlanNode::SetOperation { operator, is_all, sides, slots, work_buffer } => {
+                match operator {
+                    SetOperator::Union => {
+                        self.run_union(frame, sides, *is_all, slots, *work_buffer, sink)
+                    }
+                    _ => self.run_difference(
+                        frame,
+                        sides,
+                        *operator == SetOperator::Intersect,
+                        *is_all,
+                        slots,
+                        sink,
+                    ),
+                }
+            }
             PlanNode::With(ctes, input) => {
                 ctes.iter().for_each(|cte| frame.buffers[cte.buffer] = None);
                 for cte in ctes.iter().filter(|cte| cte.is_write) {
@@ -83,7 +127,12 @@ impl<'a> SqlSession<'a> {
         })
     }
 
-    fn fill_slots(&mut self, frame: &mut QueryFrame<'_>, outputs: &[BoundExpr], base: usize) -> SqlResult<()> {
+    fn fill_slots(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        outputs: &[BoundExpr],
+        base: usize,
+    ) -> SqlResult<()> {
         for (output, slot) in outputs.iter().zip(base..) {
             frame.slots[slot] = self.eval(frame, output)?;
         }
@@ -133,20 +182,31 @@ impl<'a> SqlSession<'a> {
     }
 
     /// Adds `row` to `seen`, and returns whether it is new.
-    fn remember(&mut self, seen: &mut BTreeSet<Vec<SqlValue>>, row: Vec<SqlValue>) -> SqlResult<bool> {
+    fn remember(
+        &mut self,
+        seen: &mut BTreeSet<Vec<SqlValue>>,
+        row: Vec<SqlValue>,
+    ) -> SqlResult<bool> {
         self.charge_lookup(&row)?;
         Ok(!seen.contains(&row) && seen.insert(self.retain_row(row)?))
     }
 
     fn load_cte(&mut self, frame: &mut QueryFrame<'_>, cte: &BoundCte) -> SqlResult<()> {
         if frame.buffers[cte.buffer].is_none() {
-            let rows = self.collect_rows(frame, &cte.plan, |_, frame| Ok(frame.save(cte.slots.iter().copied())))?;
+            let rows = self.collect_rows(frame, &cte.plan, |_, frame| {
+                Ok(frame.save(cte.slots.iter().copied()))
+            })?;
             frame.buffers[cte.buffer] = Some(Rc::new(rows));
         }
         Ok(())
     }
 
-    fn run_scan(&mut self, frame: &mut QueryFrame<'_>, scan: &ScanPlan, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+    fn run_scan(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        scan: &ScanPlan,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
         let rows_wanted = frame.rows_wanted.take().unwrap_or(PAGE_ROWS_MAX).clamp(1, PAGE_ROWS_MAX);
         let mut conditions = Vec::with_capacity(scan.conditions.len());
         for (field, operator, value) in &scan.conditions {
@@ -157,26 +217,46 @@ impl<'a> SqlSession<'a> {
             conditions.push(ScanCondition { field, operator: *operator, value });
         }
         let order = scan.order.as_ref().filter(|order| self.host.can_order(&scan.table, order));
-        let mut request = ScanRequest { table: &scan.table, purpose: scan.purpose, conditions: &conditions, order, rows_wanted, cursor: None };
+        let mut request = ScanRequest {
+            table: &scan.table,
+            purpose: scan.purpose,
+            conditions: &conditions,
+            order,
+            rows_wanted,
+            cursor: None,
+        };
         let mut rows = Vec::new();
         loop {
             self.meter.spend(16)?;
             let page = self.host.scan(&request, &mut self.meter)?;
             for mut row in page.rows {
                 row.values.push(SqlValue::Text(row.key));
-                rows.push(if frame.drains_scans { self.retain_row(row.values)? } else { row.values });
+                rows.push(if frame.drains_scans {
+                    self.retain_row(row.values)?
+                } else {
+                    row.values
+                });
             }
-            if (!frame.drains_scans || page.next.is_none()) && !self.emit_rows(frame, rows.drain(..), scan.base.., sink)? {
+            if (!frame.drains_scans || page.next.is_none())
+                && !self.emit_rows(frame, rows.drain(..), scan.base.., sink)?
+            {
                 return Ok(false);
             }
             if page.next.is_none() {
                 return Ok(true);
             }
-            (request.cursor, request.rows_wanted) = (page.next, PAGE_ROWS_MAX.min(request.rows_wanted * 4));
+            (request.cursor, request.rows_wanted) =
+                (page.next, PAGE_ROWS_MAX.min(request.rows_wanted * 4));
         }
     }
 
-    fn run_calls(&mut self, frame: &mut QueryFrame<'_>, calls: &[SetCall], ordinal_slot: usize, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+    fn run_calls(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        calls: &[SetCall],
+        ordinal_slot: usize,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
         let mut results = Vec::new();
         for call in calls {
             let value = self.eval(frame, &call.call)?;
@@ -189,7 +269,10 @@ impl<'a> SqlSession<'a> {
                 if call.is_spread {
                     // A function that returns `record` has its columns declared by the query.
                     let row = row.cast(&SqlType::Record, &call.call.result, &mut self.meter)?;
-                    frame.restore(call.slots.clone(), row.items().iter().cloned().chain(std::iter::repeat(SqlValue::Null)));
+                    frame.restore(
+                        call.slots.clone(),
+                        row.items().iter().cloned().chain(std::iter::repeat(SqlValue::Null)),
+                    );
                 } else {
                     frame.slots[call.slots.start] = row;
                 }
@@ -202,12 +285,20 @@ impl<'a> SqlSession<'a> {
         Ok(true)
     }
 
-    fn buffer_join(&mut self, frame: &mut QueryFrame<'_>, join: &JoinPlan) -> SqlResult<JoinBuffer> {
+    fn buffer_join(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        join: &JoinPlan,
+    ) -> SqlResult<JoinBuffer> {
         let mut buffer = JoinBuffer::default();
         buffer.rows = self.collect_rows(frame, &join.sides[1], |session, frame| {
             let key = session.eval_all(frame, &join.keys[1])?;
             if !key.iter().any(SqlValue::is_null) {
-                buffer.by_key.entry(session.retain_row(key)?).or_default().push(buffer.is_matched.len());
+                buffer
+                    .by_key
+                    .entry(session.retain_row(key)?)
+                    .or_default()
+                    .push(buffer.is_matched.len());
             }
             buffer.is_matched.push(false);
             Ok(frame.save(join.slots[1].iter().copied()))
@@ -215,17 +306,23 @@ impl<'a> SqlSession<'a> {
         Ok(buffer)
     }
 
-    fn run_join(&mut self, frame: &mut QueryFrame<'_>, join: &JoinPlan, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+    fn run_join(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        join: &JoinPlan,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
         let slots = |side: usize| join.slots[side].iter().copied();
         let mut buffer = None;
         let is_complete = self.run_plan(frame, &join.sides[0], &mut |session, frame| {
             let mut has_match = false;
             if join.is_lateral {
-                let is_complete = session.run_plan(frame, &join.sides[1], &mut |session, frame| {
-                    let is_match = session.test_all(frame, &join.conditions)?;
-                    has_match |= is_match;
-                    if is_match { sink(session, frame) } else { Ok(true) }
-                })?;
+                let is_complete =
+                    session.run_plan(frame, &join.sides[1], &mut |session, frame| {
+                        let is_match = session.test_all(frame, &join.conditions)?;
+                        has_match |= is_match;
+                        if is_match { sink(session, frame) } else { Ok(true) }
+                    })?;
                 if !is_complete {
                     return Ok(false);
                 }
@@ -247,7 +344,8 @@ impl<'a> SqlSession<'a> {
                     }
                 }
             }
-            let padding = (!has_match && join.kind != JoinKind::Inner).then(|| vec![SqlValue::Null; join.slots[1].len()]);
+            let padding = (!has_match && join.kind != JoinKind::Inner)
+                .then(|| vec![SqlValue::Null; join.slots[1].len()]);
             session.emit_rows(frame, padding, slots(1), sink)
         })?;
         if !is_complete || join.kind != JoinKind::Full {
@@ -255,20 +353,29 @@ impl<'a> SqlSession<'a> {
         }
         let buffer = buffer.map_or_else(|| self.buffer_join(frame, join), Ok)?;
         frame.restore(slots(0), std::iter::repeat(SqlValue::Null));
-        let unmatched = buffer.rows.into_iter().zip(buffer.is_matched).filter(|(_, is_matched)| !is_matched);
+        let unmatched =
+            buffer.rows.into_iter().zip(buffer.is_matched).filter(|(_, is_matched)| !is_matched);
         self.emit_rows(frame, unmatched.map(|(row, _)| row), slots(1), sink)
     }
 
     /// Sorts, and keeps little more than `rows_max` rows while it does.
-    fn run_sort(&mut self, frame: &mut QueryFrame<'_>, sort: &SortPlan, rows_max: Option<usize>, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
-        if sort.scan_order.as_ref().is_some_and(|(table, order)| self.host.can_order(table, order)) {
+    fn run_sort(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        sort: &SortPlan,
+        rows_max: Option<usize>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        if sort.scan_order.as_ref().is_some_and(|(table, order)| self.host.can_order(table, order))
+        {
             return self.run_plan(frame, &sort.input, sink);
         }
         let (mut rows, rows_max) = (RowList::new(), rows_max.unwrap_or(usize::MAX));
         let shrink = |session: &mut Self, rows: &mut RowList| {
             session.charge_sort(rows.len(), rows.iter().map(|row| count_row_bytes(row)).sum())?;
             rows.sort_by(|a, b| compare_rows(&sort.keys, a, b));
-            let dropped: usize = rows.drain(rows_max.min(rows.len())..).map(|row| count_row_bytes(&row)).sum();
+            let dropped: usize =
+                rows.drain(rows_max.min(rows.len())..).map(|row| count_row_bytes(&row)).sum();
             session.meter.statement_bytes -= dropped;
             Ok(true)
         };
@@ -281,16 +388,29 @@ impl<'a> SqlSession<'a> {
         self.emit_rows(frame, rows, sort.slots.clone(), sink)
     }
 
-    fn run_limit(&mut self, frame: &mut QueryFrame<'_>, input: &PlanNode, limit: Option<&BoundExpr>, offset: Option<&BoundExpr>, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
-        let mut read = |count: Option<&BoundExpr>, code: &str| match count.map(|it| self.eval(frame, it)).transpose()? {
-            Some(SqlValue::Int(count)) => usize::try_from(count).map(Some).map_err(|_| error!(code, "LIMIT and OFFSET must not be negative")),
+    fn run_limit(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        input: &PlanNode,
+        limit: Option<&BoundExpr>,
+        offset: Option<&BoundExpr>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let mut read = |count: Option<&BoundExpr>, code: &str| match count
+            .map(|it| self.eval(frame, it))
+            .transpose()?
+        {
+            Some(SqlValue::Int(count)) => usize::try_from(count)
+                .map(Some)
+                .map_err(|_| error!(code, "LIMIT and OFFSET must not be negative")),
             _ => Ok(None),
         };
         let (offset, limit) = (read(offset, "2201X")?.unwrap_or(0), read(limit, "2201W")?);
         if limit == Some(0) {
             return Ok(true);
         }
-        let (end, mut count, mut wants_more) = (limit.map(|limit| limit.saturating_add(offset)), 0, true);
+        let (end, mut count, mut wants_more) =
+            (limit.map(|limit| limit.saturating_add(offset)), 0, true);
         frame.rows_wanted = end;
         let limited: RowSink<'_, 'a> = &mut |session, frame| {
             count += 1;
@@ -304,7 +424,15 @@ impl<'a> SqlSession<'a> {
         Ok(wants_more)
     }
 
-    fn run_union(&mut self, frame: &mut QueryFrame<'_>, sides: &[PlanNode; 2], is_all: bool, slots: &std::ops::Range<usize>, work_buffer: Option<usize>, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+    fn run_union(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        sides: &[PlanNode; 2],
+        is_all: bool,
+        slots: &std::ops::Range<usize>,
+        work_buffer: Option<usize>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
         let (mut seen, mut side) = (BTreeSet::new(), 0);
         loop {
             let mut produced = Vec::new();
@@ -318,7 +446,9 @@ impl<'a> SqlSession<'a> {
                 sink(session, frame)
             })?;
             match work_buffer {
-                Some(buffer) if is_complete && !produced.is_empty() => frame.buffers[buffer] = Some(Rc::new(produced)),
+                Some(buffer) if is_complete && !produced.is_empty() => {
+                    frame.buffers[buffer] = Some(Rc::new(produced))
+                }
                 None if is_complete && side == 0 => {}
                 _ => return Ok(is_complete),
             }
@@ -327,7 +457,15 @@ impl<'a> SqlSession<'a> {
     }
 
     /// `INTERSECT` if it `keeps_common` rows, otherwise `EXCEPT`.
-    fn run_difference(&mut self, frame: &mut QueryFrame<'_>, sides: &[PlanNode; 2], keeps_common: bool, is_all: bool, slots: &std::ops::Range<usize>, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+    fn run_difference(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        sides: &[PlanNode; 2],
+        keeps_common: bool,
+        is_all: bool,
+        slots: &std::ops::Range<usize>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
         let (mut counts, mut seen) = (BTreeMap::<_, usize>::new(), BTreeSet::new());
         for row in self.collect_rows(frame, &sides[1], |_, frame| Ok(frame.save(slots.clone())))? {
             self.charge_lookup(&row)?;
@@ -336,8 +474,16 @@ impl<'a> SqlSession<'a> {
         self.run_plan(frame, &sides[0], &mut |session, frame| {
             let row = frame.save(slots.clone());
             session.charge_lookup(&row)?;
-            let is_common = counts.get_mut(&row).filter(|count| **count > 0).map(|count| *count -= usize::from(is_all)).is_some();
-            if is_common == keeps_common && (is_all || session.remember(&mut seen, row)?) { sink(session, frame) } else { Ok(true) }
+            let is_common = counts
+                .get_mut(&row)
+                .filter(|count| **count > 0)
+                .map(|count| *count -= usize::from(is_all))
+                .is_some();
+            if is_common == keeps_common && (is_all || session.remember(&mut seen, row)?) {
+                sink(session, frame)
+            } else {
+                Ok(true)
+            }
         })
     }
 }

@@ -8,8 +8,8 @@ use super::{QueryFrame, RowSink};
 use crate::catalog::TriggerAction;
 use crate::plan::{ConflictPlan, FieldAssignments, ModifyPlan};
 use crate::{
-    ColumnSource, HttpRequest, JsonValue, RowOperation, RowWrite, SqlResult, SqlSession, SqlTable, SqlTrigger, SqlType, SqlValue,
-    StoredRow, TableField,
+    ColumnSource, HttpRequest, JsonValue, RowOperation, RowWrite, SqlResult, SqlSession, SqlTable,
+    SqlTrigger, SqlType, SqlValue, StoredRow, TableField,
 };
 
 /// Values for fields. `None` is `DEFAULT`.
@@ -49,22 +49,33 @@ impl PendingWrite<'_> {
     }
 
     fn describe(&self) -> RowChange {
-        let to_row = |values: Option<&Vec<SqlValue>>| values.map_or(SqlValue::Null, |it| SqlValue::row(&self.table.row_type, it.clone()));
-        let (old, new) = (to_row(self.old.as_ref().map(|old| &old.values)), to_row(self.new.as_ref()));
+        let to_row = |values: Option<&Vec<SqlValue>>| {
+            values.map_or(SqlValue::Null, |it| SqlValue::row(&self.table.row_type, it.clone()))
+        };
+        let (old, new) =
+            (to_row(self.old.as_ref().map(|old| &old.values)), to_row(self.new.as_ref()));
         RowChange { table: self.table.clone(), operation: self.operation(), old, new }
     }
 
     fn is_watched_by(&self, trigger: &SqlTrigger, is_before: bool) -> bool {
         let (syntax, operation) = (&trigger.syntax, self.operation());
-        let is_assigned = |name: &String| self.table.find_field(name).is_ok_and(|field| self.assigned.contains(&&field));
+        let is_assigned = |name: &String| {
+            self.table.find_field(name).is_ok_and(|field| self.assigned.contains(&&field))
+        };
         syntax.is_before == is_before
             && syntax.operations.contains(&operation)
-            && (operation != RowOperation::Update || syntax.columns.is_empty() || syntax.columns.iter().any(is_assigned))
+            && (operation != RowOperation::Update
+                || syntax.columns.is_empty()
+                || syntax.columns.iter().any(is_assigned))
     }
 }
 
 impl<'a> SqlSession<'a> {
-    fn eval_assignments<'p>(&mut self, frame: &mut QueryFrame<'_>, assignments: &'p FieldAssignments) -> SqlResult<FieldValues<'p>> {
+    fn eval_assignments<'p>(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        assignments: &'p FieldAssignments,
+    ) -> SqlResult<FieldValues<'p>> {
         let mut values = Vec::with_capacity(assignments.len());
         for (field, value) in assignments {
             let value = value.as_ref().map(|value| self.eval(frame, value)).transpose()?;
@@ -75,16 +86,36 @@ impl<'a> SqlSession<'a> {
     }
 
     /// Applies `fields` to the old row, or to the defaults. `None` deletes the row.
-    fn prepare_write<'w>(&mut self, table: &'w Arc<SqlTable>, old: Option<StoredRow>, fields: Option<FieldValues<'w>>) -> SqlResult<PendingWrite<'w>> {
-        let mut write = PendingWrite { table, old, new: None, assigned: Vec::new(), is_returned: false, is_cascade: false };
+    fn prepare_write<'w>(
+        &mut self,
+        table: &'w Arc<SqlTable>,
+        old: Option<StoredRow>,
+        fields: Option<FieldValues<'w>>,
+    ) -> SqlResult<PendingWrite<'w>> {
+        let mut write = PendingWrite {
+            table,
+            old,
+            new: None,
+            assigned: Vec::new(),
+            is_returned: false,
+            is_cascade: false,
+        };
         let Some(fields) = fields else { return Ok(write) };
         let columns = &table.definition.columns;
-        let mut row = write.old.as_ref().map_or_else(|| vec![SqlValue::Null; table.width()], |old| old.values.clone());
-        let (mut needs_default, mut members) = (vec![write.old.is_none(); columns.len()], Vec::new());
+        let mut row = write
+            .old
+            .as_ref()
+            .map_or_else(|| vec![SqlValue::Null; table.width()], |old| old.values.clone());
+        let (mut needs_default, mut members) =
+            (vec![write.old.is_none(); columns.len()], Vec::new());
         for (field, value) in fields {
             match field {
-                TableField::Column(at) => (needs_default[*at], row[*at]) = (value.is_none(), value.unwrap_or_default()),
-                TableField::Undeclared(name) => members.push((name.as_str().into(), value.unwrap_or_default().to_json()?)),
+                TableField::Column(at) => {
+                    (needs_default[*at], row[*at]) = (value.is_none(), value.unwrap_or_default())
+                }
+                TableField::Undeclared(name) => {
+                    members.push((name.as_str().into(), value.unwrap_or_default().to_json()?))
+                }
             }
             write.assigned.push(field);
         }
@@ -95,7 +126,9 @@ impl<'a> SqlSession<'a> {
         for (at, column) in columns.iter().enumerate() {
             match (&column.source, &table.sources[at]) {
                 (ColumnSource::Generated(_), _) => row[at] = SqlValue::Null,
-                (_, Some(default)) if needs_default[at] => row[at] = self.evaluate_standalone(default, &[], &[], &column.column_type)?,
+                (_, Some(default)) if needs_default[at] => {
+                    row[at] = self.evaluate_standalone(default, &[], &[], &column.column_type)?
+                }
                 _ => {}
             }
         }
@@ -106,7 +139,8 @@ impl<'a> SqlSession<'a> {
     fn meets_condition(&mut self, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<bool> {
         let Some(condition) = &trigger.syntax.condition else { return Ok(true) };
         let row_type = SqlType::Row(change.table.row_type.clone());
-        let (values, types) = ([change.new.clone(), change.old.clone()], [row_type.clone(), row_type]);
+        let (values, types) =
+            ([change.new.clone(), change.old.clone()], [row_type.clone(), row_type]);
         Ok(self.evaluate_standalone(condition, &values, &types, &SqlType::Bool)?.is_true())
     }
 
@@ -115,17 +149,31 @@ impl<'a> SqlSession<'a> {
         let unchanged = if change.new.is_null() { &change.old } else { &change.new };
         match &trigger.action {
             TriggerAction::Function(key) => {
-                let function = self.catalog.find_trigger_function(key).ok_or_else(|| error!("42883", "function {}() does not exist", key.1))?;
+                let function = self
+                    .catalog
+                    .find_trigger_function(key)
+                    .ok_or_else(|| error!("42883", "function {}() does not exist", key.1))?;
                 self.call_trigger(function, trigger, change)
             }
             TriggerAction::Touch(column) => {
-                let (mut row, now) = (change.new.items().to_vec(), SqlValue::TimestampTz(self.host.now_micros()));
-                row[*column] = now.cast(&SqlType::TimestampTz, &change.table.field_types[*column], &mut self.meter)?;
+                let (mut row, now) =
+                    (change.new.items().to_vec(), SqlValue::TimestampTz(self.host.now_micros()));
+                row[*column] = now.cast(
+                    &SqlType::TimestampTz,
+                    &change.table.field_types[*column],
+                    &mut self.meter,
+                )?;
                 Ok(SqlValue::row(&change.table.row_type, row))
             }
             TriggerAction::Webhook => {
                 let (arguments, table) = (&trigger.syntax.arguments, &change.table.definition);
-                let argument = |at: usize, default| arguments.get(at).map(String::as_str).filter(|it| *it != "null").unwrap_or(default);
+                let argument = |at: usize, default| {
+                    arguments
+                        .get(at)
+                        .map(String::as_str)
+                        .filter(|it| *it != "null")
+                        .unwrap_or(default)
+                };
                 let string = |text: &str| JsonValue::String(text.into());
                 let body = JsonValue::object(vec![
                     ("type".into(), string(super::function::name_operation(change.operation))),
@@ -138,7 +186,10 @@ impl<'a> SqlSession<'a> {
                 self.host.enqueue_request(HttpRequest {
                     url: argument(0, "").to_owned(),
                     method: argument(1, "POST").to_owned(),
-                    headers: JsonValue::parse(argument(2, r#"{"Content-Type": "application/json"}"#))?,
+                    headers: JsonValue::parse(argument(
+                        2,
+                        r#"{"Content-Type": "application/json"}"#,
+                    ))?,
                     parameters: JsonValue::parse(argument(3, "{}"))?,
                     timeout_ms: SqlValue::parse(argument(4, "1000"), &SqlType::Int4)?.int(),
                     body,
@@ -153,7 +204,10 @@ impl<'a> SqlSession<'a> {
         let (table, operation) = (write.table, write.operation());
         for trigger in self.catalog.triggers(table) {
             self.meter.spend(1)?;
-            if write.is_watched_by(trigger, true) && let change = write.describe() && self.meets_condition(trigger, &change)? {
+            if write.is_watched_by(trigger, true)
+                && let change = write.describe()
+                && self.meets_condition(trigger, &change)?
+            {
                 let returned = self.fire_trigger(trigger, &change)?;
                 if returned.is_null() {
                     return Ok(false);
@@ -164,19 +218,33 @@ impl<'a> SqlSession<'a> {
         let Some(row) = &mut write.new else { return Ok(true) };
         let (columns, name) = (&table.definition.columns, &table.definition.name);
         for (at, column) in columns.iter().enumerate() {
-            if let (ColumnSource::Generated(_), Some(source)) = (&column.source, &table.sources[at]) {
-                row[at] = self.evaluate_standalone(source, row, &table.field_types, &column.column_type)?;
+            if let (ColumnSource::Generated(_), Some(source)) = (&column.source, &table.sources[at])
+            {
+                row[at] =
+                    self.evaluate_standalone(source, row, &table.field_types, &column.column_type)?;
             }
         }
         if !write.is_cascade {
             self.host.authorize_write(table, operation, row, write.is_returned, &mut self.meter)?;
         }
-        if let Some((column, _)) = columns.iter().zip(&*row).find(|(column, value)| column.is_not_null && value.is_null()) {
-            bail!("23502", "null value in column \"{}\" of relation \"{name}\" violates not-null constraint", column.name);
+        if let Some((column, _)) =
+            columns.iter().zip(&*row).find(|(column, value)| column.is_not_null && value.is_null())
+        {
+            bail!(
+                "23502",
+                "null value in column \"{}\" of relation \"{name}\" violates not-null constraint",
+                column.name
+            );
         }
         for (constraint, check) in &table.checks {
-            if self.evaluate_standalone(check, row, &table.field_types, &SqlType::Bool)? == SqlValue::Bool(false) {
-                bail!("23514", "new row for relation \"{name}\" violates check constraint \"{constraint}\"");
+            if self.evaluate_standalone(check, row, &table.field_types, &SqlType::Bool)?
+                == SqlValue::Bool(false)
+            {
+                let error = error!(
+                    "23514",
+                    "new row for relation \"{name}\" violates check constraint \"{constraint}\""
+                );
+                return Err(error.with_constraint(constraint));
             }
         }
         Ok(true)
@@ -184,17 +252,39 @@ impl<'a> SqlSession<'a> {
 
     /// Stores an admitted row, and returns it. `read_at` is the count of writes when the old row
     /// was known to be current.
-    fn store_write(&mut self, mut write: PendingWrite<'_>, read_at: &mut u64, events: &mut Vec<RowEvent>) -> SqlResult<Vec<SqlValue>> {
-        if let Some(old) = &write.old && *read_at != self.write_count && self.host.read_row(write.table, &old.key)?.as_ref() != Some(old) {
-            bail!("27000", "the row was already modified by an operation triggered by the current command; use an AFTER trigger");
+    fn store_write(
+        &mut self,
+        mut write: PendingWrite<'_>,
+        read_at: &mut u64,
+        events: &mut Vec<RowEvent>,
+    ) -> SqlResult<Vec<SqlValue>> {
+        if let Some(old) = &write.old
+            && *read_at != self.write_count
+            && self.host.read_row(write.table, &old.key)?.as_ref() != Some(old)
+        {
+            bail!(
+                "27000",
+                "the row was already modified by an operation triggered by the current command; use an AFTER trigger"
+            );
         }
         let rows = write.new.iter().chain(write.old.as_ref().map(|old| &old.values));
         self.meter.count_write(rows.map(|row| SqlValue::count_bytes(row)).sum())?;
-        self.host.write_row(write.table, write.old.as_ref(), write.new.as_deref_mut(), &mut self.meter)?;
+        self.host.write_row(
+            write.table,
+            write.old.as_ref(),
+            write.new.as_deref_mut(),
+            &mut self.meter,
+        )?;
         self.write_count += 1;
         *read_at += 1;
         let mut event = None;
-        for (at, trigger) in self.catalog.triggers(write.table).iter().enumerate().filter(|(_, it)| write.is_watched_by(it, false)) {
+        for (at, trigger) in self
+            .catalog
+            .triggers(write.table)
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| write.is_watched_by(it, false))
+        {
             let (change, triggers) = event.get_or_insert_with(|| (write.describe(), Vec::new()));
             triggers.extend(self.meets_condition(trigger, change)?.then_some(at));
         }
@@ -202,11 +292,21 @@ impl<'a> SqlSession<'a> {
         Ok(write.new.or(write.old.map(|old| old.values)).unwrap_or_default())
     }
 
-    fn perform_write(&mut self, mut write: PendingWrite<'_>, read_at: &mut u64, events: &mut Vec<RowEvent>) -> SqlResult<Option<Vec<SqlValue>>> {
+    fn perform_write(
+        &mut self,
+        mut write: PendingWrite<'_>,
+        read_at: &mut u64,
+        events: &mut Vec<RowEvent>,
+    ) -> SqlResult<Option<Vec<SqlValue>>> {
         self.admit_write(&mut write)?.then(|| self.store_write(write, read_at, events)).transpose()
     }
 
-    pub(super) fn run_modify(&mut self, frame: &mut QueryFrame<'_>, modify: &ModifyPlan, sink: RowSink<'_, 'a>) -> SqlResult<bool> {
+    pub(super) fn run_modify(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        modify: &ModifyPlan,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
         let (table, slots) = (&modify.table, modify.base..modify.base + modify.table.width());
         let (mut inputs, mut seen, mut read_at) = (Vec::new(), BTreeSet::new(), self.write_count);
         // All input is read first, so that the statement does not see its own writes.
@@ -218,7 +318,8 @@ impl<'a> SqlSession<'a> {
                 if !seen.insert(key.clone()) {
                     return Ok(true);
                 }
-                old = Some(StoredRow { key, values: session.retain_row(frame.save(slots.clone()))? });
+                old =
+                    Some(StoredRow { key, values: session.retain_row(frame.save(slots.clone()))? });
             }
             for row in &modify.rows {
                 let carried = session.retain_row(frame.save(modify.carried.iter().copied()))?;
@@ -228,13 +329,19 @@ impl<'a> SqlSession<'a> {
         })?;
         let (mut wants_more, mut touched) = (true, BTreeSet::new());
         for (old, fields, carried) in inputs {
-            let mut write = self.prepare_write(table, old, (modify.operation != RowOperation::Delete).then_some(fields))?;
+            let mut write = self.prepare_write(
+                table,
+                old,
+                (modify.operation != RowOperation::Delete).then_some(fields),
+            )?;
             write.is_returned = modify.is_returned;
             let stored = match &modify.conflict {
                 None => self.perform_write(write, &mut read_at, &mut frame.events)?,
                 Some(conflict) => self.upsert_row(frame, modify, conflict, write, &mut touched)?,
             };
-            if let Some(row) = stored && wants_more {
+            if let Some(row) = stored
+                && wants_more
+            {
                 frame.restore(modify.carried.iter().copied(), carried);
                 frame.slots[slots.end] = SqlValue::Bool(true);
                 wants_more = self.emit_rows(frame, [row], slots.clone(), sink)?;
@@ -244,12 +351,22 @@ impl<'a> SqlSession<'a> {
     }
 
     /// `touched` has the rows that the statement wrote, which it must not update again.
-    fn upsert_row(&mut self, frame: &mut QueryFrame<'_>, modify: &ModifyPlan, conflict: &ConflictPlan, mut write: PendingWrite<'_>, touched: &mut BTreeSet<Vec<SqlValue>>) -> SqlResult<Option<Vec<SqlValue>>> {
+    fn upsert_row(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        modify: &ModifyPlan,
+        conflict: &ConflictPlan,
+        mut write: PendingWrite<'_>,
+        touched: &mut BTreeSet<Vec<SqlValue>>,
+    ) -> SqlResult<Option<Vec<SqlValue>>> {
         if !self.admit_write(&mut write)? {
             return Ok(None);
         }
         let (table, proposed) = (&modify.table, write.new.as_deref().unwrap_or_default());
-        let mut found = conflict.indexes.iter().map(|index| self.host.find_conflict(table, *index, proposed, &mut self.meter));
+        let mut found = conflict
+            .indexes
+            .iter()
+            .map(|index| self.host.find_conflict(table, *index, proposed, &mut self.meter));
         let existing = found.find_map(Result::transpose).transpose()?;
         let mut read_at = self.write_count;
         let stored = match (existing, &conflict.assignments) {
@@ -260,13 +377,22 @@ impl<'a> SqlSession<'a> {
                     bail!("21000", "ON CONFLICT DO UPDATE command cannot affect row a second time");
                 }
                 self.host.authorize_conflict(table, &existing, &mut self.meter)?;
-                frame.restore(modify.base.., existing.values.iter().cloned().chain([SqlValue::Bool(true)]));
-                frame.restore(conflict.excluded_base.., proposed.iter().cloned().chain([SqlValue::Bool(true)]));
+                frame.restore(
+                    modify.base..,
+                    existing.values.iter().cloned().chain([SqlValue::Bool(true)]),
+                );
+                frame.restore(
+                    conflict.excluded_base..,
+                    proposed.iter().cloned().chain([SqlValue::Bool(true)]),
+                );
                 if !self.test_all(frame, &conflict.conditions)? {
                     return Ok(None);
                 }
                 let fields = self.eval_assignments(frame, assignments)?;
-                let update = PendingWrite { is_returned: true, ..self.prepare_write(table, Some(existing), Some(fields))? };
+                let update = PendingWrite {
+                    is_returned: true,
+                    ..self.prepare_write(table, Some(existing), Some(fields))?
+                };
                 self.perform_write(update, &mut read_at, &mut frame.events)?
             }
         };
@@ -274,12 +400,26 @@ impl<'a> SqlSession<'a> {
         Ok(stored)
     }
 
-    pub(super) fn finish_statement(&mut self, mark: usize, mut events: Vec<RowEvent>) -> SqlResult<()> {
+    pub(super) fn finish_statement(
+        &mut self,
+        mark: usize,
+        mut events: Vec<RowEvent>,
+    ) -> SqlResult<()> {
         while let Some(action) = self.host.next_cascade(mark, &mut self.meter)? {
-            let columns: Vec<_> = action.assignments.iter().flatten().map(|(at, _)| TableField::Column(*at)).collect();
-            let fields = action.assignments.map(|all| columns.iter().zip(all).map(|(field, (_, value))| (field, Some(value))).collect());
+            let columns: Vec<_> = action
+                .assignments
+                .iter()
+                .flatten()
+                .map(|(at, _)| TableField::Column(*at))
+                .collect();
+            let fields = action.assignments.map(|all| {
+                columns.iter().zip(all).map(|(field, (_, value))| (field, Some(value))).collect()
+            });
             let mut read_at = self.write_count;
-            let write = PendingWrite { is_cascade: true, ..self.prepare_write(&action.table, Some(action.row), fields)? };
+            let write = PendingWrite {
+                is_cascade: true,
+                ..self.prepare_write(&action.table, Some(action.row), fields)?
+            };
             self.perform_write(write, &mut read_at, &mut events)?;
         }
         self.host.check_constraints(mark, &mut self.meter)?;
@@ -291,16 +431,26 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
-    pub(crate) fn run_native_writes(&mut self, table: &Arc<SqlTable>, writes: Vec<RowWrite>) -> SqlResult<Vec<Option<Vec<SqlValue>>>> {
-        let (mark, mut read_at, mut events, mut rows) = (self.host.mark_writes(), self.write_count, Vec::new(), Vec::new());
+    pub(crate) fn run_native_writes(
+        &mut self,
+        table: &Arc<SqlTable>,
+        writes: Vec<RowWrite>,
+    ) -> SqlResult<Vec<Option<Vec<SqlValue>>>> {
+        let (mark, mut read_at, mut events, mut rows) =
+            (self.host.mark_writes(), self.write_count, Vec::new(), Vec::new());
         for write in writes {
             let (old, fields) = match write {
                 RowWrite::Insert(fields) => (None, Some(fields)),
                 RowWrite::Update(old, fields) => (Some(old), Some(fields)),
                 RowWrite::Delete(old) => (Some(old), None),
             };
-            fields.iter().flatten().try_for_each(|(field, _)| table.check_assignable(field, false))?;
-            let values = fields.as_ref().map(|all| all.iter().map(|(field, value)| (field, Some(value.clone()))).collect());
+            fields
+                .iter()
+                .flatten()
+                .try_for_each(|(field, _)| table.check_assignable(field, false))?;
+            let values = fields
+                .as_ref()
+                .map(|all| all.iter().map(|(field, value)| (field, Some(value.clone()))).collect());
             let write = self.prepare_write(table, old, values)?;
             rows.push(self.perform_write(write, &mut read_at, &mut events)?);
         }

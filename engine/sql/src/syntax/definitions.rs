@@ -22,12 +22,31 @@ pub(crate) enum TopLevelSyntax {
     /// A query or a write. Its only query has the id 0.
     Query(ProgramSyntax),
     Do(ProgramSyntax),
-    CreateFunction { function: Arc<FunctionSyntax>, replaces: bool },
-    DropFunction { functions: Vec<FunctionSelector>, is_optional: bool, cascades: bool },
-    CreateTrigger { trigger: Arc<TriggerSyntax>, replaces: bool },
-    DropTrigger { name: String, table: QualifiedName, is_optional: bool },
+    CreateFunction {
+        function: Arc<FunctionSyntax>,
+        replaces: bool,
+    },
+    DropFunction {
+        functions: Vec<FunctionSelector>,
+        is_optional: bool,
+        cascades: bool,
+    },
+    CreateTrigger {
+        trigger: Arc<TriggerSyntax>,
+        replaces: bool,
+    },
+    DropTrigger {
+        name: String,
+        table: QualifiedName,
+        is_optional: bool,
+    },
     /// `GRANT` or `REVOKE`, on the listed functions and on all those in `schemas`.
-    Grant { functions: Vec<FunctionSelector>, schemas: Vec<String>, roles: Vec<String>, is_granted: bool },
+    Grant {
+        functions: Vec<FunctionSelector>,
+        schemas: Vec<String>,
+        roles: Vec<String>,
+        is_granted: bool,
+    },
 }
 
 /// A function's name, and the types of its inputs if they are given.
@@ -81,8 +100,12 @@ pub(crate) struct TriggerSyntax {
 }
 
 /// Parses an expression that stands alone and sees `variables`.
-pub(crate) fn parse_standalone(tokens: &[TokenWithSpan], variables: &[&str]) -> SqlResult<ProgramSyntax> {
-    let mut program = ProgramParser::new(&[], "", variables, ReturnRules::default())?.parse_sql(false)?;
+pub(crate) fn parse_standalone(
+    tokens: &[TokenWithSpan],
+    variables: &[&str],
+) -> SqlResult<ProgramSyntax> {
+    let mut program =
+        ProgramParser::new(&[], "", variables, ReturnRules::default())?.parse_sql(false)?;
     let query = parse_expression(tokens, &mut program.summary)?;
     program.queries.push((query, variables.len().checked_sub(1)));
     program.positional.clear();
@@ -111,14 +134,23 @@ fn read_statement(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TopLe
     if let Some(verb) = cursor.eat_any(&["create or replace", "create"]) {
         let replaces = verb != "create";
         return Ok(match cursor.eat_any(&["function", "trigger"]) {
-            Some("function") => TopLevelSyntax::CreateFunction { function: Arc::new(read_function(cursor, source)?), replaces },
-            Some(_) => TopLevelSyntax::CreateTrigger { trigger: Arc::new(read_trigger(cursor, source)?), replaces },
-            None => refuse!(format!("CREATE {}", cursor.peek()), "Define a function or a row trigger."),
+            Some("function") => TopLevelSyntax::CreateFunction {
+                function: Arc::new(read_function(cursor, source)?),
+                replaces,
+            },
+            Some(_) => TopLevelSyntax::CreateTrigger {
+                trigger: Arc::new(read_trigger(cursor, source)?),
+                replaces,
+            },
+            None => {
+                refuse!(format!("CREATE {}", cursor.peek()), "Define a function or a row trigger.")
+            }
         });
     }
     Ok(match cursor.eat_any(&["drop function", "drop trigger", "grant", "revoke", "do"]) {
         Some("drop function") => {
-            let (is_optional, functions) = (cursor.eat("if exists"), cursor.read_list(",", read_selector)?);
+            let (is_optional, functions) =
+                (cursor.eat("if exists"), cursor.read_list(",", read_selector)?);
             let cascades = cursor.eat_any(&["cascade", "restrict"]) == Some("cascade");
             TopLevelSyntax::DropFunction { functions, is_optional, cascades }
         }
@@ -133,15 +165,21 @@ fn read_statement(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TopLe
             cursor.eat("language plpgsql");
             let body = read_body(cursor)?;
             cursor.eat("language plpgsql");
-            TopLevelSyntax::Do(ProgramParser::new(&body, "", &[], ReturnRules::default())?.parse_plpgsql(false)?)
+            TopLevelSyntax::Do(
+                ProgramParser::new(&body, "", &[], ReturnRules::default())?.parse_plpgsql(false)?,
+            )
         }
         Some(verb) => read_grant(cursor, verb == "grant")?,
         None => {
             let tokens = cursor.take_until(&[]);
             let is_parameter = |token: &TokenWithSpan| matches!(token.token, Token::Placeholder(_));
             let count = if tokens.iter().any(is_parameter) { STATEMENT_PARAMETERS_MAX } else { 0 };
-            let program = ProgramParser::new(tokens, "", &vec![""; count], ReturnRules::default())?.parse_sql(true)?;
-            if !matches!(program.body.first().map(|it| &it.kind), Some(StatementKind::ReturnQuery(_))) {
+            let program = ProgramParser::new(tokens, "", &vec![""; count], ReturnRules::default())?
+                .parse_sql(true)?;
+            if !matches!(
+                program.body.first().map(|it| &it.kind),
+                Some(StatementKind::ReturnQuery(_))
+            ) {
                 return Err(cursor.reject("a statement"));
             }
             TopLevelSyntax::Query(program)
@@ -154,7 +192,9 @@ fn read_grant(cursor: &mut TokenCursor<'_>, is_granted: bool) -> SqlResult<TopLe
     let has_privilege = cursor.eat_any(&["execute on", "all privileges on", "all on"]).is_some();
     if has_privilege && cursor.eat_any(&["function", "routine"]).is_some() {
         functions = cursor.read_list(",", read_selector)?;
-    } else if has_privilege && cursor.eat_any(&["all functions in schema", "all routines in schema"]).is_some() {
+    } else if has_privilege
+        && cursor.eat_any(&["all functions in schema", "all routines in schema"]).is_some()
+    {
         schemas = cursor.read_list(",", TokenCursor::read_name)?;
     } else {
         refuse!("this privilege", "Grant EXECUTE on functions, and use policies for tables.");
@@ -167,7 +207,9 @@ fn read_grant(cursor: &mut TokenCursor<'_>, is_granted: bool) -> SqlResult<TopLe
 fn read_selector(cursor: &mut TokenCursor<'_>) -> SqlResult<FunctionSelector> {
     let name = cursor.read_qualified()?;
     let parameters = cursor.is_at("(").then(|| cursor.read_group(read_parameter)).transpose()?;
-    let inputs = |all: Vec<ParameterSyntax>| all.into_iter().filter(|it| it.is_input).map(|it| it.declared).collect();
+    let inputs = |all: Vec<ParameterSyntax>| {
+        all.into_iter().filter(|it| it.is_input).map(|it| it.declared).collect()
+    };
     Ok((name, parameters.map(inputs)))
 }
 
@@ -175,14 +217,17 @@ fn read_parameter(cursor: &mut TokenCursor<'_>) -> SqlResult<ParameterSyntax> {
     const MODES: [&str; 5] = ["in out", "inout", "in", "out", "variadic"];
     let mut mode = cursor.eat_any(&MODES);
     let mut ahead = cursor.clone();
-    let is_unnamed = ahead.read_type().is_ok() && ahead.eat_any(&[",", ")", "default", "="]).is_some();
+    let is_unnamed =
+        ahead.read_type().is_ok() && ahead.eat_any(&[",", ")", "default", "="]).is_some();
     let name = if is_unnamed { String::new() } else { cursor.read_name()? };
     mode = mode.or_else(|| cursor.eat_any(&MODES));
     if mode == Some("variadic") {
         refuse!("VARIADIC", "Take an array.");
     }
     let declared = cursor.read_type()?;
-    let default = cursor.eat_any(&["default", "="]).map(|_| parse_standalone(cursor.take_until(&[",", ")"]), &[]));
+    let default = cursor
+        .eat_any(&["default", "="])
+        .map(|_| parse_standalone(cursor.take_until(&[",", ")"]), &[]));
     let (is_input, is_output) = (mode != Some("out"), !matches!(mode, None | Some("in")));
     Ok(ParameterSyntax { name, declared, is_input, is_output, default: default.transpose()? })
 }
@@ -198,23 +243,33 @@ fn read_body(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<TokenWithSpan>> {
 }
 
 fn read_word_or_string(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
-    cursor.read_string().or_else(|_| cursor.read_number().map(|it| it.to_string())).or_else(|_| cursor.read_name())
+    cursor
+        .read_string()
+        .or_else(|_| cursor.read_number().map(|it| it.to_string()))
+        .or_else(|_| cursor.read_name())
 }
 
 fn read_function(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<FunctionSyntax> {
     let (name, mut parameters) = (cursor.read_qualified()?, cursor.read_group(read_parameter)?);
-    let (mut options, mut returns, mut language, mut body) = (FunctionOptions::default(), None, None, None);
+    let (mut options, mut returns, mut language, mut body) =
+        (FunctionOptions::default(), None, None, None);
     while !cursor.is_done() && !cursor.is_at(";") {
         if cursor.eat_any(&["strict", "returns null on null input"]).is_some() {
             options.is_strict = true;
         } else if cursor.eat("returns table") {
             let columns = cursor.read_group(read_parameter)?.into_iter();
-            parameters.extend(columns.map(|it| ParameterSyntax { is_input: false, is_output: true, ..it }));
+            parameters.extend(columns.map(|it| ParameterSyntax {
+                is_input: false,
+                is_output: true,
+                ..it
+            }));
             options.returns_set = true;
         } else if cursor.eat("returns") {
             (options.returns_set, options.is_trigger) = (cursor.eat("setof"), false);
             returns = Some(match cursor.read_type()? {
-                TypeSyntax::Named(named) if named.name == "event_trigger" => refuse!("an event trigger", "Run the statements in the migration."),
+                TypeSyntax::Named(named) if named.name == "event_trigger" => {
+                    refuse!("an event trigger", "Run the statements in the migration.")
+                }
                 TypeSyntax::Named(named) if named.name == "trigger" => {
                     options.is_trigger = true;
                     TypeSyntax::BuiltIn(SqlType::Record)
@@ -237,19 +292,27 @@ fn read_function(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Functi
         } else if cursor.eat("set") {
             let setting = cursor.read_list(".", TokenCursor::read_name)?.join(".");
             if setting != "search_path" || cursor.eat_any(&["to", "="]).is_none() {
-                refuse!(format!("this SET {setting}"), "Only search_path can be set, to a list of schemas.");
+                refuse!(
+                    format!("this SET {setting}"),
+                    "Only search_path can be set, to a list of schemas."
+                );
             }
             options.search_path = Some(cursor.read_list(",", read_word_or_string)?);
         } else if cursor.eat_any(&["cost", "rows", "parallel"]).is_some() {
             // Hints for PostgreSQL's planner, which cannot change a result.
             cursor.advance();
-        } else if cursor.eat_any(&["called on null input", "leakproof", "not leakproof"]).is_none() {
-            refuse!(format!("the function option {}", cursor.peek()), "Omit it, and give the body as a string.");
+        } else if cursor.eat_any(&["called on null input", "leakproof", "not leakproof"]).is_none()
+        {
+            refuse!(
+                format!("the function option {}", cursor.peek()),
+                "Omit it, and give the body as a string."
+            );
         }
     }
     let has_outputs = parameters.iter().any(|parameter| parameter.is_output);
     let returns = returns.filter(|_| !has_outputs);
-    let (Some(language), Some(body), true) = (language, body, has_outputs || returns.is_some()) else {
+    let (Some(language), Some(body), true) = (language, body, has_outputs || returns.is_some())
+    else {
         bail!("42P13", "a function needs a result type, a language and a body");
     };
     options.is_sql = language == "sql";
@@ -257,11 +320,17 @@ fn read_function(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Functi
         bail!("42P13", "a trigger function must be in PL/pgSQL and have no parameters");
     }
     let is_void = matches!(returns, Some(TypeSyntax::BuiltIn(SqlType::Void)));
-    let rules = ReturnRules { returns_set: options.returns_set, has_value: !has_outputs && !is_void };
+    let rules =
+        ReturnRules { returns_set: options.returns_set, has_value: !has_outputs && !is_void };
     let is_visible = |parameter: &ParameterSyntax| parameter.is_input || !options.is_sql;
-    let names: Vec<_> = parameters.iter().map(|it| if is_visible(it) { it.name.as_str() } else { "" }).collect();
+    let names: Vec<_> =
+        parameters.iter().map(|it| if is_visible(it) { it.name.as_str() } else { "" }).collect();
     let parser = ProgramParser::new(&body, &name.name, &names, rules)?;
-    let mut program = if options.is_sql { parser.parse_sql(!is_void)? } else { parser.parse_plpgsql(options.is_trigger)? };
+    let mut program = if options.is_sql {
+        parser.parse_sql(!is_void)?
+    } else {
+        parser.parse_plpgsql(options.is_trigger)?
+    };
     program.positional.retain(|&slot| is_visible(&parameters[slot]));
     Ok(FunctionSyntax { source: source.to_owned(), name, parameters, returns, options, program })
 }
@@ -272,25 +341,41 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
         refuse!("this timing of a trigger", "Use BEFORE or AFTER.");
     };
     let mut columns = Vec::new();
-    let operations = cursor.read_list("or", |cursor| match cursor.eat_any(&["insert", "update", "delete"]) {
-        Some("insert") => Ok(RowOperation::Insert),
-        Some("delete") => Ok(RowOperation::Delete),
-        Some(_) => {
-            if cursor.eat("of") {
-                columns = cursor.read_list(",", TokenCursor::read_name)?;
+    let operations =
+        cursor.read_list("or", |cursor| match cursor.eat_any(&["insert", "update", "delete"]) {
+            Some("insert") => Ok(RowOperation::Insert),
+            Some("delete") => Ok(RowOperation::Delete),
+            Some(_) => {
+                if cursor.eat("of") {
+                    columns = cursor.read_list(",", TokenCursor::read_name)?;
+                }
+                Ok(RowOperation::Update)
             }
-            Ok(RowOperation::Update)
-        }
-        None => refuse!("this trigger event", "Use INSERT, UPDATE or DELETE."),
-    })?;
+            None => refuse!("this trigger event", "Use INSERT, UPDATE or DELETE."),
+        })?;
     cursor.expect("on")?;
     let table = cursor.read_qualified()?;
     if cursor.eat_any(&["for each row", "for row"]).is_none() {
         refuse!("a statement-level, deferred or transition-table trigger", "Use FOR EACH ROW.");
     }
-    let condition = cursor.eat("when").then(|| parse_standalone(cursor.take_until(&["execute"]), &["new", "old"])).transpose()?;
-    cursor.eat_any(&["execute function", "execute procedure"]).ok_or_else(|| cursor.reject("EXECUTE FUNCTION"))?;
+    let condition = cursor
+        .eat("when")
+        .then(|| parse_standalone(cursor.take_until(&["execute"]), &["new", "old"]))
+        .transpose()?;
+    cursor
+        .eat_any(&["execute function", "execute procedure"])
+        .ok_or_else(|| cursor.reject("EXECUTE FUNCTION"))?;
     let (function, arguments) = (cursor.read_qualified()?, cursor.read_group(read_word_or_string)?);
     let (source, is_before) = (source.to_owned(), timing == "before");
-    Ok(TriggerSyntax { source, name, table, is_before, operations, columns, condition, function, arguments })
+    Ok(TriggerSyntax {
+        source,
+        name,
+        table,
+        is_before,
+        operations,
+        columns,
+        condition,
+        function,
+        arguments,
+    })
 }

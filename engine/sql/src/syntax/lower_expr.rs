@@ -33,13 +33,19 @@ fn make_literal(text: &str) -> SyntaxExpr {
 
 fn make_integer(number: i64) -> SyntaxExpr {
     let is_small = i32::try_from(number).is_ok();
-    SyntaxExpr::Constant(SqlValue::Int(number), if is_small { SqlType::Int4 } else { SqlType::Int8 })
+    SyntaxExpr::Constant(
+        SqlValue::Int(number),
+        if is_small { SqlType::Int4 } else { SqlType::Int8 },
+    )
 }
 
 fn lower_number(digits: &str) -> SqlResult<SyntaxExpr> {
     match digits.parse() {
         Ok(number) => Ok(make_integer(number)),
-        Err(_) => Ok(SyntaxExpr::Constant(SqlValue::Numeric(ExactDecimal::parse(digits)?), SqlType::NUMERIC)),
+        Err(_) => Ok(SyntaxExpr::Constant(
+            SqlValue::Numeric(ExactDecimal::parse(digits)?),
+            SqlType::NUMERIC,
+        )),
     }
 }
 
@@ -47,7 +53,10 @@ pub(super) fn lower_type(data_type: &ast::DataType) -> SqlResult<TypeSyntax> {
     let tokens = tokenize(&data_type.to_string())?;
     let mut cursor = TokenCursor::new(&tokens);
     let lowered = cursor.read_type().and_then(|lowered| {
-        refuse_clauses(&[(!cursor.is_done(), &format!("the type {data_type}"))], "Omit its qualifiers.")?;
+        refuse_clauses(
+            &[(!cursor.is_done(), &format!("the type {data_type}"))],
+            "Omit its qualifiers.",
+        )?;
         Ok(lowered)
     });
     lowered.map_err(|mut error| {
@@ -61,7 +70,10 @@ impl<'a> TreeLowering<'a> {
         Self { summary, position, relations: 0, depth: 0 }
     }
 
-    pub(super) fn descend<T>(&mut self, lower: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
+    pub(super) fn descend<T>(
+        &mut self,
+        lower: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
         self.depth += 1;
         check_syntax_depth(self.depth)?;
         let result = with_stack(|| lower(self));
@@ -112,7 +124,11 @@ impl<'a> TreeLowering<'a> {
         self.lower_expr(expr).map(Box::new)
     }
 
-    fn lower_operator<'t>(&mut self, name: &str, operands: impl IntoIterator<Item = &'t Expr>) -> SqlResult<SyntaxExpr> {
+    fn lower_operator<'t>(
+        &mut self,
+        name: &str,
+        operands: impl IntoIterator<Item = &'t Expr>,
+    ) -> SqlResult<SyntaxExpr> {
         let operands = self.lower_all(operands, Self::lower_expr)?;
         Ok(self.apply(name, operands))
     }
@@ -125,7 +141,11 @@ impl<'a> TreeLowering<'a> {
         if is_negated { self.apply("not", vec![expr]) } else { expr }
     }
 
-    pub(super) fn make_call(&mut self, name: QualifiedName, arguments: Vec<SyntaxExpr>) -> CallSyntax {
+    pub(super) fn make_call(
+        &mut self,
+        name: QualifiedName,
+        arguments: Vec<SyntaxExpr>,
+    ) -> CallSyntax {
         self.summary.calls.insert(name.clone());
         CallSyntax {
             name,
@@ -145,7 +165,11 @@ impl<'a> TreeLowering<'a> {
         SyntaxExpr::Call(Box::new(self.make_call(name, arguments)))
     }
 
-    fn lower_built_in<'t>(&mut self, name: &str, arguments: impl IntoIterator<Item = &'t Expr>) -> SqlResult<SyntaxExpr> {
+    fn lower_built_in<'t>(
+        &mut self,
+        name: &str,
+        arguments: impl IntoIterator<Item = &'t Expr>,
+    ) -> SqlResult<SyntaxExpr> {
         let arguments = self.lower_all(arguments, Self::lower_expr)?;
         Ok(self.call_built_in(name, arguments))
     }
@@ -154,7 +178,13 @@ impl<'a> TreeLowering<'a> {
         Ok(SyntaxExpr::Subquery(kind, Box::new(self.lower_query(query)?)))
     }
 
-    fn lower_quantified(&mut self, left: &Expr, operator: &ast::BinaryOperator, is_all: bool, right: &Expr) -> SqlResult<SyntaxExpr> {
+    fn lower_quantified(
+        &mut self,
+        left: &Expr,
+        operator: &ast::BinaryOperator,
+        is_all: bool,
+        right: &Expr,
+    ) -> SqlResult<SyntaxExpr> {
         let left = self.lower_boxed(left)?;
         let right = Box::new(match right {
             Expr::Subquery(query) => self.lower_subquery(SubqueryKind::Rows, query)?,
@@ -165,7 +195,9 @@ impl<'a> TreeLowering<'a> {
 
     fn lower_symbol(&self, operator: &ast::BinaryOperator) -> SqlResult<String> {
         let symbol = match operator {
-            ast::BinaryOperator::PGCustomBinaryOperator(path) => path.last().cloned().unwrap_or_default(),
+            ast::BinaryOperator::PGCustomBinaryOperator(path) => {
+                path.last().cloned().unwrap_or_default()
+            }
             other => other.to_string(),
         };
         if !crate::builtins::is_operator(&symbol) {
@@ -174,7 +206,13 @@ impl<'a> TreeLowering<'a> {
         Ok(symbol)
     }
 
-    fn lower_like(&mut self, operator: &str, text: &Expr, pattern: &Expr, escape: Option<&Expr>) -> SqlResult<SyntaxExpr> {
+    fn lower_like(
+        &mut self,
+        operator: &str,
+        text: &Expr,
+        pattern: &Expr,
+        escape: Option<&Expr>,
+    ) -> SqlResult<SyntaxExpr> {
         let text = self.lower_expr(text)?;
         let pattern = match escape {
             Some(escape) => self.lower_built_in("like_escape", [pattern, escape])?,
@@ -189,7 +227,9 @@ impl<'a> TreeLowering<'a> {
         self.position = locate(*span);
         Ok(match value {
             Number(digits, false) => lower_number(digits)?,
-            SingleQuotedString(text) | EscapedStringLiteral(text) | UnicodeStringLiteral(text) => make_literal(text),
+            SingleQuotedString(text) | EscapedStringLiteral(text) | UnicodeStringLiteral(text) => {
+                make_literal(text)
+            }
             DollarQuotedString(quoted) => make_literal(&quoted.value),
             Boolean(value) => SyntaxExpr::Constant(SqlValue::Bool(*value), SqlType::Bool),
             Null => SyntaxExpr::Constant(SqlValue::Null, SqlType::Unknown),
@@ -206,11 +246,15 @@ impl<'a> TreeLowering<'a> {
         let Some((last, before)) = chain.split_last() else { return self.lower_expr(root) };
         let base = self.descend(|this| this.lower_access(root, before))?;
         Ok(match (last, base) {
-            (Dot(Expr::Identifier(field)), SyntaxExpr::Name(mut path, at)) if !matches!(root, Expr::Nested(_)) => {
+            (Dot(Expr::Identifier(field)), SyntaxExpr::Name(mut path, at))
+                if !matches!(root, Expr::Nested(_)) =>
+            {
                 path.push(self.lower_ident(field)?);
                 SyntaxExpr::Name(path, at)
             }
-            (Dot(Expr::Identifier(field)), base) => SyntaxExpr::Field(Box::new(base), self.lower_ident(field)?),
+            (Dot(Expr::Identifier(field)), base) => {
+                SyntaxExpr::Field(Box::new(base), self.lower_ident(field)?)
+            }
             (Subscript(Index { index }), base) => {
                 let index = self.lower_expr(index)?;
                 self.apply("[]", vec![base, index])
@@ -230,12 +274,20 @@ impl<'a> TreeLowering<'a> {
         Ok(match expr {
             Expr::Identifier(ident) => match (self.lower_ident(ident)?, ident.quote_style) {
                 (name, None) if name == "default" => SyntaxExpr::Default,
-                (name, None) if name == "current_role" => self.call_built_in("current_user", Vec::new()),
+                (name, None) if name == "current_role" => {
+                    self.call_built_in("current_user", Vec::new())
+                }
                 (name, _) => SyntaxExpr::Name(vec![name], self.position),
             },
-            Expr::CompoundIdentifier(path) => SyntaxExpr::Name(self.lower_all(path, Self::lower_ident)?, self.position),
-            Expr::QualifiedWildcard(path, _) => SyntaxExpr::Name(self.lower_path(path)?, self.position),
-            Expr::CompoundFieldAccess { root, access_chain } => self.lower_access(root, access_chain)?,
+            Expr::CompoundIdentifier(path) => {
+                SyntaxExpr::Name(self.lower_all(path, Self::lower_ident)?, self.position)
+            }
+            Expr::QualifiedWildcard(path, _) => {
+                SyntaxExpr::Name(self.lower_path(path)?, self.position)
+            }
+            Expr::CompoundFieldAccess { root, access_chain } => {
+                self.lower_access(root, access_chain)?
+            }
             Expr::Nested(inner) => self.lower_expr(inner)?,
             Expr::Value(value) => self.lower_value(value)?,
             Expr::IsNull(operand) => self.lower_operator("is null", [&**operand])?,
@@ -247,7 +299,9 @@ impl<'a> TreeLowering<'a> {
             Expr::IsUnknown(operand) => self.lower_operator("is unknown", [&**operand])?,
             Expr::IsNotUnknown(operand) => self.lower_operator("is not unknown", [&**operand])?,
             Expr::IsDistinctFrom(a, b) => self.lower_operator("is distinct from", [&**a, b])?,
-            Expr::IsNotDistinctFrom(a, b) => self.lower_operator("is not distinct from", [&**a, b])?,
+            Expr::IsNotDistinctFrom(a, b) => {
+                self.lower_operator("is not distinct from", [&**a, b])?
+            }
             Expr::In { expr, target: ast::InTarget::List(list), negated, global: false } => {
                 let test = self.lower_operator("in", [&**expr].into_iter().chain(list))?;
                 self.negate_if(*negated, test)
@@ -255,7 +309,10 @@ impl<'a> TreeLowering<'a> {
             Expr::In { expr, target: ast::InTarget::Subquery(query), negated, global: false } => {
                 let left = self.lower_boxed(expr)?;
                 let right = Box::new(self.lower_subquery(SubqueryKind::Rows, query)?);
-                self.negate_if(*negated, SyntaxExpr::Quantified { left, operator: "=".to_owned(), is_all: false, right })
+                self.negate_if(
+                    *negated,
+                    SyntaxExpr::Quantified { left, operator: "=".to_owned(), is_all: false, right },
+                )
             }
             Expr::Between { expr, negated, low, high } => {
                 let test = self.lower_operator("between", [&**expr, low, high])?;
@@ -263,72 +320,125 @@ impl<'a> TreeLowering<'a> {
             }
             Expr::BinaryOp { left: _, op: chained @ (Binary::And | Binary::Or), right: _ } => {
                 let (mut operands, mut rest) = (Vec::new(), expr);
-                while let Expr::BinaryOp { left, op, right } = rest && op == chained {
+                while let Expr::BinaryOp { left, op, right } = rest
+                    && op == chained
+                {
                     operands.push(&**right);
                     rest = left;
                 }
                 operands.push(rest);
-                self.lower_operator(&chained.to_string().to_lowercase(), operands.into_iter().rev())?
+                self.lower_operator(
+                    &chained.to_string().to_lowercase(),
+                    operands.into_iter().rev(),
+                )?
             }
             Expr::BinaryOp { left, op, right } => {
                 let left = self.lower_expr(left)?;
                 let (symbol, right) = (self.lower_symbol(op)?, self.lower_expr(right)?);
                 self.apply(&symbol, vec![left, right])
             }
-            Expr::Like { negated, any: false, expr, pattern, escape_char } => {
-                self.lower_like(if *negated { "!~~" } else { "~~" }, expr, pattern, escape_char.as_deref())?
-            }
-            Expr::ILike { negated, any: false, expr, pattern, escape_char } => {
-                self.lower_like(if *negated { "!~~*" } else { "~~*" }, expr, pattern, escape_char.as_deref())?
-            }
+            Expr::Like { negated, any: false, expr, pattern, escape_char } => self.lower_like(
+                if *negated { "!~~" } else { "~~" },
+                expr,
+                pattern,
+                escape_char.as_deref(),
+            )?,
+            Expr::ILike { negated, any: false, expr, pattern, escape_char } => self.lower_like(
+                if *negated { "!~~*" } else { "~~*" },
+                expr,
+                pattern,
+                escape_char.as_deref(),
+            )?,
             Expr::Like { negated, any: true, expr, pattern, escape_char: None } => {
                 let operator = if *negated { Binary::PGNotLikeMatch } else { Binary::PGLikeMatch };
                 self.lower_quantified(expr, &operator, false, pattern)?
             }
             Expr::ILike { negated, any: true, expr, pattern, escape_char: None } => {
-                let operator = if *negated { Binary::PGNotILikeMatch } else { Binary::PGILikeMatch };
+                let operator =
+                    if *negated { Binary::PGNotILikeMatch } else { Binary::PGILikeMatch };
                 self.lower_quantified(expr, &operator, false, pattern)?
             }
-            Expr::AnyOp { left, compare_op, right, is_some: _ } => self.lower_quantified(left, compare_op, false, right)?,
-            Expr::AllOp { left, compare_op, right } => self.lower_quantified(left, compare_op, true, right)?,
+            Expr::AnyOp { left, compare_op, right, is_some: _ } => {
+                self.lower_quantified(left, compare_op, false, right)?
+            }
+            Expr::AllOp { left, compare_op, right } => {
+                self.lower_quantified(left, compare_op, true, right)?
+            }
             Expr::UnaryOp { op: Unary::Not, expr } => self.lower_operator("not", [&**expr])?,
-            Expr::UnaryOp { op: op @ (Unary::Minus | Unary::Plus | Unary::BitwiseNot), expr } => match &**expr {
-                Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, false), span: _ }) if *op == Unary::Minus => {
-                    lower_number(&format!("-{digits}"))?
+            Expr::UnaryOp { op: op @ (Unary::Minus | Unary::Plus | Unary::BitwiseNot), expr } => {
+                match &**expr {
+                    Expr::Value(ast::ValueWithSpan {
+                        value: ast::Value::Number(digits, false),
+                        span: _,
+                    }) if *op == Unary::Minus => lower_number(&format!("-{digits}"))?,
+                    operand => self.lower_operator(&op.to_string(), [operand])?,
                 }
-                operand => self.lower_operator(&op.to_string(), [operand])?,
-            },
-            Expr::Cast { kind: ast::CastKind::Cast | ast::CastKind::DoubleColon, expr, data_type, format: None } => {
+            }
+            Expr::Cast {
+                kind: ast::CastKind::Cast | ast::CastKind::DoubleColon,
+                expr,
+                data_type,
+                format: None,
+            } => {
                 match (self.lower_expr(expr)?, data_type) {
                     // As in `nextval('name'::regclass)`, which dumps contain.
-                    (name @ SyntaxExpr::Constant(_, SqlType::Unknown), ast::DataType::Regclass) => name,
+                    (name @ SyntaxExpr::Constant(_, SqlType::Unknown), ast::DataType::Regclass) => {
+                        name
+                    }
                     (operand, _) => SyntaxExpr::Cast(Box::new(operand), lower_type(data_type)?),
                 }
             }
             Expr::TypedString(ast::TypedString { data_type, value, uses_odbc_syntax: false }) => {
                 SyntaxExpr::Cast(Box::new(self.lower_value(value)?), lower_type(data_type)?)
             }
-            Expr::Interval(ast::Interval { value, leading_field, leading_precision: None, last_field: None, fractional_seconds_precision: None }) => {
+            Expr::Interval(ast::Interval {
+                value,
+                leading_field,
+                leading_precision: None,
+                last_field: None,
+                fractional_seconds_precision: None,
+            }) => {
                 let text = match (self.lower_expr(value)?, leading_field) {
                     (SyntaxExpr::Constant(SqlValue::Text(text), _), None) => text.to_string(),
-                    (SyntaxExpr::Constant(SqlValue::Text(text), _), Some(unit)) if text.parse::<i32>().is_ok() => format!("{text} {unit}"),
+                    (SyntaxExpr::Constant(SqlValue::Text(text), _), Some(unit))
+                        if text.parse::<i32>().is_ok() =>
+                    {
+                        format!("{text} {unit}")
+                    }
                     _ => refuse!("this form of INTERVAL", "Write interval '1 day'."),
                 };
-                SyntaxExpr::Cast(Box::new(make_literal(&text)), TypeSyntax::BuiltIn(SqlType::Interval))
+                SyntaxExpr::Cast(
+                    Box::new(make_literal(&text)),
+                    TypeSyntax::BuiltIn(SqlType::Interval),
+                )
             }
-            Expr::AtTimeZone { timestamp, time_zone } => self.lower_built_in("timezone", [&**time_zone, timestamp])?,
+            Expr::AtTimeZone { timestamp, time_zone } => {
+                self.lower_built_in("timezone", [&**time_zone, timestamp])?
+            }
             Expr::Extract { field, syntax: ast::ExtractSyntax::From, expr } => {
-                let arguments = vec![make_literal(field.to_string().trim_matches('\'')), self.lower_expr(expr)?];
+                let arguments = vec![
+                    make_literal(field.to_string().trim_matches('\'')),
+                    self.lower_expr(expr)?,
+                ];
                 self.call_built_in("extract", arguments)
             }
-            Expr::Ceil { expr, field } if *field == whole => self.lower_built_in("ceil", [&**expr])?,
-            Expr::Floor { expr, field } if *field == whole => self.lower_built_in("floor", [&**expr])?,
+            Expr::Ceil { expr, field } if *field == whole => {
+                self.lower_built_in("ceil", [&**expr])?
+            }
+            Expr::Floor { expr, field } if *field == whole => {
+                self.lower_built_in("floor", [&**expr])?
+            }
             Expr::Position { expr, r#in } => self.lower_built_in("position", [&**r#in, expr])?,
             Expr::Substring { expr, substring_from, substring_for, special: _, shorthand } => {
                 let text = self.lower_expr(expr)?;
-                let from = self.lower_optional(substring_from.as_deref())?.unwrap_or(make_integer(1));
-                let arguments = [text, from].into_iter().chain(self.lower_optional(substring_for.as_deref())?);
-                self.call_built_in(if *shorthand { "substr" } else { "substring" }, arguments.collect())
+                let from =
+                    self.lower_optional(substring_from.as_deref())?.unwrap_or(make_integer(1));
+                let arguments =
+                    [text, from].into_iter().chain(self.lower_optional(substring_for.as_deref())?);
+                self.call_built_in(
+                    if *shorthand { "substr" } else { "substring" },
+                    arguments.collect(),
+                )
             }
             Expr::Trim { trim_where, trim_what, expr, trim_characters } => {
                 let name = match trim_where {
@@ -336,32 +446,47 @@ impl<'a> TreeLowering<'a> {
                     Some(ast::TrimWhereField::Leading) => "ltrim",
                     Some(ast::TrimWhereField::Trailing) => "rtrim",
                 };
-                let characters = trim_what.as_deref().into_iter().chain(trim_characters.iter().flatten());
+                let characters =
+                    trim_what.as_deref().into_iter().chain(trim_characters.iter().flatten());
                 self.lower_built_in(name, [&**expr].into_iter().chain(characters))?
             }
-            Expr::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
-                self.lower_built_in("overlay", [&**expr, overlay_what, overlay_from].into_iter().chain(overlay_for.as_deref()))?
-            }
+            Expr::Overlay { expr, overlay_what, overlay_from, overlay_for } => self
+                .lower_built_in(
+                    "overlay",
+                    [&**expr, overlay_what, overlay_from].into_iter().chain(overlay_for.as_deref()),
+                )?,
             Expr::Function(function) => self.lower_function(function)?,
-            Expr::Case { case_token: _, end_token: _, operand, conditions, else_result } => SyntaxExpr::Case {
-                operand: self.lower_optional(operand.as_deref())?.map(Box::new),
-                arms: self.lower_all(conditions, |this, ast::CaseWhen { condition, result }| {
-                    Ok((this.lower_expr(condition)?, this.lower_expr(result)?))
-                })?,
-                otherwise: Box::new(self.lower_optional(else_result.as_deref())?.unwrap_or(SyntaxExpr::Constant(SqlValue::Null, SqlType::Unknown))),
-            },
+            Expr::Case { case_token: _, end_token: _, operand, conditions, else_result } => {
+                SyntaxExpr::Case {
+                    operand: self.lower_optional(operand.as_deref())?.map(Box::new),
+                    arms: self.lower_all(
+                        conditions,
+                        |this, ast::CaseWhen { condition, result }| {
+                            Ok((this.lower_expr(condition)?, this.lower_expr(result)?))
+                        },
+                    )?,
+                    otherwise: Box::new(
+                        self.lower_optional(else_result.as_deref())?
+                            .unwrap_or(SyntaxExpr::Constant(SqlValue::Null, SqlType::Unknown)),
+                    ),
+                }
+            }
             Expr::Exists { subquery, negated } => {
                 let test = self.lower_subquery(SubqueryKind::Exists, subquery)?;
                 self.negate_if(*negated, test)
             }
             Expr::Subquery(query) => self.lower_subquery(SubqueryKind::Scalar, query)?,
             Expr::Tuple(fields) => SyntaxExpr::Row(self.lower_all(fields, Self::lower_expr)?),
-            Expr::Array(ast::Array { elem, named: true }) => SyntaxExpr::Array(self.lower_all(elem, Self::lower_expr)?),
+            Expr::Array(ast::Array { elem, named: true }) => {
+                SyntaxExpr::Array(self.lower_all(elem, Self::lower_expr)?)
+            }
             other => {
                 let (what, alternative) = match other {
                     Expr::SimilarTo { .. } => ("SIMILAR TO", "Use ~ or LIKE."),
                     Expr::Collate { .. } => ("COLLATE", "Omit it; text sorts by code point."),
-                    Expr::GroupingSets(_) | Expr::Cube(_) | Expr::Rollup(_) => ("a grouping set", "Combine queries with UNION ALL."),
+                    Expr::GroupingSets(_) | Expr::Cube(_) | Expr::Rollup(_) => {
+                        ("a grouping set", "Combine queries with UNION ALL.")
+                    }
                     Expr::Array(_) => ("a multidimensional array", "Use jsonb."),
                     _ => ("this form of expression", "Use a function or an operator."),
                 };
@@ -371,7 +496,11 @@ impl<'a> TreeLowering<'a> {
         })
     }
 
-    pub(super) fn lower_call(&mut self, name: &ast::ObjectName, arguments: &[ast::FunctionArg]) -> SqlResult<CallSyntax> {
+    pub(super) fn lower_call(
+        &mut self,
+        name: &ast::ObjectName,
+        arguments: &[ast::FunctionArg],
+    ) -> SqlResult<CallSyntax> {
         use ast::FunctionArgOperator::{Assignment, RightArrow};
         use ast::{FunctionArg::*, FunctionArgExpr as Argument};
         let name = self.lower_name(name)?;
@@ -385,17 +514,27 @@ impl<'a> TreeLowering<'a> {
                 Unnamed(value) if call.argument_names.is_empty() => value,
                 Unnamed(_) => bail!("42601", "positional argument cannot follow named argument"),
                 Named { name, arg, operator: RightArrow | Assignment }
-                | ExprNamed { name: Expr::Identifier(name), arg, operator: RightArrow | Assignment } => {
+                | ExprNamed {
+                    name: Expr::Identifier(name),
+                    arg,
+                    operator: RightArrow | Assignment,
+                } => {
                     call.argument_names.push(self.lower_ident(name)?);
                     arg
                 }
-                Named { .. } | ExprNamed { .. } => refuse!("this form of argument", "Write name => value."),
+                Named { .. } | ExprNamed { .. } => {
+                    refuse!("this form of argument", "Write name => value.")
+                }
             };
             match value {
                 Argument::Expr(expr) => call.arguments.push(self.lower_expr(expr)?),
-                Argument::QualifiedWildcard(path) => call.arguments.push(SyntaxExpr::Name(self.lower_path(path)?, self.position)),
+                Argument::QualifiedWildcard(path) => {
+                    call.arguments.push(SyntaxExpr::Name(self.lower_path(path)?, self.position))
+                }
                 Argument::Wildcard if arguments.len() == 1 => call.is_star = true,
-                Argument::Wildcard | Argument::WildcardWithOptions(_) => refuse!("* as an argument", "Name the table."),
+                Argument::Wildcard | Argument::WildcardWithOptions(_) => {
+                    refuse!("* as an argument", "Name the table.")
+                }
             }
         }
         Ok(call)
@@ -403,14 +542,27 @@ impl<'a> TreeLowering<'a> {
 
     fn lower_function(&mut self, function: &ast::Function) -> SqlResult<SyntaxExpr> {
         use ast::FunctionArguments as Arguments;
-        let ast::Function { name, uses_odbc_syntax, parameters, args, within_group, filter, null_treatment, over } = function;
+        let ast::Function {
+            name,
+            uses_odbc_syntax,
+            parameters,
+            args,
+            within_group,
+            filter,
+            null_treatment,
+            over,
+        } = function;
         let is_named = |word: &str| name.to_string().eq_ignore_ascii_case(word);
         let mut call = match args {
             Arguments::None => self.lower_call(name, &[])?,
-            Arguments::Subquery(query) if is_named("array") && filter.is_none() && over.is_none() => {
+            Arguments::Subquery(query)
+                if is_named("array") && filter.is_none() && over.is_none() =>
+            {
                 return self.lower_subquery(SubqueryKind::Array, query);
             }
-            Arguments::Subquery(_) => bail!("42601", "a subquery as an argument needs its own parentheses"),
+            Arguments::Subquery(_) => {
+                bail!("42601", "a subquery as an argument needs its own parentheses")
+            }
             Arguments::List(ast::FunctionArgumentList { duplicate_treatment, args, clauses }) => {
                 let mut call = self.lower_call(name, args)?;
                 call.is_distinct = *duplicate_treatment == Some(ast::DuplicateTreatment::Distinct);
@@ -423,7 +575,10 @@ impl<'a> TreeLowering<'a> {
                 call
             }
         };
-        refuse_clauses(&[(!within_group.is_empty(), "WITHIN GROUP")], "Use array_agg with ORDER BY.")?;
+        refuse_clauses(
+            &[(!within_group.is_empty(), "WITHIN GROUP")],
+            "Use array_agg with ORDER BY.",
+        )?;
         refuse_clauses(
             &[
                 (*uses_odbc_syntax, "an ODBC escape"),
@@ -439,7 +594,13 @@ impl<'a> TreeLowering<'a> {
 
     fn lower_window(&mut self, window: &ast::WindowType) -> SqlResult<WindowSyntax> {
         use ast::WindowFrameBound::*;
-        let ast::WindowType::WindowSpec(ast::WindowSpec { window_name: None, partition_by, order_by, window_frame }) = window else {
+        let ast::WindowType::WindowSpec(ast::WindowSpec {
+            window_name: None,
+            partition_by,
+            order_by,
+            window_frame,
+        }) = window
+        else {
             refuse!("a named window", "Write the definition after OVER.");
         };
         let mut frame = WindowFrame { start: None, end: Some(0), includes_peers: true };
@@ -448,24 +609,36 @@ impl<'a> TreeLowering<'a> {
             let mut lower_bound = |bound: &ast::WindowFrameBound| match bound {
                 CurrentRow => Ok(Some(0)),
                 Preceding(None) | Following(None) => Ok(None),
-                Preceding(Some(offset)) | Following(Some(offset)) => match self.lower_expr(offset)? {
-                    SyntaxExpr::Constant(SqlValue::Int(rows @ 0..), SqlType::Int4) if !frame.includes_peers => {
-                        Ok(Some(if matches!(bound, Preceding(_)) { -rows } else { rows }))
+                Preceding(Some(offset)) | Following(Some(offset)) => {
+                    match self.lower_expr(offset)? {
+                        SyntaxExpr::Constant(SqlValue::Int(rows @ 0..), SqlType::Int4)
+                            if !frame.includes_peers =>
+                        {
+                            Ok(Some(if matches!(bound, Preceding(_)) { -rows } else { rows }))
+                        }
+                        _ => refuse!("this frame offset", "Use ROWS with a constant."),
                     }
-                    _ => refuse!("this frame offset", "Use ROWS with a constant."),
-                },
+                }
             };
-            if matches!((start_bound, end_bound), (Following(None), _) | (_, Some(Preceding(None)))) {
+            if matches!((start_bound, end_bound), (Following(None), _) | (_, Some(Preceding(None))))
+            {
                 bail!("42P20", "the frame cannot start after its end");
             }
-            (frame.start, frame.end) = (lower_bound(start_bound)?, lower_bound(end_bound.as_ref().unwrap_or(&CurrentRow))?);
+            (frame.start, frame.end) = (
+                lower_bound(start_bound)?,
+                lower_bound(end_bound.as_ref().unwrap_or(&CurrentRow))?,
+            );
         }
         let partition = self.lower_all(partition_by, Self::lower_expr)?;
         Ok(WindowSyntax { partition, order: self.lower_all(order_by, Self::lower_order)?, frame })
     }
 
     pub(super) fn lower_order(&mut self, order: &ast::OrderByExpr) -> SqlResult<OrderSyntax> {
-        let ast::OrderByExpr { expr, options: ast::OrderByOptions { sort, nulls_first }, with_fill } = order;
+        let ast::OrderByExpr {
+            expr,
+            options: ast::OrderByOptions { sort, nulls_first },
+            with_fill,
+        } = order;
         let expr = self.lower_expr(expr)?;
         refuse_clauses(&[(with_fill.is_some(), "WITH FILL")], FOREIGN_SYNTAX)?;
         let is_descending = match sort {
@@ -473,6 +646,9 @@ impl<'a> TreeLowering<'a> {
             Some(ast::OrderBySort::Desc) => true,
             Some(ast::OrderBySort::Using(_)) => refuse!("ORDER BY ... USING", "Use ASC or DESC."),
         };
-        Ok((expr, SortDirection { is_descending, nulls_first: nulls_first.unwrap_or(is_descending) }))
+        Ok((
+            expr,
+            SortDirection { is_descending, nulls_first: nulls_first.unwrap_or(is_descending) },
+        ))
     }
 }

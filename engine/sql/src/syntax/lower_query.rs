@@ -17,7 +17,12 @@ macro_rules! refuse_foreign {
 }
 
 fn cross_join(left: FromSyntax, right: FromSyntax) -> FromSyntax {
-    FromSyntax::Join { sides: Box::new([left, right]), kind: JoinKind::Inner, on: None, using: Vec::new() }
+    FromSyntax::Join {
+        sides: Box::new([left, right]),
+        kind: JoinKind::Inner,
+        on: None,
+        using: Vec::new(),
+    }
 }
 
 impl TreeLowering<'_> {
@@ -34,17 +39,31 @@ impl TreeLowering<'_> {
     }
 
     pub(super) fn lower_query(&mut self, query: &ast::Query) -> SqlResult<QuerySyntax> {
-        let ast::Query { with, body, order_by, limit_clause, fetch, locks, for_clause, settings, format_clause, pipe_operators } = query;
+        let ast::Query {
+            with,
+            body,
+            order_by,
+            limit_clause,
+            fetch,
+            locks,
+            for_clause,
+            settings,
+            format_clause,
+            pipe_operators,
+        } = query;
         refuse_foreign!(for_clause, settings, format_clause, pipe_operators);
         let mut lowered = self.lower_body(body)?;
         if let Some(ast::With { with_token: _, recursive, cte_tables }) = with {
             lowered.is_recursive = *recursive;
             // Every CTE is materialized, which gives the same rows either way.
-            lowered.ctes = self.lower_all(cte_tables, |this, ast::Cte { alias, query, from, materialized: _, closing_paren_token: _ }| {
-                refuse_foreign!(from);
-                this.count_relation()?;
-                Ok((this.lower_alias(alias)?, this.descend(|this| this.lower_query(query))?))
-            })?;
+            lowered.ctes = self.lower_all(
+                cte_tables,
+                |this, ast::Cte { alias, query, from, materialized: _, closing_paren_token: _ }| {
+                    refuse_foreign!(from);
+                    this.count_relation()?;
+                    Ok((this.lower_alias(alias)?, this.descend(|this| this.lower_query(query))?))
+                },
+            )?;
         }
         match order_by {
             None => {}
@@ -58,13 +77,16 @@ impl TreeLowering<'_> {
             Some(ast::LimitClause::LimitOffset { limit, offset, limit_by }) => {
                 refuse_foreign!(limit_by);
                 lowered.limit = self.lower_optional(limit.as_ref())?;
-                lowered.offset = self.lower_optional(offset.as_ref().map(|ast::Offset { value, rows: _ }| value))?;
+                lowered.offset = self
+                    .lower_optional(offset.as_ref().map(|ast::Offset { value, rows: _ }| value))?;
             }
             Some(_) => refuse!("LIMIT with a comma", "Use LIMIT ... OFFSET."),
         }
         match fetch {
             None => {}
-            Some(ast::Fetch { with_ties: false, percent: false, quantity }) if lowered.limit.is_none() => {
+            Some(ast::Fetch { with_ties: false, percent: false, quantity })
+                if lowered.limit.is_none() =>
+            {
                 let one = SyntaxExpr::Constant(SqlValue::Int(1), SqlType::Int4);
                 lowered.limit = Some(self.lower_optional(quantity.as_ref())?.unwrap_or(one));
             }
@@ -85,7 +107,14 @@ impl TreeLowering<'_> {
             Ok(QuerySyntax::from(match body {
                 SetExpr::Select(select) => QueryBody::Select(Box::new(this.lower_select(select)?)),
                 SetExpr::Query(query) => QueryBody::Nested(Box::new(this.lower_query(query)?)),
-                SetExpr::SetOperation { left, op, set_quantifier: quantifier @ (SetQuantifier::All | SetQuantifier::Distinct | SetQuantifier::None), right } => {
+                SetExpr::SetOperation {
+                    left,
+                    op,
+                    set_quantifier:
+                        quantifier
+                        @ (SetQuantifier::All | SetQuantifier::Distinct | SetQuantifier::None),
+                    right,
+                } => {
                     let operator = match op {
                         ast::SetOperator::Union => SetOperator::Union,
                         ast::SetOperator::Intersect => SetOperator::Intersect,
@@ -93,33 +122,82 @@ impl TreeLowering<'_> {
                         ast::SetOperator::Minus => refuse!("MINUS", "Use EXCEPT."),
                     };
                     let sides = Box::new([this.lower_body(left)?, this.lower_body(right)?]);
-                    QueryBody::SetOperation { operator, is_all: *quantifier == SetQuantifier::All, sides }
+                    QueryBody::SetOperation {
+                        operator,
+                        is_all: *quantifier == SetQuantifier::All,
+                        sides,
+                    }
                 }
-                SetExpr::Values(ast::Values { explicit_row: false, value_keyword: false, rows }) => {
-                    QueryBody::Values(this.lower_all(rows, |this, row| this.lower_all(&row.content, Self::lower_expr))?)
+                SetExpr::Values(ast::Values {
+                    explicit_row: false,
+                    value_keyword: false,
+                    rows,
+                }) => {
+                    QueryBody::Values(this.lower_all(rows, |this, row| {
+                        this.lower_all(&row.content, Self::lower_expr)
+                    })?)
                 }
-                SetExpr::Insert(statement) | SetExpr::Update(statement) | SetExpr::Delete(statement) => {
+                SetExpr::Insert(statement)
+                | SetExpr::Update(statement)
+                | SetExpr::Delete(statement) => {
                     return this.lower_statement(statement);
                 }
                 SetExpr::Merge(_) => refuse!("MERGE", "Use INSERT ... ON CONFLICT."),
                 SetExpr::Table(_) => refuse!("TABLE", "Use SELECT * FROM."),
-                SetExpr::SetOperation { .. } | SetExpr::Values(_) => refuse!("this form of query", FOREIGN_SYNTAX),
+                SetExpr::SetOperation { .. } | SetExpr::Values(_) => {
+                    refuse!("this form of query", FOREIGN_SYNTAX)
+                }
             }))
         })
     }
 
     fn lower_select(&mut self, select: &ast::Select) -> SqlResult<SelectSyntax> {
         let ast::Select {
-            select_token, optimizer_hints, distinct, select_modifiers, top, top_before_distinct: _, projection, exclude, into, from,
-            lateral_views, prewhere, selection, connect_by, group_by, cluster_by, distribute_by, sort_by, having, named_window,
-            qualify, window_before_qualify: _, value_table_mode, flavor,
+            select_token,
+            optimizer_hints,
+            distinct,
+            select_modifiers,
+            top,
+            top_before_distinct: _,
+            projection,
+            exclude,
+            into,
+            from,
+            lateral_views,
+            prewhere,
+            selection,
+            connect_by,
+            group_by,
+            cluster_by,
+            distribute_by,
+            sort_by,
+            having,
+            named_window,
+            qualify,
+            window_before_qualify: _,
+            value_table_mode,
+            flavor,
         } = select;
         self.position = locate(select_token.0.span);
-        refuse_foreign!(optimizer_hints, select_modifiers, top, exclude, lateral_views, prewhere, connect_by);
+        refuse_foreign!(
+            optimizer_hints,
+            select_modifiers,
+            top,
+            exclude,
+            lateral_views,
+            prewhere,
+            connect_by
+        );
         refuse_foreign!(cluster_by, distribute_by, sort_by, qualify, value_table_mode);
-        refuse_clauses(&[(*flavor != ast::SelectFlavor::Standard, "FROM before SELECT")], FOREIGN_SYNTAX)?;
+        refuse_clauses(
+            &[(*flavor != ast::SelectFlavor::Standard, "FROM before SELECT")],
+            FOREIGN_SYNTAX,
+        )?;
         refuse_clauses(&[(into.is_some(), "SELECT INTO a table")], "Use INSERT ... SELECT.")?;
-        refuse_clauses(&[(!named_window.is_empty(), "WINDOW")], "Write the definition after OVER.")?;
+        refuse_clauses(
+            &[(!named_window.is_empty(), "WINDOW")],
+            "Write the definition after OVER.",
+        )?;
         let ast::GroupByExpr::Expressions(group, modifiers) = group_by else {
             refuse!("GROUP BY ALL", "List the expressions.");
         };
@@ -142,13 +220,30 @@ impl TreeLowering<'_> {
         use ast::{SelectItem::*, SelectItemQualifiedWildcardKind as Qualifier};
         let (row, options) = match item {
             UnnamedExpr(expr) => return Ok(SelectItem::Expr(self.lower_expr(expr)?, None)),
-            ExprWithAlias { expr, alias } => return Ok(SelectItem::Expr(self.lower_expr(expr)?, Some(self.lower_ident(alias)?))),
+            ExprWithAlias { expr, alias } => {
+                return Ok(SelectItem::Expr(
+                    self.lower_expr(expr)?,
+                    Some(self.lower_ident(alias)?),
+                ));
+            }
             ExprWithAliases { .. } => refuse!("a list of aliases", FOREIGN_SYNTAX),
             Wildcard(options) => (None, options),
-            QualifiedWildcard(Qualifier::Expr(expr), options) => (Some(self.lower_expr(expr)?), options),
-            QualifiedWildcard(Qualifier::ObjectName(path), options) => (Some(SyntaxExpr::Name(self.lower_path(path)?, self.position)), options),
+            QualifiedWildcard(Qualifier::Expr(expr), options) => {
+                (Some(self.lower_expr(expr)?), options)
+            }
+            QualifiedWildcard(Qualifier::ObjectName(path), options) => {
+                (Some(SyntaxExpr::Name(self.lower_path(path)?, self.position)), options)
+            }
         };
-        let ast::WildcardAdditionalOptions { wildcard_token: _, opt_ilike, opt_exclude, opt_except, opt_replace, opt_rename, opt_alias } = options;
+        let ast::WildcardAdditionalOptions {
+            wildcard_token: _,
+            opt_ilike,
+            opt_exclude,
+            opt_except,
+            opt_replace,
+            opt_rename,
+            opt_alias,
+        } = options;
         refuse_foreign!(opt_ilike, opt_exclude, opt_except, opt_replace, opt_rename, opt_alias);
         Ok(SelectItem::Star(row))
     }
@@ -157,15 +252,20 @@ impl TreeLowering<'_> {
         let ast::TableAlias { explicit: _, name, columns, at } = alias;
         refuse_foreign!(at);
         let name = self.lower_ident(name)?;
-        let columns = self.lower_all(columns, |this, ast::TableAliasColumnDef { name, data_type }| {
-            Ok((this.lower_ident(name)?, data_type.as_ref().map(lower_type).transpose()?))
-        })?;
+        let columns =
+            self.lower_all(columns, |this, ast::TableAliasColumnDef { name, data_type }| {
+                Ok((this.lower_ident(name)?, data_type.as_ref().map(lower_type).transpose()?))
+            })?;
         Ok(AliasSyntax { name, columns })
     }
 
     fn count_relation(&mut self) -> SqlResult<()> {
         self.relations += 1;
-        if self.relations > RELATIONS_MAX { Err(too_complex("relations_max", RELATIONS_MAX)) } else { Ok(()) }
+        if self.relations > RELATIONS_MAX {
+            Err(too_complex("relations_max", RELATIONS_MAX))
+        } else {
+            Ok(())
+        }
     }
 
     fn lower_from(&mut self, from: &[ast::TableWithJoins]) -> SqlResult<Option<FromSyntax>> {
@@ -192,9 +292,13 @@ impl TreeLowering<'_> {
             };
             let (on, using) = match constraint {
                 JoinConstraint::On(condition) => (Some(self.lower_expr(condition)?), Vec::new()),
-                JoinConstraint::Using(columns) => (None, self.lower_all(columns, Self::lower_column)?),
+                JoinConstraint::Using(columns) => {
+                    (None, self.lower_all(columns, Self::lower_column)?)
+                }
                 JoinConstraint::None => bail!("42601", "syntax error: JOIN needs ON or USING"),
-                JoinConstraint::Natural | JoinConstraint::UsingAlias(_, _) => refuse!("this join condition", "Use ON or USING (columns)."),
+                JoinConstraint::Natural | JoinConstraint::UsingAlias(_, _) => {
+                    refuse!("this join condition", "Use ON or USING (columns).")
+                }
             };
             left = FromSyntax::Join { sides: Box::new([left, right]), kind, on, using };
         }
@@ -204,14 +308,31 @@ impl TreeLowering<'_> {
     fn lower_relation(&mut self, relation: &ast::TableFactor) -> SqlResult<FromSyntax> {
         use ast::TableFactor;
         self.count_relation()?;
-        let lower_alias = |this: &mut Self, alias: &Option<ast::TableAlias>| alias.as_ref().map(|it| this.lower_alias(it)).transpose();
+        let lower_alias = |this: &mut Self, alias: &Option<ast::TableAlias>| {
+            alias.as_ref().map(|it| this.lower_alias(it)).transpose()
+        };
         let (calls, alias, has_ordinality) = match relation {
             // No table has descendants, so `ONLY` changes nothing.
-            TableFactor::Table { name, alias, args, with_hints, version, with_ordinality, partitions, json_path, sample, index_directives, inheritance: _ } => {
+            TableFactor::Table {
+                name,
+                alias,
+                args,
+                with_hints,
+                version,
+                with_ordinality,
+                partitions,
+                json_path,
+                sample,
+                index_directives,
+                inheritance: _,
+            } => {
                 refuse_foreign!(with_hints, version, partitions, json_path, index_directives);
                 refuse_clauses(&[(sample.is_some(), "TABLESAMPLE")], "Filter on random().")?;
                 let Some(ast::TableFunctionArgs { args, settings }) = args else {
-                    refuse_clauses(&[(*with_ordinality, "WITH ORDINALITY on a table")], "Use row_number().")?;
+                    refuse_clauses(
+                        &[(*with_ordinality, "WITH ORDINALITY on a table")],
+                        "Use row_number().",
+                    )?;
                     let (name, position) = (self.lower_name(name)?, self.position);
                     return Ok(FromSyntax::Table(name, lower_alias(self, alias)?, position));
                 };
@@ -220,21 +341,42 @@ impl TreeLowering<'_> {
             }
             TableFactor::Derived { lateral, subquery, alias, sample: None } => {
                 let query = Box::new(self.lower_query(subquery)?);
-                return Ok(FromSyntax::Subquery { query, alias: lower_alias(self, alias)?, is_lateral: *lateral });
+                return Ok(FromSyntax::Subquery {
+                    query,
+                    alias: lower_alias(self, alias)?,
+                    is_lateral: *lateral,
+                });
             }
             // Functions are always lateral.
-            TableFactor::Function { lateral: _, name, args, with_ordinality, alias } => (vec![self.lower_call(name, args)?], alias, with_ordinality),
-            TableFactor::UNNEST { alias, array_exprs, with_offset: false, with_offset_alias: None, with_ordinality } => {
+            TableFactor::Function { lateral: _, name, args, with_ordinality, alias } => {
+                (vec![self.lower_call(name, args)?], alias, with_ordinality)
+            }
+            TableFactor::UNNEST {
+                alias,
+                array_exprs,
+                with_offset: false,
+                with_offset_alias: None,
+                with_ordinality,
+            } => {
                 let calls = self.lower_all(array_exprs, |this, array| {
                     let arguments = vec![this.lower_expr(array)?];
-                    Ok(this.make_call(QualifiedName { schema: None, name: "unnest".to_owned() }, arguments))
+                    Ok(this.make_call(
+                        QualifiedName { schema: None, name: "unnest".to_owned() },
+                        arguments,
+                    ))
                 })?;
                 (calls, alias, with_ordinality)
             }
-            TableFactor::NestedJoin { table_with_joins, alias: None } => return self.descend(|this| this.lower_joins(table_with_joins)),
+            TableFactor::NestedJoin { table_with_joins, alias: None } => {
+                return self.descend(|this| this.lower_joins(table_with_joins));
+            }
             _ => refuse!("this item in FROM", "Use a table, a subquery or a function."),
         };
-        Ok(FromSyntax::Functions { calls, alias: lower_alias(self, alias)?, has_ordinality: *has_ordinality })
+        Ok(FromSyntax::Functions {
+            calls,
+            alias: lower_alias(self, alias)?,
+            has_ordinality: *has_ordinality,
+        })
     }
 
     fn lower_column(&mut self, name: &ast::ObjectName) -> SqlResult<String> {
@@ -244,21 +386,36 @@ impl TreeLowering<'_> {
         }
     }
 
-    fn lower_change(&mut self, assignments: &[ast::Assignment], filter: Option<&ast::Expr>) -> SqlResult<ChangeSyntax> {
+    fn lower_change(
+        &mut self,
+        assignments: &[ast::Assignment],
+        filter: Option<&ast::Expr>,
+    ) -> SqlResult<ChangeSyntax> {
         let mut lowered = Vec::new();
         for ast::Assignment { target, value } in assignments {
             match (target, self.lower_expr(value)?) {
-                (ast::AssignmentTarget::ColumnName(name), value) => lowered.push((self.lower_column(name)?, value)),
-                (ast::AssignmentTarget::Tuple(names), SyntaxExpr::Row(values)) if names.len() == values.len() => {
-                    lowered.extend(self.lower_all(names, Self::lower_column)?.into_iter().zip(values));
+                (ast::AssignmentTarget::ColumnName(name), value) => {
+                    lowered.push((self.lower_column(name)?, value))
                 }
-                _ => refuse!("this assignment to several columns", "Assign each column, or use UPDATE ... FROM."),
+                (ast::AssignmentTarget::Tuple(names), SyntaxExpr::Row(values))
+                    if names.len() == values.len() =>
+                {
+                    lowered
+                        .extend(self.lower_all(names, Self::lower_column)?.into_iter().zip(values));
+                }
+                _ => refuse!(
+                    "this assignment to several columns",
+                    "Assign each column, or use UPDATE ... FROM."
+                ),
             }
         }
         Ok(ChangeSyntax { assignments: lowered, filter: self.lower_optional(filter)? })
     }
 
-    fn lower_returning(&mut self, items: Option<&Vec<ast::SelectItem>>) -> SqlResult<Option<Vec<SelectItem>>> {
+    fn lower_returning(
+        &mut self,
+        items: Option<&Vec<ast::SelectItem>>,
+    ) -> SqlResult<Option<Vec<SelectItem>>> {
         items.map(|items| self.lower_all(items, Self::lower_item)).transpose()
     }
 
@@ -268,52 +425,117 @@ impl TreeLowering<'_> {
         };
         let (columns, constraint) = match conflict_target {
             None => (Vec::new(), None),
-            Some(ast::ConflictTarget::Columns { columns, predicate: None }) => (self.lower_all(columns, Self::lower_ident)?, None),
-            Some(ast::ConflictTarget::OnConstraint(name)) => (Vec::new(), Some(self.lower_column(name)?)),
-            Some(_) => refuse!("a conflict target with WHERE", "Name the index with ON CONSTRAINT."),
+            Some(ast::ConflictTarget::Columns { columns, predicate: None }) => {
+                (self.lower_all(columns, Self::lower_ident)?, None)
+            }
+            Some(ast::ConflictTarget::OnConstraint(name)) => {
+                (Vec::new(), Some(self.lower_column(name)?))
+            }
+            Some(_) => {
+                refuse!("a conflict target with WHERE", "Name the index with ON CONSTRAINT.")
+            }
         };
         let update = match action {
             ast::OnConflictAction::DoNothing => None,
             ast::OnConflictAction::DoUpdate(_) if conflict_target.is_none() => {
                 bail!("42601", "ON CONFLICT DO UPDATE requires columns or a constraint name")
             }
-            ast::OnConflictAction::DoUpdate(ast::DoUpdate { assignments, selection }) => Some(self.lower_change(assignments, selection.as_ref())?),
+            ast::OnConflictAction::DoUpdate(ast::DoUpdate { assignments, selection }) => {
+                Some(self.lower_change(assignments, selection.as_ref())?)
+            }
         };
         Ok(ConflictSyntax { columns, constraint, update })
     }
 
     fn lower_insert(&mut self, insert: &ast::Insert) -> SqlResult<ModifySyntax> {
         let ast::Insert {
-            insert_token: _, optimizer_hints, or, ignore, into, table, table_alias, columns, by_name, overwrite, source, assignments,
-            partitioned, after_columns, overriding, has_table_keyword, on, returning, output, replace_into, priority, insert_alias,
-            settings, format_clause, multi_table_insert_type, multi_table_into_clauses, multi_table_when_clauses, multi_table_else_clause,
+            insert_token: _,
+            optimizer_hints,
+            or,
+            ignore,
+            into,
+            table,
+            table_alias,
+            columns,
+            by_name,
+            overwrite,
+            source,
+            assignments,
+            partitioned,
+            after_columns,
+            overriding,
+            has_table_keyword,
+            on,
+            returning,
+            output,
+            replace_into,
+            priority,
+            insert_alias,
+            settings,
+            format_clause,
+            multi_table_insert_type,
+            multi_table_into_clauses,
+            multi_table_when_clauses,
+            multi_table_else_clause,
         } = insert;
-        refuse_foreign!(optimizer_hints, or, assignments, partitioned, after_columns, output, priority);
+        refuse_foreign!(
+            optimizer_hints,
+            or,
+            assignments,
+            partitioned,
+            after_columns,
+            output,
+            priority
+        );
         refuse_foreign!(insert_alias, settings, format_clause, multi_table_insert_type);
-        refuse_foreign!(multi_table_into_clauses, multi_table_when_clauses, multi_table_else_clause);
-        let is_foreign = *ignore || !into || *by_name || *overwrite || *has_table_keyword || *replace_into;
+        refuse_foreign!(
+            multi_table_into_clauses,
+            multi_table_when_clauses,
+            multi_table_else_clause
+        );
+        let is_foreign =
+            *ignore || !into || *by_name || *overwrite || *has_table_keyword || *replace_into;
         let (ast::TableObject::TableName(table), false) = (table, is_foreign) else {
             refuse!("this form of INSERT", FOREIGN_SYNTAX);
         };
         let (table, position) = (self.lower_name(table)?, self.position);
-        let alias = table_alias.as_ref().map(|ast::TableAliasWithoutColumns { explicit: _, alias }| self.lower_ident(alias)).transpose()?;
+        let alias = table_alias
+            .as_ref()
+            .map(|ast::TableAliasWithoutColumns { explicit: _, alias }| self.lower_ident(alias))
+            .transpose()?;
         let action = ModifyAction::Insert {
             columns: self.lower_all(columns, Self::lower_column)?,
             overrides_identity: match overriding {
                 None => false,
                 Some(ast::InsertOverriding::System) => true,
-                Some(ast::InsertOverriding::User) => refuse!("OVERRIDING USER VALUE", "Omit the column."),
+                Some(ast::InsertOverriding::User) => {
+                    refuse!("OVERRIDING USER VALUE", "Omit the column.")
+                }
             },
             source: source.as_ref().map(|query| self.lower_query(query)).transpose()?,
             conflict: on.as_ref().map(|on| self.lower_conflict(on)).transpose()?,
         };
-        Ok(ModifySyntax { table, alias, action, returning: self.lower_returning(returning.as_ref())?, position })
+        Ok(ModifySyntax {
+            table,
+            alias,
+            action,
+            returning: self.lower_returning(returning.as_ref())?,
+            position,
+        })
     }
 
-    fn lower_target(&mut self, target: &ast::TableWithJoins, action: ModifyAction, returning: Option<&Vec<ast::SelectItem>>) -> SqlResult<ModifySyntax> {
+    fn lower_target(
+        &mut self,
+        target: &ast::TableWithJoins,
+        action: ModifyAction,
+        returning: Option<&Vec<ast::SelectItem>>,
+    ) -> SqlResult<ModifySyntax> {
         match self.lower_joins(target)? {
-            FromSyntax::Table(table, alias, position) if alias.iter().all(|it| it.columns.is_empty()) => {
-                let (alias, returning) = (alias.map(|alias| alias.name), self.lower_returning(returning)?);
+            FromSyntax::Table(table, alias, position)
+                if alias.iter().all(|it| it.columns.is_empty()) =>
+            {
+                let (alias, returning) =
+                    (alias.map(|alias| alias.name), self.lower_returning(returning)?);
                 Ok(ModifySyntax { table, alias, action, returning, position })
             }
             _ => refuse!("a target that is not one table", "Join with FROM or USING."),
@@ -321,12 +543,28 @@ impl TreeLowering<'_> {
     }
 
     fn lower_update(&mut self, update: &ast::Update) -> SqlResult<ModifySyntax> {
-        let ast::Update { update_token: _, optimizer_hints, table, on_cluster, assignments, from, selection, returning, output, or, order_by, limit, settings } = update;
+        let ast::Update {
+            update_token: _,
+            optimizer_hints,
+            table,
+            on_cluster,
+            assignments,
+            from,
+            selection,
+            returning,
+            output,
+            or,
+            order_by,
+            limit,
+            settings,
+        } = update;
         refuse_foreign!(optimizer_hints, on_cluster, output, or, order_by, limit, settings);
         let from = match from {
             None => None,
             Some(ast::UpdateTableFromKind::AfterSet(from)) => self.lower_from(from)?,
-            Some(ast::UpdateTableFromKind::BeforeSet(_)) => refuse!("FROM before SET", FOREIGN_SYNTAX),
+            Some(ast::UpdateTableFromKind::BeforeSet(_)) => {
+                refuse!("FROM before SET", FOREIGN_SYNTAX)
+            }
         };
         let change = self.lower_change(assignments, selection.as_ref())?;
         if change.assignments.is_empty() {
@@ -336,7 +574,20 @@ impl TreeLowering<'_> {
     }
 
     fn lower_delete(&mut self, delete: &ast::Delete) -> SqlResult<ModifySyntax> {
-        let ast::Delete { delete_token: _, optimizer_hints, tables, from, on_cluster, using, selection, returning, output, order_by, limit, settings } = delete;
+        let ast::Delete {
+            delete_token: _,
+            optimizer_hints,
+            tables,
+            from,
+            on_cluster,
+            using,
+            selection,
+            returning,
+            output,
+            order_by,
+            limit,
+            settings,
+        } = delete;
         refuse_foreign!(optimizer_hints, tables, on_cluster, output, order_by, limit, settings);
         let target = match from {
             ast::FromTable::WithFromKeyword(targets) if targets.len() == 1 => &targets[0],

@@ -1,5 +1,5 @@
-//! Parsing. `sqlparser` reads queries, and its tree is lowered to the smaller one in [`tree`], which
-//! can express only what the interpreter supports. Definitions and PL/pgSQL are parsed here.
+//! Parsing. `sqlparser` reads queries, and its tree is lowered to the smaller one in [`tree`],
+//! which can express only what the interpreter supports. Definitions and PL/pgSQL are parsed here.
 
 pub(crate) mod conditions;
 pub(crate) mod definitions;

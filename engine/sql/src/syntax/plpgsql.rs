@@ -29,12 +29,22 @@ pub(crate) struct ProgramParser<'a> {
 
 impl<'a> ProgramParser<'a> {
     /// A parser for the body of the function `name`. Parameters get their types from each call.
-    pub(crate) fn new(tokens: &'a [TokenWithSpan], name: &str, parameters: &[&str], rules: ReturnRules) -> SqlResult<Self> {
+    pub(crate) fn new(
+        tokens: &'a [TokenWithSpan],
+        name: &str,
+        parameters: &[&str],
+        rules: ReturnRules,
+    ) -> SqlResult<Self> {
         let (cursor, program) = (TokenCursor::new(tokens), ProgramSyntax::default());
-        let mut parser = Self { cursor, program, scope: None, rules, enclosing: Vec::new(), depth: 0 };
+        let mut parser =
+            Self { cursor, program, scope: None, rules, enclosing: Vec::new(), depth: 0 };
         for parameter in parameters {
             let label = Some(name.to_owned());
-            let slot = parser.declare(VariableSyntax { name: (*parameter).to_owned(), label, ..Default::default() })?;
+            let slot = parser.declare(VariableSyntax {
+                name: (*parameter).to_owned(),
+                label,
+                ..Default::default()
+            })?;
             parser.program.positional.push(slot);
         }
         Ok(parser)
@@ -47,12 +57,21 @@ impl<'a> ProgramParser<'a> {
         (self.scope, self.program.name_conflict) = (scope, NameConflict::UseColumn);
         while !self.cursor.is_done() {
             let position = self.cursor.position();
-            let query = if self.cursor.eat("return") { self.read_expression(&[])? } else { self.read_query(&[])? };
+            let query = if self.cursor.eat("return") {
+                self.read_expression(&[])?
+            } else {
+                self.read_query(&[])?
+            };
             while self.cursor.eat(";") {}
             let kind = if has_result && self.cursor.is_done() {
                 StatementKind::ReturnQuery(query)
             } else {
-                StatementKind::Query { query, into: Vec::new(), is_strict: false, discards_rows: true }
+                StatementKind::Query {
+                    query,
+                    into: Vec::new(),
+                    is_strict: false,
+                    discards_rows: true,
+                }
             };
             self.program.body.push(ProgramStatement { kind, position });
         }
@@ -71,12 +90,13 @@ impl<'a> ProgramParser<'a> {
             self.declare_typed(name, declared)?;
         }
         if self.cursor.eat("# variable_conflict") {
-            self.program.name_conflict = match self.cursor.eat_any(&["error", "use_column", "use_variable"]) {
-                Some("use_column") => NameConflict::UseColumn,
-                Some("use_variable") => NameConflict::UseVariable,
-                Some(_) => NameConflict::Error,
-                None => return Err(self.cursor.reject("error, use_column or use_variable")),
-            };
+            self.program.name_conflict =
+                match self.cursor.eat_any(&["error", "use_column", "use_variable"]) {
+                    Some("use_column") => NameConflict::UseColumn,
+                    Some("use_variable") => NameConflict::UseVariable,
+                    Some(_) => NameConflict::Error,
+                    None => return Err(self.cursor.reject("error, use_column or use_variable")),
+                };
         }
         let (position, label) = (self.cursor.position(), self.read_label()?);
         let kind = self.read_block(label).map_err(|error| error.at(self.cursor.position()))?;
@@ -90,7 +110,9 @@ impl<'a> ProgramParser<'a> {
         if slot >= COLUMNS_MAX {
             return Err(too_complex("columns_max", COLUMNS_MAX));
         }
-        self.program.variables.push(VariableSyntax { previous: self.scope.replace(slot), ..variable });
+        self.program
+            .variables
+            .push(VariableSyntax { previous: self.scope.replace(slot), ..variable });
         Ok(slot)
     }
 
@@ -107,7 +129,8 @@ impl<'a> ProgramParser<'a> {
 
     fn add_query(&mut self, tokens: Vec<TokenWithSpan>) -> SqlResult<QueryId> {
         if TokenCursor::new(&tokens).is_at("execute") {
-            return Err(TokenCursor::new(&tokens).refuse("dynamic SQL (EXECUTE)", "Write a statement for each case."));
+            return Err(TokenCursor::new(&tokens)
+                .refuse("dynamic SQL (EXECUTE)", "Write a statement for each case."));
         }
         let query = parse_query(tokens, &mut self.program.summary)?;
         self.program.queries.push((query, self.scope));
@@ -119,7 +142,11 @@ impl<'a> ProgramParser<'a> {
         self.add_expression(tokens)
     }
 
-    fn read_expression_after(&mut self, words: &[&'static str], stops: &[&str]) -> SqlResult<Option<QueryId>> {
+    fn read_expression_after(
+        &mut self,
+        words: &[&'static str],
+        stops: &[&str],
+    ) -> SqlResult<Option<QueryId>> {
         self.cursor.eat_any(words).map(|_| self.read_expression(stops)).transpose()
     }
 
@@ -138,7 +165,8 @@ impl<'a> ProgramParser<'a> {
 
     fn read_end(&mut self, phrase: &str, label: Option<&String>) -> SqlResult<()> {
         self.cursor.expect(phrase)?;
-        if matches!(self.cursor.peek(), Token::Word(_)) && label != Some(&self.cursor.read_name()?) {
+        if matches!(self.cursor.peek(), Token::Word(_)) && label != Some(&self.cursor.read_name()?)
+        {
             bail!("42601", "the end label differs from the block's label");
         }
         Ok(())
@@ -155,7 +183,15 @@ impl<'a> ProgramParser<'a> {
         let is_constant = self.cursor.eat("constant");
         let (declared, is_not_null) = (Some(self.cursor.read_type()?), self.cursor.eat("not null"));
         let initial = self.read_expression_after(&[":=", "=", "default"], &[])?;
-        self.declare(VariableSyntax { name, label: label.cloned(), previous: None, declared, initial, is_constant, is_not_null })?;
+        self.declare(VariableSyntax {
+            name,
+            label: label.cloned(),
+            previous: None,
+            declared,
+            initial,
+            is_constant,
+            is_not_null,
+        })?;
         self.cursor.expect(";")
     }
 
@@ -187,7 +223,13 @@ impl<'a> ProgramParser<'a> {
         self.read_end("end", label.as_ref())?;
         self.enclosing.pop();
         self.scope = scope;
-        Ok(StatementKind::Block(Box::new(BlockSyntax { label, variables, body, handlers, error_variables })))
+        Ok(StatementKind::Block(Box::new(BlockSyntax {
+            label,
+            variables,
+            body,
+            handlers,
+            error_variables,
+        })))
     }
 
     fn read_statements(&mut self) -> SqlResult<StatementList> {
@@ -198,7 +240,8 @@ impl<'a> ProgramParser<'a> {
         while !self.cursor.is_done() && !ends.iter().any(|end| self.cursor.is_at(end)) {
             let position = self.cursor.position();
             if !self.cursor.eat("null") {
-                let kind = with_stack(|| self.read_statement()).map_err(|error| error.at(position))?;
+                let kind =
+                    with_stack(|| self.read_statement()).map_err(|error| error.at(position))?;
                 statements.push(ProgramStatement { kind, position });
             }
             self.cursor.expect(";")?;
@@ -209,7 +252,8 @@ impl<'a> ProgramParser<'a> {
 
     fn is_at_assignment(&self) -> bool {
         let mut ahead = self.cursor.clone();
-        ahead.read_list(".", TokenCursor::read_name).is_ok() && ahead.eat_any(&[":=", "=", "["]).is_some()
+        ahead.read_list(".", TokenCursor::read_name).is_ok()
+            && ahead.eat_any(&[":=", "=", "["]).is_some()
     }
 
     fn read_statement(&mut self) -> SqlResult<StatementKind> {
@@ -226,9 +270,15 @@ impl<'a> ProgramParser<'a> {
         if self.is_at_assignment() {
             let target = self.read_target()?;
             let value = self.read_expression_after(&[":=", "="], &[])?;
-            return Ok(StatementKind::Assign(target, value.ok_or_else(|| self.cursor.reject(":="))?));
+            return Ok(StatementKind::Assign(
+                target,
+                value.ok_or_else(|| self.cursor.reject(":="))?,
+            ));
         }
-        let words = ["if", "case", "exit", "continue", "return", "raise", "assert", "perform", "get", "open", "fetch", "move", "close"];
+        let words = [
+            "if", "case", "exit", "continue", "return", "raise", "assert", "perform", "get",
+            "open", "fetch", "move", "close",
+        ];
         Ok(match self.cursor.eat_any(&words) {
             Some("if") => self.read_if()?,
             Some("case") => self.read_case()?,
@@ -236,10 +286,18 @@ impl<'a> ProgramParser<'a> {
             Some("return") => self.read_return()?,
             Some("raise") if self.cursor.is_at(";") => StatementKind::Reraise,
             Some("raise") => StatementKind::Raise(Box::new(self.read_raise()?)),
-            Some("assert") => StatementKind::Assert(self.read_expression(&[","])?, self.read_expression_after(&[","], &[])?),
+            Some("assert") => StatementKind::Assert(
+                self.read_expression(&[","])?,
+                self.read_expression_after(&[","], &[])?,
+            ),
             Some("perform") => {
                 let query = self.read_expression(&[])?;
-                StatementKind::Query { query, into: Vec::new(), is_strict: false, discards_rows: true }
+                StatementKind::Query {
+                    query,
+                    into: Vec::new(),
+                    is_strict: false,
+                    discards_rows: true,
+                }
             }
             Some("get") => self.read_diagnostics()?,
             Some(_) => refuse!("a cursor", "Use FOR ... IN query LOOP."),
@@ -260,7 +318,10 @@ impl<'a> ProgramParser<'a> {
             self.cursor.expect("]")?;
         }
         if fields.len() > 1 || self.cursor.is_at("[") || self.cursor.is_at(".") {
-            refuse!("a nested assignment target", "Assign the outer value, for example with jsonb_set.");
+            refuse!(
+                "a nested assignment target",
+                "Assign the outer value, for example with jsonb_set."
+            );
         }
         Ok(AssignTarget { variable, field: fields.first().cloned(), index })
     }
@@ -280,7 +341,11 @@ impl<'a> ProgramParser<'a> {
             if !self.cursor.is_at("into") {
                 break;
             }
-            if !into.is_empty() || tokens.last().is_some_and(|last| is_token(&last.token, "insert") || is_token(&last.token, "merge")) {
+            if !into.is_empty()
+                || tokens.last().is_some_and(|last| {
+                    is_token(&last.token, "insert") || is_token(&last.token, "merge")
+                })
+            {
                 tokens.push(self.cursor.rest[0].clone());
                 self.cursor.advance();
             } else {
@@ -289,7 +354,12 @@ impl<'a> ProgramParser<'a> {
                 into = self.read_targets()?;
             }
         }
-        Ok(StatementKind::Query { query: self.add_query(tokens)?, into, is_strict, discards_rows: false })
+        Ok(StatementKind::Query {
+            query: self.add_query(tokens)?,
+            into,
+            is_strict,
+            discards_rows: false,
+        })
     }
 
     fn read_if(&mut self) -> SqlResult<StatementKind> {
@@ -299,7 +369,8 @@ impl<'a> ProgramParser<'a> {
             self.cursor.expect("then")?;
             arms.push((condition, self.read_statements()?));
         }
-        let otherwise = Some(if self.cursor.eat("else") { self.read_statements()? } else { Vec::new() });
+        let otherwise =
+            Some(if self.cursor.eat("else") { self.read_statements()? } else { Vec::new() });
         self.cursor.expect("end if")?;
         Ok(StatementKind::Branch { selector: None, arms, otherwise })
     }
@@ -309,12 +380,19 @@ impl<'a> ProgramParser<'a> {
         let (scope, mut selector, mut arms) = (self.scope, None, Vec::new());
         if !self.cursor.is_at("when") {
             let value = self.read_expression(&["when"])?;
-            selector = Some((self.declare(VariableSyntax { name: SELECTOR.to_owned(), ..Default::default() })?, value));
+            selector = Some((
+                self.declare(VariableSyntax { name: SELECTOR.to_owned(), ..Default::default() })?,
+                value,
+            ));
         }
         while self.cursor.eat("when") {
             let mut tokens = self.cursor.take_until(&["then"]).to_vec();
             if selector.is_some() {
-                let before = [Token::make_word(SELECTOR, Some('"')), Token::make_keyword("IN"), Token::LParen];
+                let before = [
+                    Token::make_word(SELECTOR, Some('"')),
+                    Token::make_keyword("IN"),
+                    Token::LParen,
+                ];
                 tokens.splice(0..0, before.map(TokenWithSpan::wrap));
                 tokens.push(TokenWithSpan::wrap(Token::RParen));
             }
@@ -341,7 +419,10 @@ impl<'a> ProgramParser<'a> {
         let is_reverse = self.cursor.eat("reverse");
         let from = self.read_expression(&[".."])?;
         self.cursor.expect("..")?;
-        let (to, step) = (self.read_expression(&["by", "loop"])?, self.read_expression_after(&["by"], &["loop"])?);
+        let (to, step) = (
+            self.read_expression(&["by", "loop"])?,
+            self.read_expression_after(&["by"], &["loop"])?,
+        );
         let variable = self.declare_typed(&name, SqlType::Int4)?;
         self.program.variables[variable].label = label.cloned();
         Ok(LoopSource::Range { variable, from, to, step, is_reverse })
@@ -381,7 +462,11 @@ impl<'a> ProgramParser<'a> {
         if !self.enclosing.iter().any(is_target) {
             bail!("42601", "EXIT or CONTINUE has no matching loop or label");
         }
-        Ok(StatementKind::Exit { label, is_continue, condition: self.read_expression_after(&["when"], &[])? })
+        Ok(StatementKind::Exit {
+            label,
+            is_continue,
+            condition: self.read_expression_after(&["when"], &[])?,
+        })
     }
 
     fn read_return(&mut self) -> SqlResult<StatementKind> {
@@ -397,12 +482,20 @@ impl<'a> ProgramParser<'a> {
             bail!("42804", "RETURN cannot have a parameter in this function");
         }
         let value = needs_value.then(|| self.read_expression(&[])).transpose()?;
-        Ok(if form.is_some() { StatementKind::ReturnNext(value) } else { StatementKind::Return(value) })
+        Ok(if form.is_some() {
+            StatementKind::ReturnNext(value)
+        } else {
+            StatementKind::Return(value)
+        })
     }
 
     fn read_raise(&mut self) -> SqlResult<RaiseSyntax> {
-        let level = self.cursor.eat_any(&["exception", "warning", "notice", "info", "log", "debug"]);
-        let mut raise = RaiseSyntax { level: level.filter(|level| *level != "exception"), ..Default::default() };
+        let level =
+            self.cursor.eat_any(&["exception", "warning", "notice", "info", "log", "debug"]);
+        let mut raise = RaiseSyntax {
+            level: level.filter(|level| *level != "exception"),
+            ..Default::default()
+        };
         if let Some(format) = self.cursor.eat_string() {
             let (mut part, mut characters) = (String::new(), format.chars().peekable());
             while let Some(character) = characters.next() {
@@ -426,8 +519,13 @@ impl<'a> ProgramParser<'a> {
             raise.code = Some(code);
         }
         while self.cursor.eat(if raise.options.is_empty() { "using" } else { "," }) {
-            let Some(option) = self.cursor.eat_any(&["errcode", "message", "detail", "hint"]) else {
-                refuse!("this option of RAISE", "Use ERRCODE, MESSAGE, DETAIL or HINT.");
+            let Some(option) =
+                self.cursor.eat_any(&["errcode", "message", "detail", "hint", "constraint"])
+            else {
+                refuse!(
+                    "this option of RAISE",
+                    "Use ERRCODE, MESSAGE, DETAIL, HINT or CONSTRAINT."
+                );
             };
             let value = self.read_expression_after(&["=", ":="], &[","])?;
             raise.options.push((option, value.ok_or_else(|| self.cursor.reject("="))?));
@@ -437,7 +535,13 @@ impl<'a> ProgramParser<'a> {
 
     fn read_diagnostics(&mut self) -> SqlResult<StatementKind> {
         let known: &[_] = if self.cursor.eat_any(&["stacked", "current"]) == Some("stacked") {
-            &["returned_sqlstate", "message_text", "pg_exception_detail", "pg_exception_hint"]
+            &[
+                "returned_sqlstate",
+                "message_text",
+                "pg_exception_detail",
+                "pg_exception_hint",
+                "constraint_name",
+            ]
         } else {
             &["row_count"]
         };
@@ -445,7 +549,9 @@ impl<'a> ProgramParser<'a> {
         self.cursor.expect("diagnostics")?;
         while items.is_empty() || self.cursor.eat(",") {
             let target = self.read_target()?;
-            let Some(item) = self.cursor.eat_any(&["=", ":="]).and_then(|_| self.cursor.eat_any(known)) else {
+            let Some(item) =
+                self.cursor.eat_any(&["=", ":="]).and_then(|_| self.cursor.eat_any(known))
+            else {
                 refuse!("this diagnostics item", &format!("Use {}.", known.join(", ")));
             };
             items.push((target, item));
@@ -455,7 +561,8 @@ impl<'a> ProgramParser<'a> {
 }
 
 fn read_condition(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
-    let condition = if cursor.eat("sqlstate") { cursor.read_string()? } else { cursor.read_name()? };
+    let condition =
+        if cursor.eat("sqlstate") { cursor.read_string()? } else { cursor.read_name()? };
     find_sqlstate(&condition).map(str::to_owned)
 }
 
@@ -471,11 +578,16 @@ pub(crate) fn separate_ranges(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
         _ => None,
     };
     for next in tokens {
-        let left = result.last().filter(|last| last.span.end == next.span.start).and_then(|last| strip_dot(&last.token, true));
+        let left = result
+            .last()
+            .filter(|last| last.span.end == next.span.start)
+            .and_then(|last| strip_dot(&last.token, true));
         if let Some((left, right)) = left.zip(strip_dot(&next.token, false)) {
             result.pop();
             let parts = [left, Some(Token::CustomBinaryOperator("..".to_owned())), right];
-            result.extend(parts.into_iter().flatten().map(|token| TokenWithSpan::new(token, next.span)));
+            result.extend(
+                parts.into_iter().flatten().map(|token| TokenWithSpan::new(token, next.span)),
+            );
         } else {
             result.push(next);
         }

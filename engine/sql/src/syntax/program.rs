@@ -7,8 +7,17 @@ use crate::SourcePosition;
 
 /// The variables that follow the parameters of a trigger function, after `found`.
 pub(crate) const TRIGGER_VARIABLES: [&str; 11] = [
-    "new", "old", "tg_op", "tg_name", "tg_when", "tg_level", "tg_table_name", "tg_relname",
-    "tg_table_schema", "tg_nargs", "tg_argv",
+    "new",
+    "old",
+    "tg_op",
+    "tg_name",
+    "tg_when",
+    "tg_level",
+    "tg_table_name",
+    "tg_relname",
+    "tg_table_schema",
+    "tg_nargs",
+    "tg_argv",
 ];
 
 /// An index into [`ProgramSyntax::queries`]. An expression is a query with one column.
@@ -39,7 +48,12 @@ pub(crate) struct ProgramSyntax {
 
 impl ProgramSyntax {
     /// The variable `name` as seen from `scope`, in the block `label` if one is given.
-    pub(crate) fn find_variable(&self, scope: Option<usize>, label: Option<&str>, name: &str) -> Option<usize> {
+    pub(crate) fn find_variable(
+        &self,
+        scope: Option<usize>,
+        label: Option<&str>,
+        name: &str,
+    ) -> Option<usize> {
         std::iter::successors(scope, |&slot| self.variables[slot].previous).find(|&slot| {
             let variable = &self.variables[slot];
             variable.name == name && (label.is_none() || variable.label.as_deref() == label)
@@ -47,7 +61,11 @@ impl ProgramSyntax {
     }
 
     /// The variable that `path` starts with, and the fields that follow it.
-    pub(crate) fn resolve_path<'p>(&self, scope: Option<usize>, path: &'p [String]) -> Option<(usize, &'p [String])> {
+    pub(crate) fn resolve_path<'p>(
+        &self,
+        scope: Option<usize>,
+        path: &'p [String],
+    ) -> Option<(usize, &'p [String])> {
         let labelled = path.get(1).and_then(|name| self.find_variable(scope, Some(&path[0]), name));
         match labelled {
             Some(slot) => Some((slot, &path[2..])),
@@ -97,14 +115,31 @@ pub(crate) enum StatementKind {
     Block(Box<BlockSyntax>),
     Assign(AssignTarget, QueryId),
     /// `otherwise` is `None` for a `CASE` without `ELSE`.
-    Branch { selector: Option<(usize, QueryId)>, arms: Vec<(QueryId, StatementList)>, otherwise: Option<StatementList> },
-    Loop { label: Option<String>, source: LoopSource, body: StatementList },
-    Exit { label: Option<String>, is_continue: bool, condition: Option<QueryId> },
+    Branch {
+        selector: Option<(usize, QueryId)>,
+        arms: Vec<(QueryId, StatementList)>,
+        otherwise: Option<StatementList>,
+    },
+    Loop {
+        label: Option<String>,
+        source: LoopSource,
+        body: StatementList,
+    },
+    Exit {
+        label: Option<String>,
+        is_continue: bool,
+        condition: Option<QueryId>,
+    },
     Return(Option<QueryId>),
     ReturnNext(Option<QueryId>),
     /// `RETURN QUERY`, or the last statement of an SQL function.
     ReturnQuery(QueryId),
-    Query { query: QueryId, into: Vec<AssignTarget>, is_strict: bool, discards_rows: bool },
+    Query {
+        query: QueryId,
+        into: Vec<AssignTarget>,
+        is_strict: bool,
+        discards_rows: bool,
+    },
     Raise(Box<RaiseSyntax>),
     /// `RAISE` alone, in a handler.
     Reraise,

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use sqlparser::dialect::PostgreSqlDialect;
+use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
@@ -10,11 +11,16 @@ use super::dialect::MeteredDialect;
 use super::lower_expr::TreeLowering;
 use super::tree::{QualifiedName, QuerySyntax, SyntaxSummary, TypeSyntax};
 use crate::limits::{
-    CHAIN_TOKENS_MAX, NUMERIC_DIGITS_MAX, PARSE_ATTEMPTS_PER_TOKEN_MAX, SOURCE_BYTES_MAX,
-    SYNTAX_DEPTH_MAX, too_complex,
+    CHAIN_TOKENS_MAX, NUMERIC_DIGITS_MAX, PARSE_ATTEMPTS_PER_TOKEN_MAX, SCRIPT_BYTES_MAX,
+    SOURCE_BYTES_MAX, SYNTAX_DEPTH_MAX, too_complex,
 };
 use crate::{SourcePosition, SqlError, SqlResult, SqlType};
 
+/// Ordinary names in PostgreSQL, which `sqlparser` would read as the syntax of other dialects.
+const FOREIGN_KEYWORDS: [Keyword; 12] = {
+    use Keyword::*;
+    [TOP, QUALIFY, PREWHERE, SETTINGS, FORMAT, MINUS, OUTPUT, GLOBAL, PIVOT, UNPIVOT, SAMPLE, PRIOR]
+};
 /// Stack for `sqlparser`, whose frames are large.
 const PARSER_STACK_BYTES: usize = 16 << 20;
 
@@ -28,8 +34,8 @@ pub(super) fn locate(span: Span) -> SourcePosition {
 
 /// The tokens of `source`, which starts at `origin`, without white space and comments.
 pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec<TokenWithSpan>> {
-    if source.len() > SOURCE_BYTES_MAX {
-        return Err(too_complex("source_bytes_max", SOURCE_BYTES_MAX));
+    if source.len() > SCRIPT_BYTES_MAX {
+        return Err(too_complex("script_bytes_max", SCRIPT_BYTES_MAX));
     }
     let shift = |at: Location| {
         let indent = if at.line == 1 { origin.column - 1 } else { 0 };
@@ -41,6 +47,17 @@ pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec
         error!("42601", "syntax error: {}", error.message).at(locate(Span::new(at, at)))
     })?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    // A string continues in another one on a later line.
+    tokens.dedup_by(|next, first| match (&mut first.token, &next.token) {
+        (Token::SingleQuotedString(text), Token::SingleQuotedString(more))
+            if next.span.start.line > first.span.end.line =>
+        {
+            text.push_str(more);
+            first.span.end = next.span.end;
+            true
+        }
+        _ => false,
+    });
     for token in &mut tokens {
         token.span = Span::new(shift(token.span.start), shift(token.span.end));
     }
@@ -48,6 +65,9 @@ pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec
 }
 
 pub(crate) fn tokenize(source: &str) -> SqlResult<Vec<TokenWithSpan>> {
+    if source.len() > SOURCE_BYTES_MAX {
+        return Err(too_complex("source_bytes_max", SOURCE_BYTES_MAX));
+    }
     tokenize_at(source, SourcePosition { line: 1, column: 1 })
 }
 
@@ -55,15 +75,23 @@ pub(crate) fn tokenize(source: &str) -> SqlResult<Vec<TokenWithSpan>> {
 pub fn split_script(source: &str) -> SqlResult<Vec<&str>> {
     let (mut characters, mut at) = (source.chars(), Location::new(1, 1));
     let mut find_offset = |target: Location| {
-        while at < target && let Some(character) = characters.next() {
-            at = if character == '\n' { Location::new(at.line + 1, 1) } else { Location::new(at.line, at.column + 1) };
+        while at < target
+            && let Some(character) = characters.next()
+        {
+            at = if character == '\n' {
+                Location::new(at.line + 1, 1)
+            } else {
+                Location::new(at.line, at.column + 1)
+            };
         }
         source.len() - characters.as_str().len()
     };
-    let tokens = tokenize(source)?;
+    let tokens = tokenize_at(source, SourcePosition { line: 1, column: 1 })?;
     let statements = tokens.split(|token| token.token == Token::SemiColon);
     let bounds = statements.filter_map(|tokens| tokens.first().zip(tokens.last()));
-    Ok(bounds.map(|(first, last)| &source[find_offset(first.span.start)..find_offset(last.span.end)]).collect())
+    Ok(bounds
+        .map(|(first, last)| &source[find_offset(first.span.start)..find_offset(last.span.end)])
+        .collect())
 }
 
 /// Whether `token` is the unquoted word or the symbol `text`.
@@ -103,24 +131,51 @@ fn check_chain_length(tokens: &[TokenWithSpan]) -> SqlResult<()> {
         }
         if matches!(token, Token::LParen | Token::LBracket) {
             levels.push(BracketLevel::default());
-            crate::limits::check_syntax_depth(levels.len()).map_err(|error| error.at(locate(*span)))?;
+            crate::limits::check_syntax_depth(levels.len())
+                .map_err(|error| error.at(locate(*span)))?;
         }
     }
     Ok(())
 }
 
 /// Parses `SELECT`, `VALUES`, `INSERT`, `UPDATE` or `DELETE`.
-pub(crate) fn parse_query(tokens: Vec<TokenWithSpan>, summary: &mut SyntaxSummary) -> SqlResult<QuerySyntax> {
+pub(crate) fn parse_query(
+    mut tokens: Vec<TokenWithSpan>,
+    summary: &mut SyntaxSummary,
+) -> SqlResult<QuerySyntax> {
     let cursor = TokenCursor::new(&tokens);
     let start = cursor.position();
-    if !["select", "with", "values", "insert", "update", "delete", "("].iter().any(|it| cursor.is_at(it)) {
+    if !["select", "with", "values", "insert", "update", "delete", "("]
+        .iter()
+        .any(|it| cursor.is_at(it))
+    {
         let alternative = "Use SELECT, INSERT, UPDATE or DELETE.";
         return Err(cursor.refuse(&format!("the statement {}", cursor.peek()), alternative));
     }
     check_chain_length(&tokens)?;
-    let dialect = MeteredDialect { attempts_left: Cell::new(tokens.len() * PARSE_ATTEMPTS_PER_TOKEN_MAX) };
+    // `sqlparser` lacks the weaker row locks. No lock does anything, so they need not differ.
+    let is_weak_lock = |at: &usize| {
+        ["for no key update", "for key share"]
+            .iter()
+            .any(|lock| TokenCursor::new(&tokens[*at..]).is_at(lock))
+    };
+    for at in (0..tokens.len()).rev().filter(is_weak_lock).collect::<Vec<_>>() {
+        let words = 1 + usize::from(is_token(&tokens[at + 1].token, "no"));
+        tokens.drain(at + 1..=at + words);
+    }
+    for token in &mut tokens {
+        if let Token::Word(word) = &mut token.token
+            && FOREIGN_KEYWORDS.contains(&word.keyword)
+        {
+            word.keyword = Keyword::NoKeyword;
+        }
+    }
+    let dialect =
+        MeteredDialect { attempts_left: Cell::new(tokens.len() * PARSE_ATTEMPTS_PER_TOKEN_MAX) };
     with_parser_stack(|| {
-        let mut parser = Parser::new(&dialect).with_recursion_limit(SYNTAX_DEPTH_MAX).with_tokens_with_locations(tokens);
+        let mut parser = Parser::new(&dialect)
+            .with_recursion_limit(SYNTAX_DEPTH_MAX)
+            .with_tokens_with_locations(tokens);
         let parsed = parser.parse_statement();
         let next = parser.peek_token();
         let error = match parsed {
@@ -129,10 +184,14 @@ pub(crate) fn parse_query(tokens: Vec<TokenWithSpan>, summary: &mut SyntaxSummar
             }
             Ok(statement) if next.token == Token::EOF => {
                 let mut lowering = TreeLowering::new(summary, start);
-                return lowering.lower_statement(&statement).map_err(|error| error.at(lowering.position));
+                return lowering
+                    .lower_statement(&statement)
+                    .map_err(|error| error.at(lowering.position));
             }
             Ok(_) => error!("42601", "syntax error at or near \"{next}\""),
-            Err(ParserError::RecursionLimitExceeded) => too_complex("syntax_depth_max", SYNTAX_DEPTH_MAX),
+            Err(ParserError::RecursionLimitExceeded) => {
+                too_complex("syntax_depth_max", SYNTAX_DEPTH_MAX)
+            }
             Err(ParserError::ParserError(message) | ParserError::TokenizerError(message)) => {
                 error!("42601", "syntax error: {message}")
             }
@@ -142,7 +201,10 @@ pub(crate) fn parse_query(tokens: Vec<TokenWithSpan>, summary: &mut SyntaxSummar
 }
 
 /// Parses an expression as the query `SELECT expression`.
-pub(crate) fn parse_expression(tokens: &[TokenWithSpan], summary: &mut SyntaxSummary) -> SqlResult<QuerySyntax> {
+pub(crate) fn parse_expression(
+    tokens: &[TokenWithSpan],
+    summary: &mut SyntaxSummary,
+) -> SqlResult<QuerySyntax> {
     let Some(first) = tokens.first() else { bail!("42601", "syntax error: missing expression") };
     let select = TokenWithSpan::new(Token::make_keyword("SELECT"), first.span);
     parse_query([&[select], tokens].concat(), summary)
@@ -204,7 +266,8 @@ impl<'a> TokenCursor<'a> {
     }
 
     pub(crate) fn reject(&self, expected: &str) -> SqlError {
-        error!("42601", "syntax error at or near \"{}\": expected {expected}", self.peek()).at(self.position())
+        error!("42601", "syntax error at or near \"{}\": expected {expected}", self.peek())
+            .at(self.position())
     }
 
     pub(crate) fn refuse(&self, what: &str, alternative: &str) -> SqlError {
@@ -214,7 +277,11 @@ impl<'a> TokenCursor<'a> {
     pub(crate) fn read_name(&mut self) -> SqlResult<String> {
         let Token::Word(word) = self.peek() else { return Err(self.reject("a name")) };
         self.advance();
-        Ok(if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() })
+        Ok(if word.quote_style.is_some() {
+            word.value.clone()
+        } else {
+            word.value.to_ascii_lowercase()
+        })
     }
 
     pub(crate) fn read_list<T>(
@@ -230,7 +297,10 @@ impl<'a> TokenCursor<'a> {
     }
 
     /// Reads a list in parentheses, which may be empty.
-    pub(crate) fn read_group<T>(&mut self, read: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
+    pub(crate) fn read_group<T>(
+        &mut self,
+        read: impl FnMut(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<Vec<T>> {
         self.expect("(")?;
         let items = if self.is_at(")") { Vec::new() } else { self.read_list(",", read)? };
         self.expect(")").map(|()| items)
@@ -305,12 +375,16 @@ impl<'a> TokenCursor<'a> {
         if self.eat("% rowtype") {
             return QualifiedName::from_parts(parts).map(TypeSyntax::Named);
         }
-        let modifiers = if self.is_at("(") { self.read_group(Self::read_number)? } else { Vec::new() };
-        if let (Some(zone), Some(last)) = (self.eat_any(&["with time zone", "without time zone"]), parts.last_mut()) {
+        let modifiers =
+            if self.is_at("(") { self.read_group(Self::read_number)? } else { Vec::new() };
+        if let (Some(zone), Some(last)) =
+            (self.eat_any(&["with time zone", "without time zone"]), parts.last_mut())
+        {
             *last = format!("{last} {zone}");
         }
         let name = QualifiedName::from_parts(parts)?;
-        let is_system = name.name == "vector" || matches!(name.schema.as_deref(), None | Some("pg_catalog"));
+        let is_system =
+            name.name == "vector" || matches!(name.schema.as_deref(), None | Some("pg_catalog"));
         let built_in = SqlType::from_name(&name.name).filter(|_| is_system);
         Ok(TypeSyntax::BuiltIn(match (built_in, &modifiers[..]) {
             (Some(plain), []) => plain,
@@ -322,17 +396,22 @@ impl<'a> TokenCursor<'a> {
             (Some(SqlType::Text), &[length @ (1..)]) => SqlType::Varchar(length),
             (Some(SqlType::Vector(_)), &[dimensions]) => SqlType::Vector(Some(dimensions)),
             (Some(time @ (SqlType::Time | SqlType::Timestamp | SqlType::TimestampTz)), [6]) => time,
-            (Some(_), _) => refuse!(format!("this modifier of {name}"), "Omit it, and round explicitly."),
+            (Some(_), _) => {
+                refuse!(format!("this modifier of {name}"), "Omit it, and round explicitly.")
+            }
             (None, _) => {
                 let alternative = match name.name.as_str() {
-                    "char" | "character" | "bpchar" | "citext" | "inet" | "cidr" | "xml" => "Use text.",
+                    "char" | "character" | "bpchar" | "citext" | "inet" | "cidr" | "xml" => {
+                        "Use text."
+                    }
                     "money" => "Use numeric.",
                     "timetz" | "time with time zone" => "Use time or timestamptz.",
                     "refcursor" => "Use FOR ... IN query LOOP.",
-                    "regclass" | "oid" | "tsvector" | "tsquery" | "jsonpath" => "Use text or jsonb.",
-                    "int4range" | "int8range" | "numrange" | "daterange" | "tsrange" | "tstzrange" => {
-                        "Use two values for the bounds."
+                    "regclass" | "oid" | "tsvector" | "tsquery" | "jsonpath" => {
+                        "Use text or jsonb."
                     }
+                    "int4range" | "int8range" | "numrange" | "daterange" | "tsrange"
+                    | "tstzrange" => "Use two values for the bounds.",
                     "anyelement" | "anyarray" => "Define one overload for each type.",
                     _ if modifiers.is_empty() => return Ok(TypeSyntax::Named(name)),
                     _ => "Use a built-in type.",
@@ -356,5 +435,19 @@ impl QualifiedName {
         let mut cursor = TokenCursor::new(&tokens);
         let name = cursor.read_qualified()?;
         cursor.expect_end().map(|()| name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::split_script;
+
+    #[test]
+    fn scripts_split_only_at_top_level_semicolons() {
+        let script = "-- é;\nselect 'é;';; /* ; */ do $a$ x;\n$a$\r\n;select \"a;\"";
+        assert_eq!(
+            split_script(script).unwrap(),
+            ["select 'é;'", "do $a$ x;\n$a$", "select \"a;\""]
+        );
     }
 }

@@ -46,12 +46,21 @@ pub(crate) enum SyntaxExpr {
     /// An operator, including those that are words, such as `and` and `is null`.
     Operator(String, Vec<SyntaxExpr>, SourcePosition),
     Cast(Box<SyntaxExpr>, TypeSyntax),
-    Case { operand: Option<Box<SyntaxExpr>>, arms: Vec<(SyntaxExpr, SyntaxExpr)>, otherwise: Box<SyntaxExpr> },
+    Case {
+        operand: Option<Box<SyntaxExpr>>,
+        arms: Vec<(SyntaxExpr, SyntaxExpr)>,
+        otherwise: Box<SyntaxExpr>,
+    },
     Array(Vec<SyntaxExpr>),
     Row(Vec<SyntaxExpr>),
     Field(Box<SyntaxExpr>, String),
     /// `left operator ANY (right)`, where `right` is an array or a [`SubqueryKind::Rows`].
-    Quantified { left: Box<SyntaxExpr>, operator: String, is_all: bool, right: Box<SyntaxExpr> },
+    Quantified {
+        left: Box<SyntaxExpr>,
+        operator: String,
+        is_all: bool,
+        right: Box<SyntaxExpr>,
+    },
     Subquery(SubqueryKind, Box<QuerySyntax>),
 }
 
@@ -120,7 +129,15 @@ pub(crate) struct QuerySyntax {
 impl From<QueryBody> for QuerySyntax {
     fn from(body: QueryBody) -> Self {
         let (ctes, order) = (Vec::new(), Vec::new());
-        Self { ctes, is_recursive: false, body, order, limit: None, offset: None, is_locking: false }
+        Self {
+            ctes,
+            is_recursive: false,
+            body,
+            order,
+            limit: None,
+            offset: None,
+            is_locking: false,
+        }
     }
 }
 
@@ -167,10 +184,23 @@ pub(crate) struct AliasSyntax {
 #[derive(Debug)]
 pub(crate) enum FromSyntax {
     Table(QualifiedName, Option<AliasSyntax>, SourcePosition),
-    Subquery { query: Box<QuerySyntax>, alias: Option<AliasSyntax>, is_lateral: bool },
+    Subquery {
+        query: Box<QuerySyntax>,
+        alias: Option<AliasSyntax>,
+        is_lateral: bool,
+    },
     /// Several calls are the arguments of one `unnest`.
-    Functions { calls: Vec<CallSyntax>, alias: Option<AliasSyntax>, has_ordinality: bool },
-    Join { sides: Box<[FromSyntax; 2]>, kind: JoinKind, on: Option<SyntaxExpr>, using: Vec<String> },
+    Functions {
+        calls: Vec<CallSyntax>,
+        alias: Option<AliasSyntax>,
+        has_ordinality: bool,
+    },
+    Join {
+        sides: Box<[FromSyntax; 2]>,
+        kind: JoinKind,
+        on: Option<SyntaxExpr>,
+        using: Vec<String>,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

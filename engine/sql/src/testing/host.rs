@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::{
-    CascadeAction, HttpRequest, IndexKind, JsonValue, RowOperation, ScanCondition, ScanOperator, ScanOrder, ScanPage, ScanRequest,
-    SqlCaller, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow, TableField,
+    CascadeAction, HttpRequest, IndexKind, JsonValue, RowOperation, ScanCondition, ScanOperator,
+    ScanOrder, ScanPage, ScanRequest, SqlCaller, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue,
+    StoredRow, TableField,
 };
 
 /// Decides whether the caller can read (no operation) or write a row.
@@ -78,21 +79,26 @@ impl Default for MemoryHost {
 fn read_field(row: &[SqlValue], field: &TableField) -> SqlValue {
     match (field, row.last()) {
         (TableField::Column(at), _) => row[*at].clone(),
-        (TableField::Undeclared(name), Some(SqlValue::Json(rest))) => rest.get(name).filter(|it| **it != JsonValue::Null).cloned().map_or(SqlValue::Null, SqlValue::Json),
+        (TableField::Undeclared(name), Some(SqlValue::Json(rest))) => rest
+            .get(name)
+            .filter(|it| **it != JsonValue::Null)
+            .cloned()
+            .map_or(SqlValue::Null, SqlValue::Json),
         (TableField::Undeclared(_), _) => SqlValue::Null,
     }
 }
 
 fn meets(row: &[SqlValue], ScanCondition { field, operator, value }: &ScanCondition<'_>) -> bool {
     let field = read_field(row, field);
-    !field.is_null() && match operator {
-        ScanOperator::Equal => field == *value,
-        ScanOperator::Less => field < *value,
-        ScanOperator::LessOrEqual => field <= *value,
-        ScanOperator::Greater => field > *value,
-        ScanOperator::GreaterOrEqual => field >= *value,
-        ScanOperator::In => value.items().contains(&field),
-    }
+    !field.is_null()
+        && match operator {
+            ScanOperator::Equal => field == *value,
+            ScanOperator::Less => field < *value,
+            ScanOperator::LessOrEqual => field <= *value,
+            ScanOperator::Greater => field > *value,
+            ScanOperator::GreaterOrEqual => field >= *value,
+            ScanOperator::In => value.items().contains(&field),
+        }
 }
 
 fn copy_row((key, values): (&Arc<str>, &Vec<SqlValue>)) -> StoredRow {
@@ -105,27 +111,56 @@ impl MemoryHost {
         let role = if user.is_some() { "authenticated" } else { "anon" };
         let claims = [("role", role)].into_iter().chain(user.map(|user| ("sub", user)));
         let claims = claims.map(|(name, value)| (name.into(), JsonValue::String(value.into())));
-        self.caller = SqlCaller { role: role.to_owned(), claims: Some(JsonValue::object(claims.collect())), is_owner: false };
+        self.caller = SqlCaller {
+            role: role.to_owned(),
+            claims: Some(JsonValue::object(claims.collect())),
+            is_owner: false,
+        };
     }
 
     fn list_rows(&self, table: u32) -> impl Iterator<Item = (&Arc<str>, &Vec<SqlValue>)> {
-        self.rows.range((table, "".into())..(table + 1, "".into())).map(|((_, key), row)| (key, row))
+        self.rows
+            .range((table, "".into())..(table + 1, "".into()))
+            .map(|((_, key), row)| (key, row))
     }
 
-    fn list_collisions<'h>(&'h self, table: &'h SqlTable, index: usize, values: &'h [SqlValue]) -> impl Iterator<Item = (&'h Arc<str>, &'h Vec<SqlValue>)> {
+    fn list_collisions<'h>(
+        &'h self,
+        table: &'h SqlTable,
+        index: usize,
+        values: &'h [SqlValue],
+    ) -> impl Iterator<Item = (&'h Arc<str>, &'h Vec<SqlValue>)> {
         let fields = &table.definition.indexes[index].fields;
         self.list_rows(table.definition.id).filter(move |(_, row)| {
-            fields.iter().all(|field| !read_field(row, field).is_null() && read_field(row, field) == read_field(values, field))
+            fields.iter().all(|field| {
+                !read_field(row, field).is_null()
+                    && read_field(row, field) == read_field(values, field)
+            })
         })
     }
 
     fn allows(&self, table: &SqlTable, operation: Option<RowOperation>, row: &[SqlValue]) -> bool {
-        self.is_definer || self.caller.is_owner || self.policies.get(&table.definition.name).is_none_or(|policy| policy(&self.caller, operation, row))
+        self.is_definer
+            || self.caller.is_owner
+            || self
+                .policies
+                .get(&table.definition.name)
+                .is_none_or(|policy| policy(&self.caller, operation, row))
     }
 
-    fn require(&self, table: &SqlTable, operation: RowOperation, row: &[SqlValue], is_read: bool) -> SqlResult<()> {
+    fn require(
+        &self,
+        table: &SqlTable,
+        operation: RowOperation,
+        row: &[SqlValue],
+        is_read: bool,
+    ) -> SqlResult<()> {
         if !self.allows(table, Some(operation), row) || is_read && !self.allows(table, None, row) {
-            bail!("42501", "the row violates the row-level security policy for table \"{}\"", table.definition.name);
+            bail!(
+                "42501",
+                "the row violates the row-level security policy for table \"{}\"",
+                table.definition.name
+            );
         }
         Ok(())
     }
@@ -143,7 +178,9 @@ impl SqlHost for MemoryHost {
     fn fill_random(&mut self, bytes: &mut [u8]) {
         for chunk in bytes.chunks_mut(32) {
             self.counter += 1;
-            chunk.copy_from_slice(&<sha2::Sha256 as sha2::Digest>::digest(self.counter.to_le_bytes())[..chunk.len()]);
+            chunk.copy_from_slice(
+                &<sha2::Sha256 as sha2::Digest>::digest(self.counter.to_le_bytes())[..chunk.len()],
+            );
         }
     }
 
@@ -152,7 +189,11 @@ impl SqlHost for MemoryHost {
     }
 
     fn authorize_definer(&self) -> SqlResult<()> {
-        if self.allows_definers { Ok(()) } else { Err(error!("42501", "this key cannot call security definer functions")) }
+        if self.allows_definers {
+            Ok(())
+        } else {
+            Err(error!("42501", "this key cannot call security definer functions"))
+        }
     }
 
     fn set_definer(&mut self, is_definer: bool) {
@@ -169,14 +210,28 @@ impl SqlHost for MemoryHost {
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         let table = request.table;
-        let is_indexed = |it: &&ScanCondition<'_>| table.definition.indexes.iter().any(|index| index.fields.contains(it.field));
-        let mut rows: Vec<_> = self.list_rows(table.definition.id).filter(|(_, row)| request.conditions.iter().filter(is_indexed).all(|it| meets(row, it))).collect();
+        let is_indexed = |it: &&ScanCondition<'_>| {
+            table.definition.indexes.iter().any(|index| index.fields.contains(it.field))
+        };
+        let mut rows: Vec<_> = self
+            .list_rows(table.definition.id)
+            .filter(|(_, row)| {
+                request.conditions.iter().filter(is_indexed).all(|it| meets(row, it))
+            })
+            .collect();
         if let Some(order) = request.order {
             rows.sort_by(|a, b| crate::run::compare_rows(&order.keys, a.1, b.1));
         }
-        let start = request.cursor.as_deref().and_then(|it| it.try_into().ok()).map_or(0, usize::from_le_bytes);
+        let start = request
+            .cursor
+            .as_deref()
+            .and_then(|it| it.try_into().ok())
+            .map_or(0, usize::from_le_bytes);
         let end = rows.len().min(start + request.rows_wanted);
-        let mut page = ScanPage { rows: Vec::new(), next: (end < rows.len()).then(|| end.to_le_bytes().to_vec()) };
+        let mut page = ScanPage {
+            rows: Vec::new(),
+            next: (end < rows.len()).then(|| end.to_le_bytes().to_vec()),
+        };
         for &row in &rows[start..end] {
             meter.count_read(SqlValue::count_bytes(row.1))?;
             if self.allows(table, None, row.1) && self.allows(table, request.purpose, row.1) {
@@ -188,24 +243,56 @@ impl SqlHost for MemoryHost {
     }
 
     fn read_row(&mut self, table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {
-        Ok(self.rows.get(&(table.definition.id, key.into())).map(|values| copy_row((&key.into(), values))))
+        Ok(self
+            .rows
+            .get(&(table.definition.id, key.into()))
+            .map(|values| copy_row((&key.into(), values))))
     }
 
-    fn find_conflict(&mut self, table: &SqlTable, index: usize, values: &[SqlValue], meter: &mut SqlMeter) -> SqlResult<Option<StoredRow>> {
-        meter.count_read(0).map(|()| self.list_collisions(table, index, values).next().map(copy_row))
+    fn find_conflict(
+        &mut self,
+        table: &SqlTable,
+        index: usize,
+        values: &[SqlValue],
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<StoredRow>> {
+        meter
+            .count_read(0)
+            .map(|()| self.list_collisions(table, index, values).next().map(copy_row))
     }
 
-    fn authorize_conflict(&mut self, table: &SqlTable, row: &StoredRow, _: &mut SqlMeter) -> SqlResult<()> {
+    fn authorize_conflict(
+        &mut self,
+        table: &SqlTable,
+        row: &StoredRow,
+        _: &mut SqlMeter,
+    ) -> SqlResult<()> {
         self.require(table, RowOperation::Update, &row.values, true)
     }
 
-    fn authorize_write(&mut self, table: &SqlTable, operation: RowOperation, values: &[SqlValue], is_returned: bool, _: &mut SqlMeter) -> SqlResult<()> {
+    fn authorize_write(
+        &mut self,
+        table: &SqlTable,
+        operation: RowOperation,
+        values: &[SqlValue],
+        is_returned: bool,
+        _: &mut SqlMeter,
+    ) -> SqlResult<()> {
         self.require(table, operation, values, is_returned)
     }
 
-    fn write_row(&mut self, table: &SqlTable, old: Option<&StoredRow>, new: Option<&mut [SqlValue]>, _: &mut SqlMeter) -> SqlResult<()> {
+    fn write_row(
+        &mut self,
+        table: &SqlTable,
+        old: Option<&StoredRow>,
+        new: Option<&mut [SqlValue]>,
+        _: &mut SqlMeter,
+    ) -> SqlResult<()> {
         self.counter += 1;
-        let (table, key) = (table.definition.id, old.map_or_else(|| format!("{:016}", self.counter).into(), |old| old.key.clone()));
+        let (table, key) = (
+            table.definition.id,
+            old.map_or_else(|| format!("{:016}", self.counter).into(), |old| old.key.clone()),
+        );
         let old = match new {
             Some(new) => self.rows.insert((table, key.clone()), new.to_vec()),
             None => self.rows.remove(&(table, key.clone())),
@@ -221,13 +308,28 @@ impl SqlHost for MemoryHost {
     fn next_cascade(&mut self, mark: usize, _: &mut SqlMeter) -> SqlResult<Option<CascadeAction>> {
         let find = |at: usize| {
             let write = &self.log[at];
-            let deleted = write.old.as_ref().filter(|_| !self.rows.contains_key(&(write.table, write.key.clone())))?;
-            let mut keys = self.foreign_keys.iter().enumerate().filter(|(_, key)| key.target == write.table && key.on_delete.is_some());
+            let deleted = write
+                .old
+                .as_ref()
+                .filter(|_| !self.rows.contains_key(&(write.table, write.key.clone())))?;
+            let mut keys = self
+                .foreign_keys
+                .iter()
+                .enumerate()
+                .filter(|(_, key)| key.target == write.table && key.on_delete.is_some());
             keys.find_map(|(number, key)| {
                 let mut rows = self.list_rows(key.table.definition.id);
-                let row = rows.find(|(id, row)| row[key.column] == deleted[0] && !write.cascaded.contains(&(number, (*id).clone())))?;
-                let assignments = (key.on_delete == Some("set null")).then(|| vec![(key.column, SqlValue::Null)]);
-                Some((at, number, CascadeAction { table: key.table.clone(), row: copy_row(row), assignments }))
+                let row = rows.find(|(id, row)| {
+                    row[key.column] == deleted[0]
+                        && !write.cascaded.contains(&(number, (*id).clone()))
+                })?;
+                let assignments =
+                    (key.on_delete == Some("set null")).then(|| vec![(key.column, SqlValue::Null)]);
+                Some((
+                    at,
+                    number,
+                    CascadeAction { table: key.table.clone(), row: copy_row(row), assignments },
+                ))
             })
         };
         Ok((mark..self.log.len()).find_map(find).map(|(at, number, action)| {
@@ -238,21 +340,44 @@ impl SqlHost for MemoryHost {
 
     fn check_constraints(&mut self, mark: usize, _: &mut SqlMeter) -> SqlResult<()> {
         let read_current = |write: &LoggedWrite| self.rows.get(&(write.table, write.key.clone()));
-        for (write, row) in self.log[mark..].iter().filter_map(|write| Some((write, read_current(write)?))) {
+        for (write, row) in
+            self.log[mark..].iter().filter_map(|write| Some((write, read_current(write)?)))
+        {
             let table = &self.tables[write.table as usize];
             for (at, index) in table.definition.indexes.iter().enumerate() {
-                if index.kind != IndexKind::Plain && self.list_collisions(table, at, row).count() > 1 {
-                    bail!("23505", "duplicate key value violates unique constraint \"{}\"", index.name);
+                if index.kind != IndexKind::Plain
+                    && self.list_collisions(table, at, row).count() > 1
+                {
+                    let error = error!(
+                        "23505",
+                        "duplicate key value violates unique constraint \"{}\"", index.name
+                    );
+                    return Err(error.with_constraint(&index.name));
                 }
             }
         }
-        for (write, key) in self.log[mark..].iter().flat_map(|write| self.foreign_keys.iter().map(move |key| (write, key))) {
+        for (write, key) in self.log[mark..]
+            .iter()
+            .flat_map(|write| self.foreign_keys.iter().map(move |key| (write, key)))
+        {
             let source = key.table.definition.id;
-            let new = read_current(write).filter(|_| write.table == source).map(|row| &row[key.column]);
-            let is_referenced = |value: &&SqlValue| self.list_rows(source).any(|(_, row)| row[key.column] == **value);
-            let old = write.old.as_ref().filter(|_| write.table == key.target).map(|row| &row[0]).filter(is_referenced);
+            let new =
+                read_current(write).filter(|_| write.table == source).map(|row| &row[key.column]);
+            let is_referenced = |value: &&SqlValue| {
+                self.list_rows(source).any(|(_, row)| row[key.column] == **value)
+            };
+            let old = write
+                .old
+                .as_ref()
+                .filter(|_| write.table == key.target)
+                .map(|row| &row[0])
+                .filter(is_referenced);
             if new.into_iter().chain(old).any(|value| self.is_dangling(key, value)) {
-                bail!("23503", "the statement violates a foreign key of \"{}\"", key.table.definition.name);
+                bail!(
+                    "23503",
+                    "the statement violates a foreign key of \"{}\"",
+                    key.table.definition.name
+                );
             }
         }
         Ok(())

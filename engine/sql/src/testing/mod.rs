@@ -5,7 +5,9 @@ mod schema;
 
 pub use host::{MemoryHost, RowPolicy};
 
-use crate::{JsonValue, SqlCatalog, SqlLimits, SqlResult, SqlSession, SqlStatement, SqlValue, split_script};
+use crate::{
+    JsonValue, SqlCatalog, SqlLimits, SqlResult, SqlSession, SqlStatement, SqlValue, split_script,
+};
 
 /// A catalog with its data.
 pub struct MemoryDatabase {
@@ -21,7 +23,12 @@ pub struct MemoryDatabase {
 
 impl Default for MemoryDatabase {
     fn default() -> Self {
-        Self { catalog: SqlCatalog::default(), host: MemoryHost::default(), limits: SqlLimits::WRITING, last_steps: 0 }
+        Self {
+            catalog: SqlCatalog::default(),
+            host: MemoryHost::default(),
+            limits: SqlLimits::WRITING,
+            last_steps: 0,
+        }
     }
 }
 
@@ -41,7 +48,9 @@ impl MemoryDatabase {
                 continue;
             }
             let result = self.with_session(|session| session.execute(&statement, &[]))?;
-            rows.extend(result.rows.into_iter().map(|row| SqlValue::row(&result.row_type, row).to_string()));
+            rows.extend(
+                result.rows.into_iter().map(|row| SqlValue::row(&result.row_type, row).to_string()),
+            );
         }
         Ok(rows)
     }

@@ -46,7 +46,12 @@ pub(crate) fn charge_formatting(value: &SqlValue, meter: &mut SqlMeter) -> SqlRe
 impl SqlValue {
     /// Converts a value of type `source` to `target`, and charges for it. Pairs without a
     /// conversion of their own go through text, as assignments in PL/pgSQL do.
-    pub(crate) fn cast(self, source: &SqlType, target: &SqlType, meter: &mut SqlMeter) -> SqlResult<Self> {
+    pub(crate) fn cast(
+        self,
+        source: &SqlType,
+        target: &SqlType,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Self> {
         use {SqlType as To, SqlValue::*};
         if source == target {
             return Ok(self);
@@ -63,15 +68,21 @@ impl SqlValue {
                 Self::from_json(&self.to_json()?, target)?
             }
             (Text(_), To::Text) | (Json(_), To::Json | To::Jsonb) | (Row(..), To::Record) => self,
-            (Numeric(_), To::Numeric(None)) | (Float(_), To::Float8) | (Real(_), To::Float4) => self,
+            (Numeric(_), To::Numeric(None)) | (Float(_), To::Float8) | (Real(_), To::Float4) => {
+                self
+            }
             (Int(number), _) if target.is_integer() => check_integer(Some(*number), target)?,
-            (Int(number), To::Numeric(_)) => Numeric((*number).into()).cast(source, target, meter)?,
+            (Int(number), To::Numeric(_)) => {
+                Numeric((*number).into()).cast(source, target, meter)?
+            }
             (Int(number), To::Float4) => Real(*number as f32),
             (Int(number), To::Float8) => Float(*number as f64),
             (Int(number), To::Bool) if *source == To::Int4 => Bool(*number != 0),
             (Bool(value), To::Int4) => Int((*value).into()),
             (Bool(value), To::Text | To::Varchar(_)) => Self::parse(&value.to_string(), target)?,
-            (Numeric(number), _) if target.is_integer() => check_integer(number.to_integer(), target)?,
+            (Numeric(number), _) if target.is_integer() => {
+                check_integer(number.to_integer(), target)?
+            }
             (Numeric(number), To::Numeric(Some((precision, scale)))) => {
                 Numeric(number.constrain(*precision, *scale)?)
             }
@@ -83,7 +94,8 @@ impl SqlValue {
             (Real(_) | Float(_), To::Numeric(_)) => {
                 meter.spend(16)?;
                 let digits = if matches!(self, Real(_)) { 6 } else { 15 };
-                Numeric(ExactDecimal::from_float(self.float(), digits)?).cast(source, target, meter)?
+                Numeric(ExactDecimal::from_float(self.float(), digits)?)
+                    .cast(source, target, meter)?
             }
             (Real(_), To::Float8) => Float(self.float()),
             (Float(number), To::Float4) => narrow_float(*number)?,
@@ -95,19 +107,29 @@ impl SqlValue {
             (Timestamp(at) | TimestampTz(at), To::Time) => Time(at.rem_euclid(DAY)),
             (Interval(interval), To::Time) => Time(interval.micros.rem_euclid(DAY)),
             (Time(micros), To::Interval) => Interval(TimeInterval::from_micros(*micros)),
-            (Json(json), To::Bool | To::Int2 | To::Int4 | To::Int8 | To::Numeric(_) | To::Float4 | To::Float8) => {
-                match (json, *target == To::Bool) {
-                    (JsonValue::Bool(value), true) => Bool(*value),
-                    (JsonValue::Number(number), false) => Numeric(number.clone()).cast(source, target, meter)?,
-                    _ => bail!("22023", "cannot cast jsonb {} to type {target}", json.kind().1),
+            (
+                Json(json),
+                To::Bool
+                | To::Int2
+                | To::Int4
+                | To::Int8
+                | To::Numeric(_)
+                | To::Float4
+                | To::Float8,
+            ) => match (json, *target == To::Bool) {
+                (JsonValue::Bool(value), true) => Bool(*value),
+                (JsonValue::Number(number), false) => {
+                    Numeric(number.clone()).cast(source, target, meter)?
                 }
-            }
+                _ => bail!("22023", "cannot cast jsonb {} to type {target}", json.kind().1),
+            },
             (Vector(parts), To::Vector(dimensions)) => build_vector(parts.to_vec(), *dimensions)?,
             (Array(items), To::Vector(dimensions)) => {
-                let convert = |item: &Self| match item.clone().cast(&To::Unknown, &To::Float4, meter)? {
-                    Real(part) => Ok(part),
-                    _ => Err(error!("22004", "array must not contain nulls")),
-                };
+                let convert =
+                    |item: &Self| match item.clone().cast(&To::Unknown, &To::Float4, meter)? {
+                        Real(part) => Ok(part),
+                        _ => Err(error!("22004", "array must not contain nulls")),
+                    };
                 build_vector(items.iter().map(convert).collect::<SqlResult<_>>()?, *dimensions)?
             }
             (Array(items), To::Array(element)) => {
@@ -117,14 +139,20 @@ impl SqlValue {
             }
             (Row(from, values), To::Row(to)) => {
                 if from.fields.len() != to.fields.len() {
-                    bail!("42804", "a row has {} fields instead of {}", values.len(), to.fields.len());
+                    bail!(
+                        "42804",
+                        "a row has {} fields instead of {}",
+                        values.len(),
+                        to.fields.len()
+                    );
                 }
                 let fields = values.iter().zip(from.fields.iter().zip(&to.fields));
                 let values = fields.map(|(value, (a, b))| value.clone().cast(&a.1, &b.1, meter));
                 Self::row(to, values.collect::<SqlResult<_>>()?)
             }
             (Text(text), _) => {
-                let is_nested = matches!(target, To::Json | To::Jsonb | To::Array(_) | To::Vector(_));
+                let is_nested =
+                    matches!(target, To::Json | To::Jsonb | To::Array(_) | To::Vector(_));
                 // One byte of text can become a whole element.
                 meter.reserve(text.len() * if is_nested { 32 } else { 1 })?;
                 meter.spend(8)?;

@@ -181,7 +181,12 @@ impl ExactDecimal {
         self.divide_to(other, scale.min(NUMERIC_DIGITS_MAX.into()), RoundingMode::HalfAwayFromZero)
     }
 
-    pub(crate) fn divide_to(&self, other: &Self, scale: i64, mode: RoundingMode) -> SqlResult<Self> {
+    pub(crate) fn divide_to(
+        &self,
+        other: &Self,
+        scale: i64,
+        mode: RoundingMode,
+    ) -> SqlResult<Self> {
         let (a, b, _) = self.align(other);
         if b.is_zero() {
             bail!("22012", "division by zero");
@@ -224,8 +229,13 @@ impl ExactDecimal {
         }
         let times = times as u32;
         let power = Self { units: Arc::new(self.units.pow(times)), scale: self.scale * times };
-        let (scale, mode) = (SIGNIFICANT_DIGITS_MIN.max(self.scale()), RoundingMode::HalfAwayFromZero);
-        if exponent < 0 { Self::from(1).divide_to(&power, scale, mode) } else { power.round(scale, mode) }
+        let (scale, mode) =
+            (SIGNIFICANT_DIGITS_MIN.max(self.scale()), RoundingMode::HalfAwayFromZero);
+        if exponent < 0 {
+            Self::from(1).divide_to(&power, scale, mode)
+        } else {
+            power.round(scale, mode)
+        }
     }
 }
 
@@ -246,5 +256,20 @@ impl fmt::Display for ExactDecimal {
         let (whole, fraction) = digits.split_at(digits.len() - scale);
         let sign = if self.units.is_negative() { "-" } else { "" };
         write!(f, "{sign}{whole}{}{fraction}", if scale > 0 { "." } else { "" })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ExactDecimal;
+
+    #[test]
+    fn size_is_bounded() {
+        let parse = |text: &str| ExactDecimal::parse(text).map_err(|error| error.code.clone());
+        for text in ["1e1001", "1e-1001", "1e2147483647", &"9".repeat(2_001)] {
+            assert_eq!(parse(text), Err("22003".to_owned()));
+        }
+        let large = parse("1e900").unwrap();
+        assert!(large.multiply(&large).is_err() && large.raise(i64::MIN).is_err());
     }
 }

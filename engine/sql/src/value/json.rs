@@ -284,3 +284,19 @@ impl JsonReader<'_> {
         Ok(text.into())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::JsonValue;
+
+    #[test]
+    fn parsing_normalizes_and_is_strict() {
+        let parsed = JsonValue::parse(r#" {"bb": 1.50, "c": 1, "c": ["\ud83d\ude00\n", 1e2]} "#);
+        assert_eq!(parsed.unwrap().to_string(), r#"{"c": ["😀\n", 100], "bb": 1.50}"#);
+        for text in
+            ["", "[1,]", "[,1]", "01", "1.", "-", "{1: 2}", r#""\ud83d""#, "nulls", "\"\n\""]
+        {
+            assert_eq!(JsonValue::parse(text).unwrap_err().code, "22P02", "{text}");
+        }
+    }
+}

@@ -22,8 +22,12 @@ impl SqlValue {
             Self::Timestamp(micros) => string(format_timestamp(*micros, 'T', "")),
             Self::TimestampTz(micros) => string(format_timestamp(*micros, 'T', "+00:00")),
             Self::Json(json) => json.clone(),
-            Self::Array(items) => JsonValue::array(items.iter().map(Self::to_json).collect::<SqlResult<_>>()?),
-            Self::Row(row_type, values) => row_type.build_object(values, |value, _| value.to_json())?,
+            Self::Array(items) => {
+                JsonValue::array(items.iter().map(Self::to_json).collect::<SqlResult<_>>()?)
+            }
+            Self::Row(row_type, values) => {
+                row_type.build_object(values, |value, _| value.to_json())?
+            }
             other => string(other.to_string()),
         })
     }
@@ -43,9 +47,12 @@ impl SqlValue {
             Self::Real(_) | Self::Float(_) if !self.float().is_finite() => {
                 bail!("22003", "{self} cannot be stored in a document; store NULL instead")
             }
-            Self::Vector(parts) => Self::array(parts.iter().map(|x| Self::Real(*x)).collect()).to_json()?,
+            Self::Vector(parts) => {
+                Self::array(parts.iter().map(|x| Self::Real(*x)).collect()).to_json()?
+            }
             Self::Array(items) => {
-                let items = items.iter().map(|item| item.to_stored(column.element().unwrap_or(column)));
+                let items =
+                    items.iter().map(|item| item.to_stored(column.element().unwrap_or(column)));
                 JsonValue::array(items.collect::<SqlResult<_>>()?)
             }
             other => other.to_json()?,

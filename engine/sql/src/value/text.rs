@@ -48,8 +48,12 @@ fn write_items(f: &mut fmt::Formatter<'_>, items: &[SqlValue], is_array: bool) -
             continue;
         }
         let text = item.to_string();
-        let is_special = |c: char| [open, close, ',', '"', '\\'].contains(&c) || c.is_ascii_whitespace();
-        if text.is_empty() || text.contains(is_special) || is_array && text.eq_ignore_ascii_case("null") {
+        let is_special =
+            |c: char| [open, close, ',', '"', '\\'].contains(&c) || c.is_ascii_whitespace();
+        if text.is_empty()
+            || text.contains(is_special)
+            || is_array && text.eq_ignore_ascii_case("null")
+        {
             let quote = if is_array { "\\\"" } else { "\"\"" };
             write!(f, "\"{}\"", text.replace('\\', "\\\\").replace('"', quote))?;
         } else {
@@ -189,7 +193,9 @@ impl SqlValue {
             }
             SqlType::Bytea => match text.strip_prefix("\\x") {
                 Some(hex) => Self::Bytes(
-                    decode_hex(hex).ok_or_else(|| error!("22023", "invalid hexadecimal data"))?.into(),
+                    decode_hex(hex)
+                        .ok_or_else(|| error!("22023", "invalid hexadecimal data"))?
+                        .into(),
                 ),
                 None if text.contains('\\') => {
                     refuse!("the escape format of bytea", "Use the hex format, \\x01ff.")
@@ -199,15 +205,21 @@ impl SqlValue {
             SqlType::Uuid => {
                 let bare = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
                 let groups = bare.unwrap_or(text).split('-');
-                let is_grouped = groups.clone().all(|group| !group.is_empty() && group.len() % 4 == 0);
+                let is_grouped =
+                    groups.clone().all(|group| !group.is_empty() && group.len() % 4 == 0);
                 let bytes = decode_hex(&groups.collect::<String>()).filter(|_| is_grouped);
                 Self::Uuid(bytes.and_then(|bytes| bytes.try_into().ok()).ok_or_else(invalid)?)
             }
-            SqlType::Date => Self::Date(DateTimeInput::require(DateTimeInput::parse(text)?.days, text)?),
-            SqlType::Time => Self::Time(DateTimeInput::require(DateTimeInput::parse(text)?.micros, text)?),
+            SqlType::Date => {
+                Self::Date(DateTimeInput::require(DateTimeInput::parse(text)?.days, text)?)
+            }
+            SqlType::Time => {
+                Self::Time(DateTimeInput::require(DateTimeInput::parse(text)?.micros, text)?)
+            }
             SqlType::Timestamp | SqlType::TimestampTz => {
                 let input = DateTimeInput::parse(text)?;
-                let local = DateTimeInput::require(input.days, text)? * DAY + input.micros.unwrap_or(0);
+                let local =
+                    DateTimeInput::require(input.days, text)? * DAY + input.micros.unwrap_or(0);
                 if *target == SqlType::Timestamp {
                     Self::Timestamp(time::check_timestamp(local)?)
                 } else {
@@ -227,10 +239,14 @@ impl SqlValue {
                 None => bail!("22P02", "invalid input value for enum {target}: \"{text}\""),
             },
             SqlType::Array(element) => {
-                let parse = |item: Option<String>| item.map_or(Ok(Self::Null), |it| Self::parse(&it, element));
+                let parse = |item: Option<String>| {
+                    item.map_or(Ok(Self::Null), |it| Self::parse(&it, element))
+                };
                 Self::array(split_array(text)?.into_iter().map(parse).collect::<SqlResult<_>>()?)
             }
-            SqlType::Row(_) | SqlType::Record => refuse!("a row written as a string", "Use ROW(...)."),
+            SqlType::Row(_) | SqlType::Record => {
+                refuse!("a row written as a string", "Use ROW(...).")
+            }
         })
     }
 }

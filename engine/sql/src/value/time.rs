@@ -101,7 +101,8 @@ pub(crate) fn format_timestamp(micros: i64, separator: char, zone: &str) -> Stri
 }
 
 fn parse_digits(text: &str) -> Option<i64> {
-    (text.len() <= 9 && text.bytes().all(|byte| byte.is_ascii_digit())).then(|| text.parse().ok())?
+    (text.len() <= 9 && text.bytes().all(|byte| byte.is_ascii_digit()))
+        .then(|| text.parse().ok())?
 }
 
 /// The hours and the remaining microseconds of `h:m[:s[.f]]`.
@@ -121,7 +122,8 @@ fn parse_clock(text: &str) -> SqlResult<(i64, i64)> {
 }
 
 fn invalid_input(text: &str) -> SqlError {
-    let mut error = error!("22007", "invalid input syntax for a date, time or interval: \"{text}\"");
+    let mut error =
+        error!("22007", "invalid input syntax for a date, time or interval: \"{text}\"");
     error.hint = Some("Use ISO 8601, such as 2026-03-01T10:00:00Z or P1DT2H.".to_owned());
     error
 }
@@ -334,7 +336,8 @@ impl TimeInterval {
                     other => other,
                 };
                 let amount = number.parse().map_err(|_| invalid_input(text))?;
-                Self::from_unit(amount, &normalize_unit(unit)).ok_or_else(|| invalid_input(text))??
+                Self::from_unit(amount, &normalize_unit(unit))
+                    .ok_or_else(|| invalid_input(text))??
             };
             sum = sum.add(part, if is_past { -1 } else { 1 })?;
             if rest.is_empty() {
@@ -347,7 +350,9 @@ impl TimeInterval {
 impl fmt::Display for TimeInterval {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (mut parts, mut follows_negative) = (Vec::new(), false);
-        for (amount, unit) in [(self.months / 12, "year"), (self.months % 12, "mon"), (self.days, "day")] {
+        for (amount, unit) in
+            [(self.months / 12, "year"), (self.months % 12, "mon"), (self.days, "day")]
+        {
             if amount != 0 {
                 let sign = if follows_negative && amount > 0 { "+" } else { "" };
                 parts.push(format!("{sign}{amount} {unit}{}", if amount == 1 { "" } else { "s" }));
@@ -360,5 +365,34 @@ impl fmt::Display for TimeInterval {
             parts.push(format!("{sign}{}", format_time(self.micros)));
         }
         f.write_str(&parts.join(" "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calendar_agrees_with_jiff() {
+        let epoch = jiff::civil::date(1970, 1, 1);
+        for days in SUPPORTED_DAYS.step_by(367).chain([*SUPPORTED_DAYS.end()]).chain(10_950..11_400)
+        {
+            let date = epoch + jiff::Span::new().days(days);
+            let (year, month, day) = (date.year().into(), date.month().into(), date.day().into());
+            assert_eq!(split_date(days), (year, month, day));
+            assert_eq!(join_date(year, month, day), Ok(days));
+        }
+    }
+
+    #[test]
+    fn intervals_read_back_what_they_write() {
+        for text in
+            ["00:00:00", "1 year 2 mons -3 days +04:05:06.7", "-1 mons", "-100:00:00.000001"]
+        {
+            assert_eq!(TimeInterval::parse(text).unwrap().to_string(), text);
+        }
+        for text in ["", "P", "1 fortnight", "1 2", "99999999999 days"] {
+            assert!(TimeInterval::parse(text).is_err(), "{text}");
+        }
     }
 }

@@ -236,7 +236,9 @@ impl SqlType {
             (Array(a), Array(b)) => return a.casts_to(b, context),
             _ if from == to && from != TypeCategory::Other && from_rank <= to_rank => Implicit,
             _ if from == to && from != TypeCategory::Other => Assignment,
-            (Timestamp | TimestampTz | Interval, Time) | (Json, Jsonb) | (Jsonb, Json) => Assignment,
+            (Timestamp | TimestampTz | Interval, Time) | (Json, Jsonb) | (Jsonb, Json) => {
+                Assignment
+            }
             (Array(element), Vector(_)) if element.category().0 == TypeCategory::Number => {
                 Assignment
             }

@@ -16,7 +16,9 @@ pub(crate) struct CaseGenerator {
 impl CaseGenerator {
     pub(crate) fn new(seed: u64) -> Self {
         let (mut rules, mut name) = (BTreeMap::<_, Vec<_>>::new(), "");
-        for line in include_str!("grammar.txt").lines().filter(|it| !it.is_empty() && !it.starts_with("--")) {
+        for line in
+            include_str!("grammar.txt").lines().filter(|it| !it.is_empty() && !it.starts_with("--"))
+        {
             match line.strip_prefix("== ") {
                 Some(heading) => name = heading,
                 None => rules.entry(name).or_default().extend(line.split(" ¦ ")),
@@ -26,7 +28,10 @@ impl CaseGenerator {
     }
 
     pub(crate) fn draw(&mut self, count: usize) -> usize {
-        self.state = self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.state = self
+            .state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         (self.state >> 33) as usize % count
     }
 
@@ -43,14 +48,18 @@ impl CaseGenerator {
     }
 }
 
-fn read_setting(name: &str, default: usize) -> usize {
+pub(crate) fn read_setting(name: &str, default: usize) -> usize {
     std::env::var(name).map_or(default, |value| value.parse().unwrap())
 }
 
 fn generate_cases() -> Vec<String> {
     let count = read_setting("AERODB_SQL_CASES", 1_000);
     let mut generator = CaseGenerator::new(read_setting("AERODB_SQL_SEED", 1) as u64);
-    let mut cases: Vec<_> = aerodb_sql::split_script(include_str!("cases.sql")).unwrap().into_iter().map(str::to_owned).collect();
+    let mut cases: Vec<_> = aerodb_sql::split_script(include_str!("cases.sql"))
+        .unwrap()
+        .into_iter()
+        .map(str::to_owned)
+        .collect();
     for number in 0..count {
         let depth = 2 + generator.draw(3);
         cases.push(match number % 10 {
@@ -62,10 +71,18 @@ fn generate_cases() -> Vec<String> {
             }
         });
         if number % 100 == 99 {
-            let templates = ["«function»", "select f(«small», «small»)", "select f(y => «small»)", "«trigger function»", "«trigger»"];
+            let templates = [
+                "«function»",
+                "select f(«small», «small»)",
+                "select f(y => «small»)",
+                "«trigger function»",
+                "«trigger»",
+            ];
             cases.extend(templates.map(|template| generator.expand(template, 4)));
             cases.push("select * from audit order by 1".to_owned());
-            cases.push("with gone as (delete from audit returning 1) select count(*) from gone".to_owned());
+            cases.push(
+                "with gone as (delete from audit returning 1) select count(*) from gone".to_owned(),
+            );
         }
     }
     cases
@@ -86,9 +103,15 @@ fn results_match_postgresql() {
             differences.push(format!("{case}\n  PostgreSQL: {expected}\n  AeroDB:     {actual}"));
         }
     }
-    let failures = expected.iter().filter(|result| !result.is_empty() && !result.starts_with('(')).count();
+    let failures =
+        expected.iter().filter(|result| !result.is_empty() && !result.starts_with('(')).count();
     println!("{} cases, of which {failures} are errors in PostgreSQL", cases.len());
     assert!(failures < cases.len() / 4, "most cases must produce values");
     differences.sort_by_key(String::len);
-    assert!(differences.is_empty(), "{} differences:\n{}", differences.len(), differences[..differences.len().min(40)].join("\n"));
+    assert!(
+        differences.is_empty(),
+        "{} differences:\n{}",
+        differences.len(),
+        differences[..differences.len().min(40)].join("\n")
+    );
 }

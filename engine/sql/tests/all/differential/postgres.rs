@@ -26,7 +26,10 @@ end $$;
 pub(super) fn find_binaries() -> Option<PathBuf> {
     std::env::var_os("AERODB_POSTGRES_BIN").map(PathBuf::from).or_else(|| {
         let versions = fs::read_dir("/usr/lib/postgresql").ok()?;
-        versions.filter_map(|it| Some(it.ok()?.path().join("bin"))).filter(|it| it.join("initdb").exists()).max()
+        versions
+            .filter_map(|it| Some(it.ok()?.path().join("bin")))
+            .filter(|it| it.join("initdb").exists())
+            .max()
     })
 }
 
@@ -37,12 +40,19 @@ pub(super) fn run_all(binaries: &std::path::Path, statements: &[String]) -> Vec<
     if is_root {
         std::os::unix::fs::chown(path, Some(NOBODY), None).unwrap();
     }
-    let cases: String = statements.iter().map(|it| format!("select run_case($case${it}$case$);\n\n")).collect();
-    let export = format!("copy (select to_json(result) from results order by number) to '{}/results';\n\n", path.display());
+    let cases: String =
+        statements.iter().map(|it| format!("select run_case($case${it}$case$);\n\n")).collect();
+    let export = format!(
+        "copy (select to_json(result) from results order by number) to '{}/results';\n\n",
+        path.display()
+    );
     fs::write(path.join("script"), [RUNNER, &cases, &export].concat()).unwrap();
     let run = |program: &str, arguments: &str| {
         let mut command = Command::new(binaries.join(program));
-        command.args(arguments.split(' ')).current_dir(path).stdin(fs::File::open(path.join("script")).unwrap());
+        command
+            .args(arguments.split(' '))
+            .current_dir(path)
+            .stdin(fs::File::open(path.join("script")).unwrap());
         if is_root {
             command.uid(NOBODY);
         }
@@ -51,9 +61,10 @@ pub(super) fn run_all(binaries: &std::path::Path, statements: &[String]) -> Vec<
     };
     run("initdb", "-D data -U postgres --no-sync --encoding=UTF8 --locale=C.UTF-8");
     run("postgres", "--single -D data -F -j -c timezone=UTC -c jit=off postgres");
-    let decode = |line: &str| match aerodb_sql::JsonValue::parse(&line.replace("\\\\", "\\")).unwrap() {
-        aerodb_sql::JsonValue::String(text) => text.to_string(),
-        other => panic!("unexpected result {other}"),
-    };
+    let decode =
+        |line: &str| match aerodb_sql::JsonValue::parse(&line.replace("\\\\", "\\")).unwrap() {
+            aerodb_sql::JsonValue::String(text) => text.to_string(),
+            other => panic!("unexpected result {other}"),
+        };
     fs::read_to_string(path.join("results")).unwrap().lines().map(decode).collect()
 }

@@ -417,6 +417,7 @@ fn time_ms(name: &str, text: Option<&str>) -> Result<Option<u64>, AuthError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::account::UserSecrets;
 
     fn user(json: Value) -> ImportedUser {
         serde_json::from_value(json).unwrap()

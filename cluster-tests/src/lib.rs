@@ -69,7 +69,7 @@ pub use network::{
 };
 pub use node::TestNode;
 pub use ports::PortLease;
-pub use process::spawn;
+pub use process::{ChildGuard, spawn};
 pub use prometheus::Exposition;
 pub use s3_server::{S3Server, url_path};
 pub use same_value::{different_members, is_same_value};

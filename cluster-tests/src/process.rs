@@ -13,6 +13,18 @@ use std::sync::mpsc;
 use rustix::process::{Pid, Signal, WaitIdOptions};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+/// A child process that is killed and reaped when this is dropped.
+#[derive(Debug)]
+pub struct ChildGuard(pub Child);
+
+impl Drop for ChildGuard {
+    fn drop(&mut self) {
+        // It may have exited, and nothing can be done about a process that cannot be killed.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
 /// Starts `command` so that the kernel kills it when this process exits for any reason.
 ///
 /// The kernel ties this to the *thread* that started the child, and the threads of tests and

@@ -1,6 +1,6 @@
 //! A server that speaks S3: `moto`, which keeps its buckets in memory.
 
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -9,7 +9,7 @@ use reqwest::Method;
 
 use crate::client::TestClient;
 use crate::ports::PortLease;
-use crate::process::spawn;
+use crate::process::{ChildGuard, spawn};
 use crate::wait::wait_until;
 
 /// How long it may take to start.
@@ -21,9 +21,10 @@ const KEPT: &AsciiSet =
 /// A server of buckets, for any keys. It ends with its drop.
 #[derive(Debug)]
 pub struct S3Server {
+    /// First, so that it exits before its port is released.
+    _process: ChildGuard,
     port: PortLease,
     client: TestClient,
-    process: Child,
 }
 
 impl S3Server {
@@ -42,9 +43,9 @@ impl S3Server {
         let mut command = Command::new(&python);
         command.args(["-m", "moto.server", "-H", "127.0.0.1", "-p", &port.port().to_string()]);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let process = spawn(command).context("start moto")?;
+        let process = ChildGuard(spawn(command).context("start moto")?);
         let client = TestClient::new(format!("http://{}", port.addr()), None)?;
-        let server = Self { port, client, process };
+        let server = Self { _process: process, port, client };
         for bucket in buckets {
             let make = || async { server.put(bucket, "", Vec::new()).await };
             wait_until(READY_WITHIN, "a bucket at moto", make).await?;
@@ -65,14 +66,6 @@ impl S3Server {
         };
         let request = self.client.request(Method::PUT, &path).bytes("text/plain", content);
         request.send().await?.ok().map(drop)
-    }
-}
-
-impl Drop for S3Server {
-    fn drop(&mut self) {
-        // Nothing can be done about a process that cannot be killed.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

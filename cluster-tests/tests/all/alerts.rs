@@ -7,8 +7,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use cluster_tests::{Cluster, Options};
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::AsyncWriteExt;
+
+use crate::mock_http::{MockConnection, find_header, read_request, start_server};
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -25,17 +26,12 @@ struct AlertWebhook {
 
 impl AlertWebhook {
     async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/alerts/sesame", listener.local_addr().unwrap());
-        let receiver = Self { url, alerts: ReceivedAlerts::default(), is_refusing: Arc::default() };
-        let (alerts, is_refusing) = (receiver.alerts.clone(), receiver.is_refusing.clone());
-        tokio::spawn(async move {
-            while let Ok((connection, _)) = listener.accept().await {
-                let (alerts, is_refusing) = (alerts.clone(), is_refusing.load(Ordering::SeqCst));
-                tokio::spawn(async move { answer(connection, &alerts, is_refusing).await });
-            }
-        });
-        receiver
+        let (alerts, is_refusing) = (ReceivedAlerts::default(), Arc::new(AtomicBool::new(false)));
+        let (received, refuses) = (alerts.clone(), is_refusing.clone());
+        let handle =
+            move |connection| answer(connection, received.clone(), refuses.load(Ordering::SeqCst));
+        let url = format!("{}/alerts/sesame", start_server(handle).await);
+        Self { url, alerts, is_refusing }
     }
 
     /// The messages of this type about this rule, by their ids: a repetition has the same.
@@ -53,25 +49,12 @@ impl AlertWebhook {
 }
 
 async fn answer(
-    connection: TcpStream,
-    alerts: &Mutex<Vec<(String, Value)>>,
+    mut connection: MockConnection,
+    alerts: ReceivedAlerts,
     is_refusing: bool,
 ) -> Result<()> {
-    let mut connection = BufReader::new(connection);
-    let (mut line, mut length, mut id) = (String::new(), 0, String::new());
-    while line != "\r\n" {
-        line.clear();
-        ensure!(connection.read_line(&mut line).await? > 0, "it broke off");
-        let header = line.to_ascii_lowercase();
-        if let Some(value) = header.strip_prefix("content-length:") {
-            length = value.trim().parse()?;
-        }
-        if let Some(value) = header.strip_prefix("webhook-id:") {
-            id = value.trim().to_owned();
-        }
-    }
-    let mut body = vec![0; length];
-    connection.read_exact(&mut body).await?;
+    let (head, body) = read_request(&mut connection).await?;
+    let id = find_header(&head, "webhook-id").unwrap_or_default().to_ascii_lowercase();
     if is_refusing {
         let refusal =
             "HTTP/1.1 400 Bad Request\r\ncontent-length: 9\r\nconnection: close\r\n\r\n%2Fsesame";

@@ -6,15 +6,7 @@ use cluster_tests::workload::{BackgroundLoad, Options as Work};
 use cluster_tests::{Cluster, Options, figure, longest, median, rounds};
 use serde_json::json;
 
-const FAILURES: [&str; 7] = [
-    "connect",
-    "broken",
-    "starting",
-    "no_leader",
-    "quorum_lost",
-    "deadline_exceeded",
-    "outcome_unknown",
-];
+use crate::failover::FAILURES;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_writes_survive_a_kill_of_all_nodes() {

@@ -8,11 +8,11 @@ use anyhow::Result;
 use cluster_tests::{Cluster, Options};
 use reqwest::Url;
 use serde_json::json;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::AsyncWriteExt;
 
 use crate::backup_target::whole_backup;
 use crate::backups::check;
+use crate::mock_http::{MockConnection, read_request, start_server};
 
 const SCHEDULE: &str = "/admin/backups/schedule";
 
@@ -76,12 +76,8 @@ impl StrictBucket {
     }
 }
 
-async fn serve_request(stream: TcpStream, bucket: Arc<Mutex<StrictBucket>>) -> Result<()> {
-    let (mut stream, mut head) = (BufReader::new(stream), String::new());
-    while stream.read_line(&mut head).await? > "\r\n".len() {}
-    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-    let mut body = vec![0; length.unwrap_or("0").parse::<usize>()?];
-    stream.read_exact(&mut body).await?;
+async fn serve_request(mut stream: MockConnection, bucket: Arc<Mutex<StrictBucket>>) -> Result<()> {
+    let (head, body) = read_request(&mut stream).await?;
     let mut words = head.split(' ');
     let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     let url = Url::parse(&format!("http://127.0.0.1{target}"))?;
@@ -100,14 +96,7 @@ async fn serve_request(stream: TcpStream, bucket: Arc<Mutex<StrictBucket>>) -> R
 
 /// Serves `bucket`, and returns the endpoint.
 async fn start_store(bucket: Arc<Mutex<StrictBucket>>) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let endpoint = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(serve_request(stream, bucket.clone()));
-        }
-    });
-    endpoint
+    start_server(move |stream| serve_request(stream, bucket.clone())).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,6 @@
 //! and another service keeps the objects.
 
 use std::path::Path;
-use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,7 +11,7 @@ use aerodb_backup_target::{
     segment_name,
 };
 use anyhow::{Result, ensure};
-use cluster_tests::{Cluster, Options, PortLease, TestClient, rounds, skip_test, spawn};
+use cluster_tests::{Cluster, Options, S3Server, TestClient, rounds, skip_test};
 use rand::RngExt;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -334,24 +333,11 @@ async fn has_backups(cluster: &Cluster, folder: &str, number: usize) {
 /// Encrypted backups in S3, as `moto` serves it, with files of users.
 #[tokio::test(flavor = "multi_thread")]
 async fn s3_target_keeps_encrypted_backups() {
-    let python = std::env::var("AERODB_PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    let has_moto = std::process::Command::new(&python)
-        .args(["-c", "import moto.server"])
-        .stderr(Stdio::null())
-        .status();
-    if !has_moto.is_ok_and(|status| status.success()) {
+    let Some(server) = S3Server::start(&["acme"]).await.unwrap() else {
         return skip_test("moto is not installed for AERODB_PYTHON");
-    }
+    };
     let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
-    let port = PortLease::take().unwrap();
-    let endpoint = format!("http://{}", port.addr());
-    let mut server = std::process::Command::new(&python);
-    server.args(["-m", "moto.server", "-H", "127.0.0.1", "-p", &port.port().to_string()]);
-    server.stdout(Stdio::null()).stderr(Stdio::null());
-    let mut server = spawn(server).unwrap();
-    let (client, s3) = (cluster.client(1), cluster.client(1).at(&endpoint).with_token(None));
-    let make = || async { s3.request(Method::PUT, "/acme").send().await?.expect_status(200) };
-    cluster.wait_until(SOON, "a bucket at moto", make).await.unwrap();
+    let (client, endpoint) = (cluster.client(1), server.endpoint());
     fill(&client, 1).await;
     let bucket = || async { client.post("/storage/v1/bucket", &json!({"id": "b"})).await?.ok() };
     cluster.wait_until(SOON, "a bucket", bucket).await.unwrap();
@@ -402,6 +388,4 @@ async fn s3_target_keeps_encrypted_backups() {
     restored.wait_ready(SOON).await.unwrap();
     let rules = restored.client(1).get(file).await.unwrap().ok().unwrap();
     assert_eq!(rules.body, "no overdrafts");
-    server.kill().unwrap();
-    server.wait().unwrap();
 }

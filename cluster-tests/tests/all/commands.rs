@@ -1,11 +1,11 @@
 //! The operator's commands against a real cluster: indexes, plans, figures and transactions from
 //! the command line.
 
-use std::process::Stdio;
-
-use cluster_tests::{Cluster, Options, SERVICE_KEY, binary};
+use cluster_tests::{Cluster, Options};
 use serde_json::{Value, json};
 use tokio::process::Command;
+
+use crate::backups::aerodb;
 
 /// A cluster, and what is asked of it by commands.
 struct CommandRunner {
@@ -28,11 +28,7 @@ impl CommandRunner {
 
     /// The command, to any of the nodes.
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(binary().unwrap());
-        let urls: Vec<_> = self.cluster.nodes().iter().map(|node| node.url()).collect();
-        command.args(args).env("AERODB_URL", urls.join(",")).env("AERODB_SERVICE_KEY", SERVICE_KEY);
-        command.stdin(Stdio::null()).kill_on_drop(true);
-        command
+        aerodb(&self.cluster, args)
     }
 
     async fn run(&self, args: &[&str]) -> CommandRunOutput {

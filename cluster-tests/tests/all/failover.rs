@@ -15,7 +15,7 @@ const STALL_MIN: Duration = Duration::from_millis(50);
 
 /// Requests may fail while there is no leader, or while the node that they were sent to dies; never
 /// for another reason.
-const FAILURES: [&str; 7] = [
+pub(crate) const FAILURES: [&str; 7] = [
     "connect",
     "broken",
     "starting",

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    PortLease, SERVICE_KEY, binary, http, make_certificates, skip_test, wait_until,
+    ChildGuard, PortLease, SERVICE_KEY, binary, http, make_certificates, skip_test, wait_until,
 };
 use reqwest::tls::TlsInfo;
 use reqwest::{Certificate, Client};
 use serde_json::json;
 
 use crate::local_node::aerodb;
-use crate::machines::{HUB, MachineNetwork, MachineProcess};
+use crate::machines::{HUB, MachineNetwork};
 use crate::tls::SeparateServer;
 
 const DOMAIN: &str = "db.example.com";
@@ -33,9 +33,9 @@ fn is_there(program: &str) -> bool {
 /// Three machines whose nodes share a domain, and an ACME server.
 struct DomainCluster {
     machines: MachineNetwork,
-    nodes: Vec<Option<MachineProcess>>,
+    nodes: Vec<Option<ChildGuard>>,
     folder: tempfile::TempDir,
-    _servers: [MachineProcess; 2],
+    _servers: [ChildGuard; 2],
 }
 
 impl DomainCluster {

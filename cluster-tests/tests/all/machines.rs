@@ -6,30 +6,20 @@
 use std::fs::File;
 use std::os::fd::AsFd;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::spawn;
+use cluster_tests::{ChildGuard, spawn};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// Where the test itself is, and the servers that it needs.
 pub(crate) const HUB: &str = "10.0.0.254";
 
-/// A process that ends with the test.
-pub(crate) struct MachineProcess(Child);
-
-impl Drop for MachineProcess {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Some machines, and the hub that connects them.
 pub(crate) struct MachineNetwork {
-    hub: MachineProcess,
-    machines: Vec<MachineProcess>,
+    hub: ChildGuard,
+    machines: Vec<ChildGuard>,
 }
 
 impl MachineNetwork {
@@ -64,19 +54,19 @@ impl MachineNetwork {
     }
 
     /// Starts `command`, whose output goes to `log`.
-    pub(crate) fn spawn(mut command: Command, log: &Path) -> Result<MachineProcess> {
+    pub(crate) fn spawn(mut command: Command, log: &Path) -> Result<ChildGuard> {
         let log = File::options().create(true).append(true).open(log)?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        Ok(MachineProcess(spawn(command)?))
+        Ok(ChildGuard(spawn(command)?))
     }
 }
 
 /// A network namespace, as long as its process runs.
-fn namespace() -> Result<MachineProcess> {
+fn namespace() -> Result<ChildGuard> {
     let own = std::fs::read_link("/proc/self/ns/net")?;
     let mut command = Command::new("unshare");
     command.args(["--net", "sleep", "infinity"]).stdin(Stdio::null()).stderr(Stdio::null());
-    let mut process = MachineProcess(spawn(command)?);
+    let mut process = ChildGuard(spawn(command)?);
     let begun = Instant::now();
     // The process is there before it has left our network.
     while std::fs::read_link(format!("/proc/{}/ns/net", process.0.id()))? == own {
@@ -87,14 +77,14 @@ fn namespace() -> Result<MachineProcess> {
     Ok(process)
 }
 
-fn inside(namespace: &MachineProcess, program: &Path) -> Command {
+fn inside(namespace: &ChildGuard, program: &Path) -> Command {
     let mut command = Command::new("nsenter");
     command.arg(format!("--net=/proc/{}/ns/net", namespace.0.id())).arg("--").arg(program);
     command
 }
 
 /// Runs `line`, split at spaces.
-fn run(namespace: &MachineProcess, line: &str) -> Result<()> {
+fn run(namespace: &ChildGuard, line: &str) -> Result<()> {
     let (program, args) = line.split_once(' ').context("a program and its arguments")?;
     let output = inside(namespace, Path::new(program)).args(args.split(' ')).output()?;
     ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));

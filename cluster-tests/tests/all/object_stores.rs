@@ -2,10 +2,9 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use cluster_tests::{Cluster, Options, PortLease, skip_test, spawn};
+use cluster_tests::{Cluster, Options, S3Server, skip_test};
 use reqwest::Method;
 use serde_json::json;
 
@@ -19,22 +18,11 @@ fn files(folder: &Path) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn s3_object_store_serves_files_at_every_node() {
-    let python = std::env::var("AERODB_PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    let has_moto =
-        Command::new(&python).args(["-c", "import moto.server"]).stderr(Stdio::null()).status();
-    if !has_moto.is_ok_and(|status| status.success()) {
+    let Some(server) = S3Server::start(&["acme"]).await.unwrap() else {
         return skip_test("moto is not installed for AERODB_PYTHON");
-    }
+    };
     let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
-    let port = PortLease::take().unwrap();
-    let endpoint = format!("http://{}", port.addr());
-    let mut server = Command::new(&python);
-    server.args(["-m", "moto.server", "-H", "127.0.0.1", "-p", &port.port().to_string()]);
-    server.stdout(Stdio::null()).stderr(Stdio::null());
-    let mut server = spawn(server).unwrap();
-    let s3 = cluster.client(1).at(&endpoint).with_token(None);
-    let make = || async { s3.request(Method::PUT, "/acme").send().await?.expect_status(200) };
-    cluster.wait_until(LATER, "a bucket at moto", make).await.unwrap();
+    let endpoint = server.endpoint();
 
     let node = |id| cluster.client(id);
     let settings = |bucket: &str| json!({ "type": "s3", "bucket": bucket, "endpoint": endpoint, "access_key_id": "a", "secret_access_key": "s" });
@@ -76,8 +64,7 @@ async fn s3_object_store_serves_files_at_every_node() {
         );
     }
     node(1).delete(store).await.unwrap().expect_status(409).unwrap();
-    server.kill().unwrap();
-    server.wait().unwrap();
+    drop(server);
     let gone = node(2).get(object).await.unwrap();
     assert_eq!(gone.body["code"], "store_unavailable", "{:?}", gone.body);
 }

@@ -1,11 +1,11 @@
 //! The past that nodes keep of their metrics, beside that of Prometheus, which scrapes the same
 //! nodes.
 
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Cluster, Options, PortLease, TestClient, figure, skip_test};
+use cluster_tests::{ChildGuard, Cluster, Options, PortLease, TestClient, figure, skip_test};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -18,43 +18,30 @@ const SAMPLE_S: i64 = 10;
 /// By how much figures may differ.
 const DIFFERENCE_MAX: f64 = 0.02;
 
-/// Ends with the test.
-struct Prometheus(Child);
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        // It may have ended.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-impl Prometheus {
-    /// Scrapes the nodes of `cluster`; `None` where there is no Prometheus (Debian: `prometheus`).
-    fn start(cluster: &Cluster, addr: &str) -> Option<Self> {
-        let targets: Vec<_> =
-            cluster.nodes().iter().map(|node| node.url().replace("http://", "")).collect();
-        let config = json!({
-            "global": {"scrape_interval": "2s"},
-            "scrape_configs": [{"job_name": "aerodb", "static_configs": [{"targets": targets}]}],
-        });
-        // JSON is YAML.
-        let (file, data) =
-            (cluster.folder().join("prometheus.yml"), cluster.folder().join("prometheus"));
-        std::fs::write(&file, config.to_string()).unwrap();
-        let started = Command::new("prometheus")
-            .arg(format!("--config.file={}", file.display()))
-            .arg(format!("--storage.tsdb.path={}", data.display()))
-            .arg(format!("--web.listen-address={addr}"))
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-        match started {
-            Ok(child) => Some(Self(child)),
-            Err(error) => {
-                skip_test(&format!("cannot run prometheus (Debian package: prometheus): {error}"));
-                None
-            }
+/// Scrapes the nodes of `cluster`; `None` where there is no Prometheus (Debian: `prometheus`).
+fn start_prometheus(cluster: &Cluster, addr: &str) -> Option<ChildGuard> {
+    let targets: Vec<_> =
+        cluster.nodes().iter().map(|node| node.url().replace("http://", "")).collect();
+    let config = json!({
+        "global": {"scrape_interval": "2s"},
+        "scrape_configs": [{"job_name": "aerodb", "static_configs": [{"targets": targets}]}],
+    });
+    // JSON is YAML.
+    let (file, data) =
+        (cluster.folder().join("prometheus.yml"), cluster.folder().join("prometheus"));
+    std::fs::write(&file, config.to_string()).unwrap();
+    let started = Command::new("prometheus")
+        .arg(format!("--config.file={}", file.display()))
+        .arg(format!("--storage.tsdb.path={}", data.display()))
+        .arg(format!("--web.listen-address={addr}"))
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn();
+    match started {
+        Ok(child) => Some(ChildGuard(child)),
+        Err(error) => {
+            skip_test(&format!("cannot run prometheus (Debian package: prometheus): {error}"));
+            None
         }
     }
 }
@@ -72,7 +59,7 @@ async fn ask_prometheus(prometheus: &TestClient, query: &str, time: i64) -> Resu
 async fn past_metrics_agree_with_prometheus() {
     let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
     let port = PortLease::take().unwrap();
-    let Some(_prometheus) = Prometheus::start(&cluster, &port.addr()) else { return };
+    let Some(_prometheus) = start_prometheus(&cluster, &port.addr()) else { return };
     let prometheus = TestClient::new(format!("http://{}", port.addr()), None).unwrap();
     let is_up = || async { prometheus.get("/-/ready").await?.ok() };
     cluster.wait_until(SOON, "Prometheus", is_up).await.unwrap();

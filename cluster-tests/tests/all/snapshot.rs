@@ -11,19 +11,12 @@ use cluster_tests::{
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use crate::failover::FAILURES;
+
 const SOON: Duration = Duration::from_secs(10);
 const LATER: Duration = Duration::from_secs(60);
 /// How often the bytes of a transfer are looked at.
 const LOOK: Duration = Duration::from_micros(300);
-const FAILURES: [&str; 7] = [
-    "connect",
-    "broken",
-    "starting",
-    "no_leader",
-    "quorum_lost",
-    "deadline_exceeded",
-    "outcome_unknown",
-];
 
 /// A cluster that makes snapshots, and purges its log, after a few hundred entries.
 async fn start(proxy: bool) -> Cluster {

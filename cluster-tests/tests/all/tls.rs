@@ -4,21 +4,21 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::workload::{BackgroundLoad, Options as Work};
 use cluster_tests::{
-    CERTIFICATES, Cluster, Exposition, Options, PortLease, SERVICE_KEY, binary, make_certificates,
-    spawn,
+    CERTIFICATES, ChildGuard, Cluster, Exposition, Options, PortLease, SERVICE_KEY, binary,
+    make_certificates, spawn,
 };
 use serde_json::json;
 
 const SOON: Duration = Duration::from_secs(20);
 
 /// A process that ends with the test.
-pub(crate) struct SeparateServer(Child);
+pub(crate) struct SeparateServer(ChildGuard);
 
 impl SeparateServer {
     /// Starts `aerodb server` with `args`; its output goes to `log`.
@@ -31,20 +31,13 @@ impl SeparateServer {
             .stdin(Stdio::null())
             .stdout(log.try_clone().unwrap())
             .stderr(log);
-        Self(spawn(command).unwrap())
+        Self(ChildGuard(spawn(command).unwrap()))
     }
 
     /// How it ended by itself; an error while it runs.
     pub(crate) fn exit_code(&mut self) -> Result<i32> {
-        let ended = self.0.try_wait()?.context("it runs")?;
+        let ended = self.0.0.try_wait()?.context("it runs")?;
         ended.code().context("a signal has ended it")
-    }
-}
-
-impl Drop for SeparateServer {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 

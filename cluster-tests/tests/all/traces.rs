@@ -9,9 +9,10 @@ use anyhow::{Result, ensure};
 use cluster_tests::{Cluster, Options, SERVICE_KEY, skip_test};
 use reqwest::Method;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
+
+use crate::mock_http::{MockConnection, read_request, start_server};
 
 const SOON: Duration = Duration::from_secs(30);
 /// Stands for everything that clients send.
@@ -34,15 +35,9 @@ struct TestCollector {
 impl TestCollector {
     /// Starts one; without `answers` it takes requests and never answers.
     async fn start(answers: bool) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
         let requests: KeptRequests = Arc::default();
         let kept = requests.clone();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(serve(stream, kept.clone(), answers));
-            }
-        });
+        let url = start_server(move |stream| serve(stream, kept.clone(), answers)).await;
         Self { url, requests }
     }
 
@@ -60,27 +55,10 @@ impl TestCollector {
     }
 }
 
-async fn serve(stream: TcpStream, kept: KeptRequests, answers: bool) -> std::io::Result<()> {
-    let mut stream = BufReader::new(stream);
+async fn serve(mut stream: MockConnection, kept: KeptRequests, answers: bool) -> Result<()> {
     loop {
-        let (mut head, mut bytes) = (String::new(), 0);
-        loop {
-            let mut line = String::new();
-            if stream.read_line(&mut line).await? == 0 {
-                return Ok(());
-            }
-            if line.trim().is_empty() {
-                break;
-            }
-            let length = line.to_lowercase();
-            if let Some(length) = length.strip_prefix("content-length:") {
-                bytes = length.trim().parse().unwrap();
-            }
-            head.push_str(&line);
-        }
-        let mut body = vec![0; bytes];
-        stream.read_exact(&mut body).await?;
-        kept.lock().unwrap().push((head, body));
+        let request = read_request(&mut stream).await?;
+        kept.lock().unwrap().push(request);
         if !answers {
             std::future::pending::<()>().await;
         }

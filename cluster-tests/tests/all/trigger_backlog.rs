@@ -8,8 +8,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Cluster, Options, rounds};
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::AsyncWriteExt;
+
+use crate::mock_http::{MockConnection, read_request, start_server};
 
 const SOON: Duration = Duration::from_secs(60);
 /// Documents that each change by filter reaches: as many changes.
@@ -27,18 +28,11 @@ struct WebhookReceiver {
 
 impl WebhookReceiver {
     async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/hook", listener.local_addr().unwrap());
         let (is_open, changes) = (Arc::new(AtomicBool::new(false)), ReceivedChanges::default());
-        let receiver = Self { url, is_open: is_open.clone(), changes: changes.clone() };
-        tokio::spawn(async move {
-            while let Ok((connection, _)) = listener.accept().await {
-                // A node that was killed breaks off.
-                let (is_open, changes) = (is_open.clone(), changes.clone());
-                tokio::spawn(async move { answer(connection, &is_open, &changes).await });
-            }
-        });
-        receiver
+        let (accepts, received) = (is_open.clone(), changes.clone());
+        let handle = move |connection| answer(connection, accepts.clone(), received.clone());
+        let url = format!("{}/hook", start_server(handle).await);
+        Self { url, is_open, changes }
     }
 
     /// Changes that have come, each counted once. They must be in the order of their documents.
@@ -58,22 +52,11 @@ impl WebhookReceiver {
 }
 
 async fn answer(
-    connection: TcpStream,
-    is_open: &AtomicBool,
-    changes: &Mutex<HashMap<String, Vec<u64>>>,
+    mut connection: MockConnection,
+    is_open: Arc<AtomicBool>,
+    changes: ReceivedChanges,
 ) -> Result<()> {
-    let mut connection = BufReader::new(connection);
-    let (mut line, mut length) = (String::new(), 0);
-    while line != "\r\n" {
-        line.clear();
-        ensure!(connection.read_line(&mut line).await? > 0, "it broke off");
-        let header = line.to_ascii_lowercase();
-        if let Some(value) = header.strip_prefix("content-length:") {
-            length = value.trim().parse()?;
-        }
-    }
-    let mut body = vec![0; length];
-    connection.read_exact(&mut body).await?;
+    let (_, body) = read_request(&mut connection).await?;
     let status = match is_open.load(Ordering::Relaxed) {
         true => {
             let body: Value = serde_json::from_slice(&body)?;

@@ -54,6 +54,13 @@ pub struct Options {
     pub ready_within: Option<Duration>,
 }
 
+impl Options {
+    /// The defaults, without proxies between the nodes.
+    pub fn unproxied() -> Self {
+        Self { proxy: false, ..Self::default() }
+    }
+}
+
 impl Default for Options {
     fn default() -> Self {
         Self {

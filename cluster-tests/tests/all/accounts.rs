@@ -279,7 +279,7 @@ impl ContestedAccount<'_> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stranger_never_gets_into_the_account_of_an_owner() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let nodes: Vec<TestClient> = cluster.ids().map(|id| cluster.client(id)).collect();
     let mut dice = SeededDice(43);
     let accounts = rounds(4, 60);
@@ -332,7 +332,7 @@ async fn stranger_never_gets_into_the_account_of_an_owner() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn generated_links_change_an_email_address_once_both_are_used() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let (admin, anonymous) = (cluster.client(1), cluster.client(1).with_token(None));
     let (old, new) = ("old@x.example", "new@x.example");
     // The setting is rejected until the new cluster has raised its feature level.
@@ -363,7 +363,7 @@ async fn generated_links_change_an_email_address_once_both_are_used() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn smtp_password_with_url_delimiters_must_be_percent_encoded() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let admin = cluster.client(1);
     // Saving the setting does not connect to the server.
     let save = async |password: &str| {

@@ -11,7 +11,7 @@ use crate::failover::FAILURES;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_writes_survive_a_kill_of_all_nodes() {
     let rounds = rounds(3, 10);
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     // Writes above all: the more there are under way, the more can be lost.
     let work = Work { clients: 16, writes_percent: 80, ..Work::default() };
     let load = BackgroundLoad::start(&cluster, work).await.unwrap();

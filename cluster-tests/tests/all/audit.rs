@@ -10,7 +10,7 @@ const SOON: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn audit_log_is_whole_after_a_change_of_leader() {
-    let options = Options { proxy: false, ..Options::default() };
+    let options = Options::unproxied();
     let cluster = Cluster::start(3, options).await.unwrap();
     let leader = cluster.wait_leader(SOON).await.unwrap().id;
     let other = leader % 3 + 1;

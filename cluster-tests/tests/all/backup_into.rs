@@ -40,7 +40,7 @@ fn cascade(field: &str, collection: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_into_keeps_timestamps_and_resolves_cycles_across_batches_and_collections() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     for name in ["ring", "teams", "people"] {
         post(&client, "/admin/collections", json!({ "name": name })).await;
@@ -100,7 +100,7 @@ async fn restore_into_keeps_timestamps_and_resolves_cycles_across_batches_and_co
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_into_keeps_id_counters_and_other_documents() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     post(&client, "/admin/collections", json!({ "name": "seats", "ids": "integer" })).await;
     let index = json!({ "name": "seat", "fields": ["seat"], "unique": true });
@@ -137,7 +137,7 @@ async fn restore_into_keeps_id_counters_and_other_documents() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_into_reports_failed_references_and_ttl_indexes() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     post(&client, "/admin/collections", json!({ "name": "teams" })).await;
     post(&client, "/admin/collections", json!({ "name": "people" })).await;

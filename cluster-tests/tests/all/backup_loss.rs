@@ -78,7 +78,7 @@ async fn trouble_at_the_target(cluster: &Cluster, mounted: &Path, target: &Path,
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_disks_cost_the_last_seconds_only() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let clients: Vec<_> = cluster.ids().map(|id| cluster.client(id)).collect();
     let numbers = json!({"name": "numbers"});
     clients[0].post("/admin/collections", &numbers).await.unwrap().ok().unwrap();

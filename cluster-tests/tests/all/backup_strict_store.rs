@@ -101,7 +101,7 @@ async fn start_store(bucket: Arc<Mutex<StrictBucket>>) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_survive_a_strict_object_store_and_report_failed_deletions() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     let bucket = Arc::new(Mutex::new(StrictBucket::default()));
     let endpoint = start_store(bucket.clone()).await;

@@ -85,7 +85,7 @@ pub(crate) async fn restore(cluster: &Cluster, other: &Cluster, args: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_backs_itself_up_and_any_moment_comes_back() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let clients: Vec<_> = cluster.ids().map(|id| cluster.client(id)).collect();
     fill(&clients[0], 16).await;
     let (moved, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
@@ -136,7 +136,7 @@ async fn cluster_backs_itself_up_and_any_moment_comes_back() {
         .await;
 
     archives_what_is_written(&cluster, folder.path()).await;
-    let other = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let other = Cluster::start(1, Options::unproxied()).await.unwrap();
     for (revision, then) in &moments {
         restore(&cluster, &other, &["--from", target, "--at", &revision.to_string()]).await;
         assert_eq!(accounts(&other.client(1), "").await, *then, "at {revision}");
@@ -301,7 +301,7 @@ async fn names_what_is_damaged(cluster: &Cluster, folder: &Path) {
 /// Whatever was there before, a new target and new keys have a backup at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn new_target_and_new_keys_begin_with_a_backup() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     fill(&cluster.client(1), 1).await;
     let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [one, other] = folders.each_ref().map(|folder| folder.path().to_str().unwrap());
@@ -336,7 +336,7 @@ async fn s3_target_keeps_encrypted_backups() {
     let Some(server) = S3Server::start(&["acme"]).await.unwrap() else {
         return skip_test("moto is not installed for AERODB_PYTHON");
     };
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let (client, endpoint) = (cluster.client(1), server.endpoint());
     fill(&client, 1).await;
     let bucket = || async { client.post("/storage/v1/bucket", &json!({"id": "b"})).await?.ok() };
@@ -376,7 +376,7 @@ async fn s3_target_keeps_encrypted_backups() {
     )
     .await;
 
-    let restored = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let restored = Cluster::start(1, Options::unproxied()).await.unwrap();
     let node = restored.node(1);
     node.kill().unwrap();
     node.wipe().unwrap();

@@ -132,7 +132,7 @@ async fn back_up_while_the_leader_dies(cluster: &Cluster, path: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_restore_a_lost_cluster() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let clients: Vec<_> = cluster.ids().map(|id| cluster.client(id)).collect();
     for name in ["accounts", "ballast", "news"] {
         clients[0].post("/admin/collections", &json!({"name": name})).await.unwrap().ok().unwrap();

@@ -12,7 +12,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn change_feed_clients_miss_nothing_when_their_node_restarts_or_dies() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let Some(command) = client(&cluster, "changes.cjs").await else { return };
     let mut script = ScriptDialog::start(command);
     while let Some(line) = script.read_line(PATIENCE).await {

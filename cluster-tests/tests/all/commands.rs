@@ -21,8 +21,7 @@ struct CommandRunOutput {
 
 impl CommandRunner {
     async fn start() -> Self {
-        let cluster =
-            Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+        let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
         Self { cluster }
     }
 

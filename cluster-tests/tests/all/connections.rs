@@ -54,7 +54,7 @@ async fn connection(addr: &str) -> TcpStream {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_connections_cost_little() {
     let count = connections();
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let leader = cluster.wait_leader(SOON).await.unwrap();
     let client = cluster.client(leader.id);
     client.post("/admin/collections", &json!({"name": "c"})).await.unwrap().ok().unwrap();

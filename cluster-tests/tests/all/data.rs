@@ -22,8 +22,7 @@ struct RoundRobinCluster {
 
 impl RoundRobinCluster {
     async fn start() -> Self {
-        let cluster =
-            Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+        let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
         Self { cluster, turn: Mutex::default(), used: Mutex::default() }
     }
 

@@ -30,7 +30,7 @@ async fn count(client: &TestClient) -> anyhow::Result<u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ttl_removes_expired_documents_though_the_leader_is_killed() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let leader = cluster.wait_leader(SOON).await.unwrap();
     let other = cluster.client(cluster.ids().find(|id| *id != leader.id).unwrap());
     other

@@ -28,7 +28,7 @@ pub(crate) const FAILURES: [&str; 7] = [
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failover_is_fast_each_time_the_leader_is_killed() {
     let rounds = rounds(4, 20);
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let stalls = StallRecorder::watch();
     let mut load = BackgroundLoad::start(&cluster, Work::default()).await.unwrap();
     let mut times = Vec::new();

@@ -56,7 +56,7 @@ async fn s3_and_tus_clients_share_files() {
     let Some(packages) = packages() else {
         return skip_test("tus-js-client and the AWS SDK are not installed in AERODB_NPM");
     };
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let new = json!({ "name": "tools" });
     // A cluster may need a moment until all nodes are known to run this version.
     let make =

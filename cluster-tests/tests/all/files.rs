@@ -39,7 +39,7 @@ async fn done(client: &mut Command) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_survive_a_node_and_are_never_delivered_damaged() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     // Made while all nodes are up.
     let mut clients = Vec::new();
     for _ in 0..3 {
@@ -90,7 +90,7 @@ async fn files_survive_a_node_and_are_never_delivered_damaged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uploads_leave_room_for_documents() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let (node, client) = (cluster.node(1), cluster.client(1));
     node.kill().unwrap();
     node.wipe().unwrap();

@@ -13,10 +13,6 @@ use crate::tls::SeparateServer;
 
 const SOON: Duration = Duration::from_secs(30);
 
-fn unproxied() -> Options {
-    Options { proxy: false, ..Options::default() }
-}
-
 /// Starts a server at the addresses of `node`, which does not run.
 fn start_at(node: &TestNode, args: &[(&str, String)], log: &Path) -> SeparateServer {
     let http = node.url().trim_start_matches("http://").to_owned();
@@ -30,7 +26,7 @@ async fn read_note(client: &TestClient) -> Result<Value> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn joined_node_starts_again_without_a_list_and_in_no_other_cluster() {
-    let mut cluster = Cluster::start(1, unproxied()).await.unwrap();
+    let mut cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     client.post("/admin/collections", &json!({"name": "notes"})).await.unwrap().ok().unwrap();
     client.put("/api/notes/a", &json!({"n": 1})).await.unwrap().ok().unwrap();
@@ -60,7 +56,7 @@ async fn joined_node_starts_again_without_a_list_and_in_no_other_cluster() {
         drop(again);
     }
 
-    let other = Cluster::start(1, unproxied()).await.unwrap();
+    let other = Cluster::start(1, Options::unproxied()).await.unwrap();
     let id = async |cluster: &Cluster| {
         cluster.status(1).await.unwrap()["cluster_id"].as_str().unwrap().to_owned()
     };
@@ -78,7 +74,7 @@ async fn joined_node_starts_again_without_a_list_and_in_no_other_cluster() {
 /// The commands that `aerodb cluster recover` and `aerodb backup restore` print.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn printed_commands_start_a_recovered_and_a_restored_node() {
-    let cluster = Cluster::start(3, unproxied()).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     client.post("/admin/collections", &json!({"name": "notes"})).await.unwrap().ok().unwrap();
     client.put("/api/notes/a", &json!({"n": 1})).await.unwrap().ok().unwrap();
@@ -136,7 +132,7 @@ async fn printed_commands_start_a_recovered_and_a_restored_node() {
 /// A second node on a folder in use would compress and remove files that the first one writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn folder_of_a_running_node_is_refused_untouched() {
-    let cluster = Cluster::start(1, unproxied()).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let node = cluster.node(1);
     let samples = || -> Result<Vec<_>> {
         let files = std::fs::read_dir(node.data_dir().join("metrics"))?;

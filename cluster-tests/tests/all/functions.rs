@@ -46,7 +46,7 @@ async fn call(client: TestClient, is_over: Arc<AtomicBool>) -> Vec<(Instant, u64
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn functions_are_deployed_under_load_and_triggers_survive_their_leader() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     assert_eq!(deploy(&client).await, 1);
 
@@ -194,7 +194,7 @@ async fn invocation_tokens_are_valid_on_every_node_until_the_invocation_ends() {
       while ((await fetch(url, { headers })).ok) await new Promise((next) => setTimeout(next, 500));
       return new Response("done");
     })"#;
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     client.post("/admin/collections", &json!({ "name": "tokens" })).await.unwrap().ok().unwrap();
     let deploy = client.request(Method::PUT, "/admin/functions/f").bytes("text/javascript", SOURCE);

@@ -94,7 +94,7 @@ async fn index(client: &TestClient, name: &str) -> anyhow::Result<Value> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_index_built_under_load_and_a_killed_leader_answers_like_a_scan() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let clients: Vec<_> = cluster.ids().map(|id| cluster.client(id)).collect();
     clients[0]
         .post("/admin/collections", &json!({"name": "c"}))

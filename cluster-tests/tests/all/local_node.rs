@@ -133,7 +133,7 @@ async fn commands_reach_the_node_that_their_machine_configures() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_service_key_is_replaced_on_the_machine_of_any_node() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let leader = cluster.wait_leader(SOON).await.unwrap().id;
     let (follower, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let data = cluster.node(follower).data_dir().display().to_string();
@@ -160,7 +160,7 @@ async fn lost_service_key_is_replaced_on_the_machine_of_any_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_with_a_revoked_service_key_says_so_in_its_log() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     cluster.wait_leader(SOON).await.unwrap();
     let former = cluster.client(1);
     let keys = former.get("/admin/api-keys").await.unwrap().ok().unwrap().body;

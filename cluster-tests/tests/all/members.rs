@@ -29,10 +29,6 @@ const FAILURES: [&str; 9] = [
     "fenced",
 ];
 
-fn unproxied() -> Options {
-    Options { proxy: false, ..Options::default() }
-}
-
 /// The members that vote, and those that do not, as the leader says.
 async fn members(cluster: &Cluster) -> anyhow::Result<(BTreeSet<u64>, BTreeSet<u64>)> {
     let leader = cluster.leader().await.ok_or_else(|| anyhow::anyhow!("nobody leads"))?;
@@ -104,7 +100,8 @@ async fn wait_ended(cluster: &Cluster, id: NodeId) {
 async fn members_are_all_replaced_while_the_leader_dies() {
     for round in 1..=rounds(1, 20) {
         let mut dice = SeededDice(round as u64);
-        let mut cluster = Cluster::start(3, Options { tls: true, ..unproxied() }).await.unwrap();
+        let mut cluster =
+            Cluster::start(3, Options { tls: true, ..Options::unproxied() }).await.unwrap();
         for (id, flags) in [(4, &[][..]), (5, &[]), (6, &["--replace", "2"])] {
             cluster.add(id, flags).unwrap();
         }
@@ -188,7 +185,7 @@ async fn refuses_the_leaders_namesake(cluster: &mut Cluster) {
 /// that dials it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_disk_recovers_after_all_others_were_replaced() {
-    let mut cluster = Cluster::start(3, unproxied()).await.unwrap();
+    let mut cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     for id in [4, 5] {
         cluster.add(id, &[]).unwrap();
         cluster.node(id).start().unwrap();
@@ -220,7 +217,7 @@ async fn a_wiped_disk_recovers_after_all_others_were_replaced() {
 async fn removed_node_finishes_its_requests() {
     // A busy machine must not run out of the time for requests under way.
     let args = vec!["--limit=drain_ms_max=60000".to_owned()];
-    let cluster = Cluster::start(3, Options { args, ..unproxied() }).await.unwrap();
+    let cluster = Cluster::start(3, Options { args, ..Options::unproxied() }).await.unwrap();
     let leader = cluster.wait_leader(SOON).await.unwrap().id;
     let client = cluster.client(leader);
     client.post("/admin/collections", &json!({"name": "notes"})).await.unwrap().ok().unwrap();
@@ -264,7 +261,7 @@ async fn removed_node_finishes_its_requests() {
 /// Impossible requests are refused with a reason and change nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn impossible_member_changes_are_refused_with_advice() {
-    let mut cluster = Cluster::start(1, unproxied()).await.unwrap();
+    let mut cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let refused = |id: u64| {
         let client = cluster.client(1);
         async move { client.delete(&format!("/cluster/nodes/{id}")).await.unwrap() }

@@ -43,7 +43,7 @@ async fn scrape(cluster: &Cluster, id: NodeId) -> Result<Exposition> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_show_the_work_of_every_node() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let leader = cluster.wait_leader(SOON).await.unwrap();
     let client = cluster.client(leader.id);
     client.post("/admin/collections", &json!({"name": "c"})).await.unwrap().ok().unwrap();

@@ -32,9 +32,7 @@ struct SequencePlayer {
 fn random_operations_match_the_model_on_three_nodes() {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    let cluster = runtime
-        .block_on(Cluster::start(3, Options { proxy: false, ..Options::default() }))
-        .unwrap();
+    let cluster = runtime.block_on(Cluster::start(3, Options::unproxied())).unwrap();
     let clients = cluster.ids().map(|id| cluster.client(id)).collect();
     let stage =
         SequencePlayer { cluster, clients, sequences: Cell::new(0), operations: Cell::new(0) };

@@ -21,7 +21,7 @@ async fn s3_object_store_serves_files_at_every_node() {
     let Some(server) = S3Server::start(&["acme"]).await.unwrap() else {
         return skip_test("moto is not installed for AERODB_PYTHON");
     };
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let endpoint = server.endpoint();
 
     let node = |id| cluster.client(id);

@@ -12,7 +12,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn devices_agree_with_the_cluster_after_they_were_offline() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let Some(command) = client(&cluster, "offline.cjs").await else { return };
     let mut script = ScriptDialog::start(command);
     while let Some(line) = script.read_line(PATIENCE).await {

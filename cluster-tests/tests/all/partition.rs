@@ -62,7 +62,7 @@ async fn a_follower_is_cut_off_in_silence() {
 /// not of unknown fate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_without_a_majority_are_refused() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let leader = cluster.wait_leader(SOON).await.unwrap();
     let node = leader.id % 3 + 1;
     cluster

@@ -179,7 +179,7 @@ struct PolicyTestCluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn policies_hide_and_protect_documents_on_every_node() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let nodes: Vec<TestClient> = cluster.ids().map(|id| cluster.client(id)).collect();
     let sign_in = |name: &'static str, role: &'static str, team: &'static str| {
         let (node, cluster) = (nodes[0].clone(), &cluster);

@@ -19,7 +19,7 @@ const SECRETS: [(&str, &str); 4] = [
 ];
 
 async fn start() -> Cluster {
-    Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap()
+    Cluster::start(1, Options::unproxied()).await.unwrap()
 }
 
 /// Runs `aerodb project`. Returns the exit code and all that it says.

@@ -57,7 +57,7 @@ async fn ask_prometheus(prometheus: &TestClient, query: &str, time: i64) -> Resu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn past_metrics_agree_with_prometheus() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let port = PortLease::take().unwrap();
     let Some(_prometheus) = start_prometheus(&cluster, &port.addr()) else { return };
     let prometheus = TestClient::new(format!("http://{}", port.addr()), None).unwrap();

@@ -34,7 +34,7 @@ fn longest_wait(writes: &[TimedLoadRequest]) -> Duration {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_are_promoted_and_clients_do_not_notice() {
     let rounds = rounds(8, 20);
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let stalls = StallRecorder::watch();
     let load = BackgroundLoad::start(&cluster, Work::default()).await.unwrap();
     let (mut pauses, mut usual, mut took, mut inexcusable) =

@@ -51,7 +51,7 @@ async fn measure(cluster: &Cluster, what: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_nodes_use_little_processor_time_and_log() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let leader = cluster.wait_leader(SOON).await.unwrap();
     let client = cluster.client(leader.id);
     client.post("/admin/collections", &json!({"name": "c"})).await.unwrap().ok().unwrap();

@@ -117,7 +117,7 @@ async fn create(client: &TestClient, body: Value) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn references_stay_valid_though_the_leader_is_killed() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let clients: Vec<_> = cluster.ids().map(|id| cluster.client(id)).collect();
     create(&clients[0], json!({"name": "parents"})).await;
     for (name, on_delete) in
@@ -191,7 +191,7 @@ async fn settled(cluster: &Cluster, client: &TestClient) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reference_is_built_over_what_is_there_though_the_leader_is_killed() {
     const CHILDREN: usize = 30_000;
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let clients: Vec<_> = cluster.ids().map(|id| cluster.client(id)).collect();
     let leader = cluster.wait_leader(SOON).await.unwrap();
     let other = &clients[leader.id as usize % 3];
@@ -264,7 +264,7 @@ async fn a_reference_is_built_over_what_is_there_though_the_leader_is_killed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ttl_keeps_documents_that_others_refer_to() {
     const EXPIRED: usize = 3_000;
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     create(&client, json!({"name": "parents"})).await;
     let references = json!([{"field": "of", "collection": "parents"}]);
@@ -305,7 +305,7 @@ async fn ttl_keeps_documents_that_others_refer_to() {
 /// Answers for new users: forms, messages, the feed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn references_say_what_is_wrong() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     for (references, status, code) in [
         (json!([{"field": "by", "collection": "users"}]), 404, "collection_not_found"),

@@ -133,7 +133,7 @@ async fn set_rights(cluster: &Cluster, by_policy: bool, open: bool) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revoked_rights_end_with_the_acknowledgement() {
     let (rounds, clients, closed_for) = (rounds(2, 12), rounds(6, 64), rounds(0, 7));
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     for name in ["notes", "members"] {
         done(&cluster, Method::POST, "/admin/collections", &json!({ "name": name })).await;
     }

@@ -66,8 +66,7 @@ struct RoundTripCluster {
 
 impl RoundTripCluster {
     async fn start() -> Self {
-        let cluster =
-            Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+        let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
         Self { cluster, folder: tempfile::tempdir().unwrap() }
     }
 

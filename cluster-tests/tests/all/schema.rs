@@ -71,7 +71,7 @@ async fn described(client: &TestClient) -> anyhow::Result<Value> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_schema_comes_into_force_under_load_though_the_leader_is_killed() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let clients: Vec<_> = cluster.ids().map(|id| cluster.client(id)).collect();
     clients[0]
         .post("/admin/collections", &json!({"name": "c"}))
@@ -173,7 +173,7 @@ async fn a_schema_comes_into_force_under_load_though_the_leader_is_killed() {
 /// Answers for new users: places, messages, headers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn schema_errors_say_what_is_wrong() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     for (body, status, code) in [
         (json!({"name": "c", "schema": {"type": "objec"}}), 400, "invalid_schema"),

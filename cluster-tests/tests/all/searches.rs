@@ -197,7 +197,7 @@ async fn check(client: &TestClient, caller: &SearchCaller, documents: &FinalDocu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn searches_find_what_each_caller_should_find_on_every_node() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let clients: Vec<TestClient> = cluster.ids().map(|id| cluster.client(id)).collect();
     clients[0].post("/admin/collections", &json!({ "name": "notes" })).await.unwrap().ok().unwrap();
     let own = json!({
@@ -274,7 +274,7 @@ async fn searches_find_what_each_caller_should_find_on_every_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_finds_groups_of_many_vectors_by_itself() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     client.post("/admin/collections", &json!({ "name": "notes" })).await.unwrap().ok().unwrap();
     let index = json!({ "name": "v", "vector": { "path": "v", "dimensions": 4 } });
@@ -302,7 +302,7 @@ async fn leader_finds_groups_of_many_vectors_by_itself() {
 
 /// Starts a node with a collection `notes` that has `indexes` and `documents`.
 async fn start_with_notes(indexes: &[Value], documents: Value) -> (Cluster, TestClient) {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     client.post("/admin/collections", &json!({ "name": "notes" })).await.unwrap().ok().unwrap();
     for index in indexes {
@@ -422,7 +422,7 @@ async fn areas_may_cross_the_antimeridian() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bulk_delete_refuses_filters_on_computed_fields() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     client.post("/admin/collections", &json!({ "name": "notes" })).await.unwrap().ok().unwrap();
     client.post("/api/notes", &json!({ "id": "a" })).await.unwrap().ok().unwrap();

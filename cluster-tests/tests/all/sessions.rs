@@ -56,7 +56,7 @@ async fn tab(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_sessions_survive_killed_leaders() {
     let (kills, users) = (rounds(2, 10), rounds(20, 500));
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let nodes: Vec<TestClient> = cluster.ids().map(|id| cluster.client(id)).collect();
     let seen = Arc::new(RefreshCounters::default());
     let mut tabs = Vec::new();

@@ -106,7 +106,7 @@ async fn read_whole(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshots_bring_back_what_was_lost() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let clients: Vec<_> = cluster.ids().map(|id| cluster.client(id)).collect();
     let client = &clients[0];
     let made = |path: &'static str, body: Value| async move {
@@ -165,7 +165,7 @@ async fn snapshots_bring_back_what_was_lost() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleted_files_come_back_byte_for_byte() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     let make = || async { client.post("/storage/v1/bucket", &json!({"id": "photos"})).await?.ok() };
     cluster.wait_until(SOON, "a bucket", make).await.unwrap();

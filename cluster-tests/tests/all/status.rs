@@ -46,7 +46,7 @@ fn read_warnings(cluster: &Cluster, node: NodeId) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_and_writes_follow_the_loss_of_nodes() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let leader = cluster.wait_leader(SOON).await.unwrap().id;
     let (first, second) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let client = cluster.client(leader);
@@ -94,7 +94,7 @@ async fn status_and_writes_follow_the_loss_of_nodes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_status_follows_the_contents_of_the_target() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let (client, target) = (cluster.client(1), cluster.folder().join("target"));
     let schedule = json!({"target": {"type": "folder", "path": target}});
     let wait_for_backup = async || {

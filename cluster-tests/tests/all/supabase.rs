@@ -29,7 +29,7 @@ async fn run(script: &str) {
 
 /// Runs one script after the other against the same three nodes.
 async fn run_all(scripts: &[&str]) {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     run_at(&cluster, scripts).await;
 }
 
@@ -140,7 +140,7 @@ async fn all_services_work_below_a_path_of_a_proxy() {
 }
 
 async fn start_with_collection() -> Cluster {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     client.post("/admin/collections", &json!({ "name": "c" })).await.unwrap().ok().unwrap();
     client.post("/api/c", &json!({ "id": "a", "kind": "x" })).await.unwrap().ok().unwrap();

@@ -18,7 +18,7 @@ const SPARE: Duration = Duration::from_secs(3);
 const SECRET: &str = "canary-7f3a91";
 
 async fn cluster() -> Cluster {
-    Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap()
+    Cluster::start(3, Options::unproxied()).await.unwrap()
 }
 
 async fn get(client: &TestClient, path: &str) -> Result<Value> {

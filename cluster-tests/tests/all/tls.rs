@@ -182,7 +182,7 @@ async fn a_rolling_restart_with_new_certificates_fails_no_request() {
 /// Whenever the node stops, a busy keep-alive connection is told so in a response.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopping_node_announces_the_end_of_a_busy_connection() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let client = cluster.client(1);
     client.get("/health/live").await.unwrap().ok().unwrap();
     let requests = async {

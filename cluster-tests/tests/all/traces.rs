@@ -190,7 +190,7 @@ async fn collector_that_hangs_slows_no_request() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn record_of_a_failed_write_has_the_stages_of_the_leader() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let leader = cluster.wait_leader(SOON).await.unwrap().id;
     let client = cluster.client(leader % 3 + 1);
     client.post("/admin/collections", &json!({"name": "notes"})).await.unwrap().ok().unwrap();

@@ -110,7 +110,7 @@ async fn audit(clients: Vec<TestClient>, seen: Arc<MoneyTransferCounters>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_keep_the_sum_of_all_accounts() {
-    let cluster = Cluster::start(3, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let clients: Vec<_> = cluster.ids().map(|id| cluster.client(id)).collect();
     clients[0]
         .post("/admin/collections", &json!({"name": "accounts"}))

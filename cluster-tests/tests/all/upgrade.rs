@@ -110,7 +110,7 @@ async fn restore_backup_of(released: &Path, cluster: &Cluster) {
     let made = client_command(released, cluster, &["backup", "create", file]).output().await;
     let made = made.unwrap();
     assert!(made.status.success(), "{made:?}");
-    let other = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let other = Cluster::start(1, Options::unproxied()).await.unwrap();
     restore(cluster, &other, &[file]).await;
     let kept = other.client(1).get("/api/kept/a").await.unwrap().ok().unwrap();
     assert_eq!(kept.body["n"], 7);
@@ -144,10 +144,7 @@ async fn wait_for_order_of_moments(cluster: &Cluster) {
 
 async fn upgrade_from(released: &Path) {
     let today = binary().unwrap();
-    let cluster =
-        Cluster::start_binary(released, 3, Options { proxy: false, ..Options::default() })
-            .await
-            .unwrap();
+    let cluster = Cluster::start_binary(released, 3, Options::unproxied()).await.unwrap();
     restore_backup_of(released, &cluster).await;
     write_times(&cluster).await;
     let load =

@@ -20,8 +20,7 @@ struct BadInputNode {
 impl BadInputNode {
     /// A node with a collection `c` and some documents in it.
     async fn start() -> Self {
-        let cluster =
-            Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+        let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
         let client = cluster.client(1);
         client
             .post("/admin/collections", &json!({"name": "c"}))

@@ -6,7 +6,7 @@ use tokio::process::Command;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imported_dates_sort_chronologically() {
-    let cluster = Cluster::start(1, Options { proxy: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let dates = [
         json!("2024-05-01T10:00:00Z"),
         json!({ "$numberLong": "1714557600100" }),

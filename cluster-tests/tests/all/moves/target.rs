@@ -21,7 +21,7 @@ pub(super) struct MoveTarget {
 
 impl MoveTarget {
     pub(super) async fn start(source: &Path, storage: Option<String>) -> Self {
-        let options = Options { proxy: false, ..Options::default() };
+        let options = Options::unproxied();
         let cluster = Cluster::start(3, options).await.unwrap();
         Self { cluster, source: source.to_owned(), storage }
     }

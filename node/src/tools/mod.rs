@@ -7,3 +7,4 @@ pub(crate) mod commands;
 pub(crate) mod export;
 pub(crate) mod import;
 pub(crate) mod migration;
+mod progress_bar;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use aerodb_backup_format::{ArchiveReader, ArchiveRecord, ArchiveWriter, Error};
 use aerodb_proto::{BackupHeader, BackupSummary};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
 use super::BackupCreateCommand;
@@ -16,6 +16,7 @@ use crate::shared::client::{ApiRequest, ClusterClient};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::shared::units;
+use crate::tools::progress_bar::build_bar;
 
 /// How long one node may take to report its id and the leader.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -238,11 +239,7 @@ pub(super) fn bar(output: CommandOutput) -> ProgressBar {
         return ProgressBar::hidden();
     }
     let template = "{bar:30} {percent:>3} %  {bytes} of {total_bytes}  {bytes_per_sec}  {eta} left";
-    let bar = ProgressBar::with_draw_target(Some(0), ProgressDrawTarget::stderr_with_hz(10));
-    // A template that does not parse leaves the plain bar.
-    bar.with_style(
-        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()),
-    )
+    build_bar(Some(0), template)
 }
 
 fn report(

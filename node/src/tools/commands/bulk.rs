@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
@@ -15,6 +15,7 @@ use crate::shared::exit::{self, UserError};
 use crate::shared::keys::random_key;
 use crate::shared::output::CommandOutput;
 use crate::shared::units;
+use crate::tools::progress_bar::build_bar;
 
 /// Which documents, and how they are gone through.
 #[derive(Debug, Args)]
@@ -268,14 +269,8 @@ impl<'a> BulkChange<'a> {
         if !self.output.shows_progress() {
             return Ok(ProgressBar::hidden());
         }
-        let bar = ProgressBar::with_draw_target(
-            Some(self.matching().await?),
-            ProgressDrawTarget::stderr_with_hz(10),
-        );
         let template = "{bar:30} {percent:>3} %  {human_pos} documents  {eta} left";
-        let style =
-            ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
-        let bar = bar.with_style(style);
+        let bar = build_bar(Some(self.matching().await?), template);
         bar.enable_steady_tick(Duration::from_millis(200));
         Ok(bar)
     }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use aerodb_api::PageSize;
 use clap::Args;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -21,6 +21,7 @@ use crate::shared::exit::UserError;
 use crate::shared::output::{CommandOutput, data_output};
 use crate::shared::units;
 use crate::tools::commands::query_args::{self, AsOf};
+use crate::tools::progress_bar::build_bar;
 use file::{ExportPaths, ExportTarget};
 use format::{ExportFormat, ExportWriter};
 use progress::{ExportCounts, ExportPosition, ExportProgress, ExportSettings};
@@ -279,17 +280,12 @@ fn bar(output: CommandOutput, place: &ExportPosition) -> ProgressBar {
     if !output.shows_progress() {
         return ProgressBar::hidden();
     }
-    let target = ProgressDrawTarget::stderr_with_hz(10);
     let template = if place.count.is_some() {
         "{bar:30} {percent:>3} %  {pos} documents  {per_sec}  {eta} left"
     } else {
         "{spinner} {pos} documents  {per_sec}"
     };
-    let bar = ProgressBar::with_draw_target(place.count, target);
-    // A template that does not parse leaves the plain bar.
-    let bar = bar.with_style(
-        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()),
-    );
+    let bar = build_bar(place.count, template);
     bar.set_position(place.written.documents);
     bar.reset_eta();
     bar

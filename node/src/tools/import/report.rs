@@ -3,13 +3,14 @@
 use std::time::{Duration, Instant};
 
 use aerodb_file_formats::FilePosition;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 use serde_json::json;
 
 use super::input::ImportInput;
 use crate::shared::exit::UserError;
 use crate::shared::output::{CommandOutput, set_progress_message};
 use crate::shared::units;
+use crate::tools::progress_bar::build_bar;
 
 /// How many bad records are named; more are only counted.
 const FAILURES_SHOWN_MAX: u64 = 100;
@@ -143,21 +144,12 @@ fn bar(output: CommandOutput, input: &ImportInput, at: &FilePosition) -> Progres
     if !output.shows_progress() {
         return ProgressBar::hidden();
     }
-    let target = ProgressDrawTarget::stderr_with_hz(10);
-    let (bar, template) = match &input.file {
-        Some(file) => (
-            ProgressBar::with_draw_target(Some(file.bytes), target),
-            "{bar:30} {percent:>3} %  {msg} records  {bytes_per_sec}  {eta} left",
-        ),
-        None => (
-            ProgressBar::with_draw_target(None, target),
-            "{spinner} {bytes}  {msg} records  {bytes_per_sec}",
-        ),
+    let length = input.file.as_ref().map(|file| file.bytes);
+    let template = match length {
+        Some(_) => "{bar:30} {percent:>3} %  {msg} records  {bytes_per_sec}  {eta} left",
+        None => "{spinner} {bytes}  {msg} records  {bytes_per_sec}",
     };
-    // A template that does not parse leaves the plain bar.
-    let bar = bar.with_style(
-        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()),
-    );
+    let bar = build_bar(length, template);
     bar.set_position(at.offset);
     bar.reset_eta();
     bar.enable_steady_tick(Duration::from_millis(200));

@@ -6,7 +6,7 @@ use std::pin::pin;
 
 use aerodb_migration::CollectionPlan;
 use futures::StreamExt;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 use serde_json::{Map, Value};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -23,6 +23,7 @@ use super::taken_ids::{SourceReference, TakenIds};
 use super::users::{read_users, send_users};
 use crate::shared::client::ClusterClient;
 use crate::shared::output::{CommandOutput, set_progress_message};
+use crate::tools::progress_bar::build_bar;
 
 /// Requests under way at once.
 const IN_FLIGHT_MAX: usize = 8;
@@ -356,11 +357,7 @@ pub(super) fn progress(output: CommandOutput, name: &str, records: Option<u64>) 
         Some(_) => "{msg:20} {bar:30} {percent:>3} %  {human_pos}  {per_sec}  {eta} left",
         None => "{msg:20} {spinner} {human_pos}  {per_sec}",
     };
-    let bar = ProgressBar::with_draw_target(records, ProgressDrawTarget::stderr_with_hz(10));
-    // A template that does not parse leaves the plain bar.
-    let style =
-        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
-    let bar = bar.with_style(style);
+    let bar = build_bar(records, template);
     set_progress_message(&bar, name);
     bar
 }

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use aerodb_api::responses::{CollectionFigures, IndexDescription};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 use serde_json::Value;
 
 use super::path_of;
 use crate::shared::client::{ApiRequest, ClusterClient, decode, segment};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
+use crate::tools::progress_bar::build_bar;
 
 /// How often the build is looked at.
 pub(super) const POLL_EVERY: Duration = Duration::from_millis(300);
@@ -63,11 +64,7 @@ async fn bar(client: &ClusterClient, collection: &str, output: CommandOutput) ->
         Some(_) => "{bar:30} {percent:>3} %  {pos} documents  {per_sec}  {eta} left",
         None => "{spinner} {pos} documents  {per_sec}",
     };
-    let bar = ProgressBar::with_draw_target(documents, ProgressDrawTarget::stderr_with_hz(10));
-    // A template that does not parse leaves the plain bar.
-    bar.with_style(
-        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()),
-    )
+    build_bar(documents, template)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The manual, CLI help, OpenAPI descriptions and dashboard labels use standard terminology.
+//! Markdown files, CLI help, OpenAPI descriptions and dashboard labels use standard terminology.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -121,12 +121,9 @@ fn extract_labels(line: &str) -> Vec<String> {
 }
 
 #[test]
-fn manual_uses_standard_terms() {
-    let root = repository_root();
-    let mut pages = ["README.md", "CHANGELOG.md", "ARCHITECTURE.md", "CONTRIBUTING.md"]
-        .map(|name| root.join(name))
-        .to_vec();
-    files(&root.join("docs"), "md", &mut pages);
+fn markdown_uses_standard_terms() {
+    let mut pages = Vec::new();
+    files(&repository_root(), "md", &mut pages);
     assert!(pages.len() > 50, "only {} pages", pages.len());
     let mut found = Vec::new();
     for page in &pages {

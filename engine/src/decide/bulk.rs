@@ -74,8 +74,8 @@ pub(super) fn write(
         // Some found documents match no more, and others may match that were not looked at.
         return Err(refusal(
             "prepared_too_early",
-            "the matching documents changed after the request was prepared, and some may not \
-             have been examined",
+            "the documents that match the filter changed while the request was being processed: \
+             retry the request",
         )
         .into());
     }

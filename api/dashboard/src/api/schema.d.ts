@@ -48,7 +48,10 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** Sends a test notification. The result is logged; for email it also appears in `/admin/mails`. */
+        /**
+         * Sends a test notification, and fails with `delivery_failed` unless the receiver accepts it.
+         *     After a successful test, the receiver's undelivered notifications are retried.
+         */
         post: operations["testAlertReceiver"];
         delete?: never;
         options?: never;
@@ -99,7 +102,7 @@ export interface paths {
             cookie?: never;
         };
         get?: never;
-        /** Suppresses a rule's notifications for a period of time. */
+        /** Silences a rule for a period of time. Alerts that are still firing afterwards are sent then. */
         put: operations["putAlertSilence"];
         post?: never;
         /** Ends a silence. */
@@ -202,6 +205,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/backups/documents": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Writes documents from a backup, replacing those with the same IDs.
+         * @description The documents keep their timestamps and receive no defaults. Schemas, references, unique indexes
+         *     and quotas apply. `aerodb backup restore --into` calls this route.
+         */
+        post: operations["restoreBackupDocuments"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/backups/now": {
         parameters: {
             query?: never;
@@ -229,8 +253,8 @@ export interface paths {
         /** Returns the backup schedule, its backups, and whether they can be restored. */
         get: operations["readBackupSchedule"];
         /**
-         * Sets the backup schedule. The destination is tested with a write and a read, and the first
-         *     backup starts immediately.
+         * Sets the backup schedule. The destination is tested by writing, reading, listing and deleting an
+         *     object, and the first backup starts immediately.
          * @description If `target` is omitted, the destination, its credentials and all other omitted fields are kept.
          *     Otherwise omitted fields take their defaults.
          */
@@ -351,6 +375,28 @@ export interface paths {
          *     reference.
          */
         delete: operations["dropIndex"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/collections/{collection}/indexes/{index}/rebuild": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Rebuilds a full-text index with the latest tokenizer.
+         * @description The replacement is built in the background, and searches use the existing index until it is
+         *     ready. `replacement` in the index description reports the progress, and disappears when the
+         *     rebuild is complete. If a rebuild is already in progress, the request does not restart it.
+         */
+        post: operations["rebuildIndex"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -3742,6 +3788,15 @@ export interface components {
             /** Format: double */
             quantile?: number | null;
         };
+        /** @description The notifications that a receiver has not accepted. */
+        AlertDeliveryFailure: {
+            /** @description Why the newest of them failed. */
+            error: string;
+            /** @description When the next attempt is due, in RFC 3339 format. Null if all were abandoned. */
+            retry_at?: string | null;
+            /** @description The number of undelivered notifications. */
+            undelivered: number;
+        };
         /**
          * @description The value that is compared with the threshold.
          * @enum {string}
@@ -3765,6 +3820,8 @@ export interface components {
             silences: {
                 [key: string]: number;
             };
+            /** @description One warning for each rule that names receivers that do not exist. */
+            warnings?: string[];
         };
         /** @description An alert rule. */
         AlertRule: {
@@ -3795,6 +3852,15 @@ export interface components {
          * @enum {string}
          */
         AlertSeverity: "warning" | "critical";
+        /** @description Problems with a change that was saved nevertheless. */
+        AlertWarnings: {
+            warnings: string[];
+        };
+        /**
+         * @description An alternative payload format for a webhook.
+         * @enum {string}
+         */
+        AlertWebhookFormat: "slack";
         /** @description An authenticator's response to a challenge. */
         AnsweredChallenge: {
             challenge_id: string;
@@ -4023,6 +4089,23 @@ export interface components {
         };
         BTreeMap: {
             [key: string]: string;
+        };
+        /** @description Documents to restore atomically. */
+        BackupDocumentBatch: {
+            /** @description At most 1,000 documents, of any collections. */
+            documents: components["schemas"]["BackupDocumentEntry"][];
+        };
+        /** @description A document from a backup. */
+        BackupDocumentEntry: {
+            /** @description The collection to write to. */
+            collection: string;
+            /** @description The document, with its `id`, `_created_at` and `_updated_at`. */
+            document: Record<string, never>;
+            /**
+             * @description Referenced documents that a later request restores. References to those that do not exist
+             *     yet are omitted, so send the document again without `pending` afterwards.
+             */
+            pending?: components["schemas"]["PendingBackupDocument"][];
         };
         /** @description A completed backup. */
         BackupNote: {
@@ -4457,6 +4540,7 @@ export interface components {
          *     - `schema_violation` (422): The document violates the collection's schema, or an indexed field is not a valid geo point or vector. `errors` lists each location with its schema keyword.
          *     - `index_entry_too_large` (422): The value of an indexed field is too large or cannot be compared. See `detail` for the reason.
          *     - `update_not_applicable` (422): An update operator cannot be applied to the current value, or a JSON Patch path does not exist. Nothing was written. See `detail` for the reason.
+         *     - `delivery_failed` (422): The alert receiver could not be reached or rejected the test notification. See `detail` for the reason.
          *     - `id_mismatch` (422): The `id` in the body differs from the ID in the path.
          *     - `idempotency_key_reused` (422): The idempotency key was already used with a different request. Use a new key for each request.
          *     - `rate_limited` (429): The request exceeds a rate limit. Retry after `Retry-After` seconds. `rule` identifies the rule, unless the limit is built in.
@@ -4487,7 +4571,7 @@ export interface components {
          *     - `outcome_unknown` (504): The write may or may not have been applied. Retry with the same `Idempotency-Key` to apply it exactly once.
          * @enum {string}
          */
-        ErrorCode: "bad_request" | "invalid_json" | "invalid_record" | "duplicate_key" | "nesting_too_deep" | "number_out_of_range" | "invalid_utf8" | "not_an_object" | "invalid_parameter" | "unknown_parameter" | "invalid_header" | "invalid_filter" | "unknown_operator" | "invalid_path" | "filter_too_deep" | "filter_too_large" | "invalid_update" | "invalid_patch" | "invalid_index" | "invalid_reference" | "invalid_policy" | "invalid_schema" | "invalid_function" | "invalid_select" | "invalid_order" | "invalid_group" | "invalid_cursor" | "invalid_id" | "invalid_collection_name" | "invalid_snapshot_name" | "revision_ahead" | "query_too_expensive" | "full_scan_forbidden" | "text_index_missing" | "unauthorized" | "session_not_found" | "user_banned" | "second_factor_required" | "forbidden" | "not_found" | "collection_not_found" | "index_not_found" | "schema_not_found" | "policy_not_found" | "snapshot_not_found" | "collection_not_in_snapshot" | "backup_not_found" | "function_not_found" | "node_not_found" | "key_not_found" | "connection_not_found" | "route_not_found" | "method_not_allowed" | "request_timeout" | "already_exists" | "test_failed" | "too_many_affected" | "unique_violation" | "reference_violation" | "reference_failed" | "too_many_references" | "collection_referenced" | "index_of_reference" | "index_exists" | "index_failed" | "schema_check_failed" | "schema_unusable" | "too_many_indexes" | "conflict" | "client_diverged" | "policy_exists" | "too_many_policies" | "snapshot_exists" | "too_many_snapshots" | "collection_exists" | "too_many_collections" | "last_service_key" | "not_removable" | "not_pausable" | "not_eligible" | "compacted" | "precondition_failed" | "body_too_large" | "document_too_large" | "schema_too_large" | "too_large" | "too_many_documents" | "quota_exceeded" | "unsupported_media_type" | "reserved_field" | "invalid_field_name" | "schema_violation" | "index_entry_too_large" | "update_not_applicable" | "id_mismatch" | "idempotency_key_reused" | "rate_limited" | "internal" | "response_dropped" | "function_failed" | "function_limit" | "function_loop" | "no_leader" | "quorum_lost" | "prepared_too_early" | "restoring" | "overloaded" | "deadline_exceeded" | "too_stale" | "fenced" | "storage_error" | "starting" | "node_paused" | "shutting_down" | "idempotency_full" | "node_unanswered" | "unknown_operation" | "upgrade_unfinished" | "content_unavailable" | "store_unavailable" | "storage_full" | "outcome_unknown";
+        ErrorCode: "bad_request" | "invalid_json" | "invalid_record" | "duplicate_key" | "nesting_too_deep" | "number_out_of_range" | "invalid_utf8" | "not_an_object" | "invalid_parameter" | "unknown_parameter" | "invalid_header" | "invalid_filter" | "unknown_operator" | "invalid_path" | "filter_too_deep" | "filter_too_large" | "invalid_update" | "invalid_patch" | "invalid_index" | "invalid_reference" | "invalid_policy" | "invalid_schema" | "invalid_function" | "invalid_select" | "invalid_order" | "invalid_group" | "invalid_cursor" | "invalid_id" | "invalid_collection_name" | "invalid_snapshot_name" | "revision_ahead" | "query_too_expensive" | "full_scan_forbidden" | "text_index_missing" | "unauthorized" | "session_not_found" | "user_banned" | "second_factor_required" | "forbidden" | "not_found" | "collection_not_found" | "index_not_found" | "schema_not_found" | "policy_not_found" | "snapshot_not_found" | "collection_not_in_snapshot" | "backup_not_found" | "function_not_found" | "node_not_found" | "key_not_found" | "connection_not_found" | "route_not_found" | "method_not_allowed" | "request_timeout" | "already_exists" | "test_failed" | "too_many_affected" | "unique_violation" | "reference_violation" | "reference_failed" | "too_many_references" | "collection_referenced" | "index_of_reference" | "index_exists" | "index_failed" | "schema_check_failed" | "schema_unusable" | "too_many_indexes" | "conflict" | "client_diverged" | "policy_exists" | "too_many_policies" | "snapshot_exists" | "too_many_snapshots" | "collection_exists" | "too_many_collections" | "last_service_key" | "not_removable" | "not_pausable" | "not_eligible" | "compacted" | "precondition_failed" | "body_too_large" | "document_too_large" | "schema_too_large" | "too_large" | "too_many_documents" | "quota_exceeded" | "unsupported_media_type" | "reserved_field" | "invalid_field_name" | "schema_violation" | "index_entry_too_large" | "update_not_applicable" | "delivery_failed" | "id_mismatch" | "idempotency_key_reused" | "rate_limited" | "internal" | "response_dropped" | "function_failed" | "function_limit" | "function_loop" | "no_leader" | "quorum_lost" | "prepared_too_early" | "restoring" | "overloaded" | "deadline_exceeded" | "too_stale" | "fenced" | "storage_error" | "starting" | "node_paused" | "shutting_down" | "idempotency_full" | "node_unanswered" | "unknown_operation" | "upgrade_unfinished" | "content_unavailable" | "store_unavailable" | "storage_full" | "outcome_unknown";
         /** @description The execution plan of a query. */
         Explanation: {
             actual?: null | components["schemas"]["Actual"];
@@ -4953,6 +5037,11 @@ export interface components {
             state: string;
             text?: null | components["schemas"]["TextIndex"];
             /**
+             * Format: int32
+             * @description The version of the tokenizer, if this is a full-text index. Rebuild the index to upgrade it.
+             */
+            tokenizer_version?: number | null;
+            /**
              * Format: int64
              * @description The number of vectors in the index when its IVF lists were last trained, or 0 if they have
              *     never been trained.
@@ -4986,7 +5075,7 @@ export interface components {
         };
         /** @description An index that replaces another index when its build completes. */
         IndexReplacement: {
-            /** @description The reason for the failure. Fix the cause and set the schema again. */
+            /** @description The reason for the failure. Fix the cause, then repeat the rebuild or the schema change. */
             failure?: string | null;
             /**
              * Format: double
@@ -5080,6 +5169,11 @@ export interface components {
             data?: Record<string, never> | null;
             /** @default  */
             email: string;
+            /**
+             * @description The new email address, for the types `email_change_current` and `email_change_new`.
+             * @default null
+             */
+            new_email: string | null;
             /** @default null */
             password: string | null;
             /**
@@ -5417,6 +5511,7 @@ export interface components {
         /** @description A new receiver: an email address or a signed webhook. */
         NewReceiver: {
             email?: string | null;
+            format?: null | components["schemas"]["AlertWebhookFormat"];
             /** @description A public HTTP or HTTPS URL. */
             url?: string | null;
         };
@@ -5796,6 +5891,8 @@ export interface components {
             session_token?: string | null;
             /** @enum {string} */
             type: "s3";
+            /** @description Whether the bucket is addressed as a subdomain of `endpoint` instead of in the path. */
+            virtual_hosted_style?: boolean;
         } | {
             /** @description The bucket's name. */
             bucket: string;
@@ -5907,6 +6004,13 @@ export interface components {
             path: string;
             /** @description Any JSON value, for `add`, `replace` and `test`. */
             value?: unknown;
+        };
+        /** @description A document that a later request restores. */
+        PendingBackupDocument: {
+            /** @description Its collection. */
+            collection: string;
+            /** @description Its ID. */
+            id: string;
         };
         /** @description The policies of a collection, in creation order. */
         Policies: {
@@ -6024,15 +6128,21 @@ export interface components {
             members: components["schemas"]["ProjectMember"][];
             /** @description Whether the value of a secret changes. */
             new_secret: boolean;
+            /** @description The ways in which the change widens access. */
+            opens: string[];
         };
         /** @description The changes that a push made, or would make in a dry run. */
         ProjectDifferences: {
             /** @description The changes, sorted by file path. */
             changes: components["schemas"]["ProjectChange"][];
+            /** @description The paths of the resources that have no file and stay in the cluster. */
+            kept: string[];
             /** @description The secrets that are neither in the request nor in the cluster. Non-empty only in a dry run. */
             missing_secrets: string[];
             /** Format: int64 */
             revision: number;
+            /** @description The snapshots that were taken before the push. Empty in a dry run. */
+            snapshots: string[];
             /** @description Warnings about the policies of the project, whether or not the push changes them. */
             warnings: components["schemas"]["ProjectWarning"][];
         };
@@ -6452,6 +6562,16 @@ export interface components {
             /** @description The collection names. Defaults to all collections in the snapshot. */
             collections?: string[];
         };
+        /** @description The result of restoring documents. */
+        RestoredBackupDocuments: {
+            /** @description False if all documents were already stored in this form. */
+            changed: boolean;
+            /**
+             * Format: int64
+             * @description The revision from which the documents are visible.
+             */
+            revision: number;
+        };
         /** @description The revision at a point in time. */
         RevisionAt: {
             /**
@@ -6542,6 +6662,8 @@ export interface components {
             /** Format: int64 */
             revision: number;
             schedule?: null | components["schemas"]["BackupSchedule"];
+            /** @description Problems that need attention although backups complete. Absent if there are none. */
+            warnings?: string[];
         };
         /**
          * @description A pending schema. While existing documents are validated, writes must satisfy both this schema
@@ -6606,6 +6728,8 @@ export interface components {
         /** @description A receiver of alert notifications. */
         ShownReceiver: {
             email?: string | null;
+            failure?: null | components["schemas"]["AlertDeliveryFailure"];
+            format?: null | components["schemas"]["AlertWebhookFormat"];
             name: string;
             /** @description The webhook signing secret. It is returned only once, when it is generated. */
             secret?: string | null;
@@ -7325,7 +7449,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The notification is queued */
+            /** @description The receiver accepted the notification */
             204: {
                 headers: {
                     /** @description The ID of the node that handled the request */
@@ -7399,7 +7523,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The notification is queued */
+            /** @description The receiver accepted the notification */
             204: {
                 headers: {
                     /** @description The ID of the node that handled the request */
@@ -7477,6 +7601,21 @@ export interface operations {
             };
         };
         responses: {
+            /** @description The rule was saved, but names unknown receivers */
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AlertWarnings"];
+                };
+            };
             /** @description The rule was saved */
             204: {
                 headers: {
@@ -8248,6 +8387,82 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Backups"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    restoreBackupDocuments: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["BackupDocumentBatch"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RestoredBackupDocuments"];
                 };
             };
             /** @description The API key or access token is missing or invalid */
@@ -9384,6 +9599,102 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    rebuildIndex: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description A unique key that makes the request safe to retry: a retry returns the original response */
+                "Idempotency-Key"?: string;
+            };
+            path: {
+                /** @description The collection name */
+                collection: string;
+                /** @description The index name */
+                index: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The index has been rebuilt */
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Index"];
+                };
+            };
+            /** @description The index is being rebuilt */
+            202: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Index"];
+                };
             };
             /** @description The API key or access token is missing or invalid */
             401: {
@@ -23499,7 +23810,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description All rows already existed */
+            /** @description All rows already existed and were merged */
             200: {
                 headers: {
                     /** @description The ID of the node that handled the request */

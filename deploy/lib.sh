@@ -201,7 +201,7 @@ prepare_pebble() {
 
 # Warns before the first build.
 say_build_time() {
-    [[ -x $AERODB ]] || note "the first build takes about 20 minutes on 2 cores"
+    [[ -x $AERODB ]] || note "the first build takes about 25 minutes on 2 cores"
 }
 
 # shellcheck source=deploy/build-steps/rocksdb.sh

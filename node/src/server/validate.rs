@@ -253,7 +253,7 @@ fn check_peers(config: &ServerConfig) -> Result<(), UserError> {
     }
     let Some(own) = config.peers.get(&config.node_id) else {
         return Err(UserError::usage(format!(
-            "peers does not list this node (ID {})",
+            "peers does not list this node (node {})",
             config.node_id
         ))
         .why("every initial member must start with the same list, which includes itself")

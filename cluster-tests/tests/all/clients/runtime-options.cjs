@@ -166,7 +166,7 @@ const UNSUPPORTED = [
 /** `returned` runs the lines of a handler in the runtime. */
 exports.check = async (returned) => {
   const pems = {
-    rsa: generateKeyPairSync("rsa", { modulusLength: 2048, publicExponent: 3 }).privateKey.export({ format: "pem", type: "pkcs8" }),
+    rsa: generateKeyPairSync("rsa", { modulusLength: 2048, publicExponent: 65539 }).privateKey.export({ format: "pem", type: "pkcs8" }),
     ec: generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey.export({ format: "jwk" }),
   }
   const run = (lines) => returned(`const [load, pems] = [process.getBuiltinModule, ${JSON.stringify(pems)}]; ${lines}`)

@@ -13,8 +13,12 @@ fn leader_after(script: &str) -> TestLeader {
 
 /// A write of a document in which [`PATTERN`] is expensive to search.
 fn put_long_text() -> proto::Command {
+    put_text(20_000)
+}
+
+fn put_text(letters: usize) -> proto::Command {
     let mut dice = SeededRandom::new(1);
-    let text: String = (0..20_000).map(|_| *dice.one_of(&['a', 'b'])).collect();
+    let text: String = (0..letters).map(|_| *dice.one_of(&['a', 'b'])).collect();
     put("c", "a", &format!(r#"{{"text":"{text}"}}"#))
 }
 
@@ -93,9 +97,20 @@ fn large_documents_expire_in_several_revisions() {
 
 #[test]
 fn a_caller_cannot_repeat_expensive_writes() {
-    let policy = r#"policy c {"name":"p","operation":"all","using":{}}"#;
-    let index = format!(r#"index c {{"name":"i","fields":["n"],"filter":{PATTERN}}}"#);
-    let mut leader = leader_after(&format!("user bob authenticated\n{policy}\n{index}"));
+    let script = format!(
+        r#"
+        user ann authenticated
+        user bob authenticated
+        policy c {{"name":"p","operation":"all","using":{{}}}}
+        index c {{"name":"i","fields":["n"],"filter":{PATTERN}}}
+        append
+        apply
+        "#
+    );
+    // A thousandth of the limit is free, and must cover the policy of a cheap write.
+    let mut leader =
+        check_with(Limits { command_steps_max: 50_000_000, ..Limits::default() }, &script);
+    let put_long_text = || put_text(100_000);
     let by = |user: &str, command| proto::Command { caller: Some(user_caller(user)), ..command };
     check_refused(&mut leader, &by("ann", put_long_text()), "query_too_expensive");
     let CommandVerdict::Read { outcome, .. } = leader.decide(&by("ann", put_long_text())) else {

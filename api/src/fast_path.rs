@@ -65,7 +65,9 @@ impl FastPath {
             let origin = request.headers().get(header::ORIGIN).cloned();
             // Boxed: gets of documents have no room for it.
             let mut rows = Box::pin(rows_at_once(&self.state, &collection, request, self.of_rows));
-            let answering = poll_fn(|context| budget::poll_handler(rows.as_mut(), context));
+            let budgets = self.state.front().budgets();
+            let answering =
+                poll_fn(|context| budget::poll_handler(budgets, rows.as_mut(), context));
             return Ok(answer_page(Some(&self.origins_of_apps), origin, answering).await);
         }
         let Some((collection, id)) = names(request.uri().path()).filter(|_| is_get) else {

@@ -159,7 +159,11 @@ impl ApiService {
             None => request,
         };
         let mut handler = pin!(self.routes.clone().oneshot(request));
-        match poll_fn(|context| budget::poll_handler(handler.as_mut(), context)).await {
+        match poll_fn(|context| {
+            budget::poll_handler(self.front.budgets(), handler.as_mut(), context)
+        })
+        .await
+        {
             Ok(answer) => answer,
             Err(never) => match never {},
         }

@@ -234,6 +234,12 @@ impl Decider {
         Ok(self.conclude(number, remember, decision, time_ms))
     }
 
+    /// Charges the caller of the last command for the time that deciding it took. Steps only
+    /// approximate that time, and do not cover all of it.
+    pub fn charge_time(&mut self, time: std::time::Duration, now_ms: u64) {
+        self.shares.charge_time(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), now_ms);
+    }
+
     /// `guard`: what policies let the caller do, if they bind them.
     fn operation(
         &mut self,

@@ -10,13 +10,19 @@ use aerodb_proto::Refusal;
 
 use crate::credential::Principal;
 
-/// The time in which an empty bucket fills. The work limit is about a second, so this gives a
-/// caller a quarter of the leader's time.
+/// The time in which an empty bucket fills. The work limit is about a second.
 const REFILL_MS: u64 = 4_000;
 /// The fraction of the work limit that each command may spend for free: about a millisecond.
 const FREE_FRACTION: u64 = 1_000;
 /// A command that exceeds the whole work limit is charged this many times its cost.
 const EXCESS_PENALTY: u64 = 10;
+
+/// Each millisecond that a command really takes costs this many of the refill time.
+const TIME_FACTOR: u64 = 8;
+/// A command that takes less time is charged only for its steps.
+const FREE_TIME_MS: u64 = 2;
+/// The longest time until a bucket is full again.
+const WAIT_MS_MAX: u64 = 60_000;
 
 /// The buckets that are not full.
 pub(super) struct WorkShares {
@@ -25,6 +31,9 @@ pub(super) struct WorkShares {
     /// ID. An entry lasts at most a few times longer than the work that caused it, which bounds
     /// their number.
     full_at_ms: HashMap<String, u64>,
+    /// The caller of the last command, and what its steps cost; `None` if it has no bucket.
+    last_caller: String,
+    last_cost_ms: Option<u64>,
 }
 
 /// The steps that one command may spend.
@@ -37,7 +46,12 @@ pub(super) struct WorkAllowance<'a> {
 impl WorkShares {
     /// `steps_max` is the work limit of one command.
     pub(super) fn new(steps_max: u64) -> Self {
-        Self { steps_max, full_at_ms: HashMap::new() }
+        Self {
+            steps_max,
+            full_at_ms: HashMap::new(),
+            last_caller: String::new(),
+            last_cost_ms: None,
+        }
     }
 
     /// The allowance of `who`'s next command; `None` if the caller's share is not limited.
@@ -68,13 +82,11 @@ impl WorkShares {
         let WorkAllowance { caller, steps } = allowance;
         let (is_exceeded, is_reduced) = (spent > steps, steps < self.steps_max);
         let charged = spent.min(steps).saturating_sub(self.steps_max / FREE_FRACTION);
-        if charged > 0 {
-            let penalty = if is_exceeded && !is_reduced { EXCESS_PENALTY } else { 1 };
-            let cost_ms = (charged * REFILL_MS).div_ceil(self.steps_max) * penalty;
-            let full_at_ms = now_ms + self.wait_ms(caller, now_ms) + cost_ms;
-            self.full_at_ms.retain(|_, full_at_ms| *full_at_ms > now_ms);
-            self.full_at_ms.insert(caller.to_owned(), full_at_ms);
-        }
+        let penalty = if is_exceeded && !is_reduced { EXCESS_PENALTY } else { 1 };
+        let cost_ms = (charged * REFILL_MS).div_ceil(self.steps_max) * penalty;
+        caller.clone_into(&mut self.last_caller);
+        self.last_cost_ms = Some(cost_ms);
+        self.charge_last_caller(cost_ms, now_ms);
         (is_exceeded && is_reduced).then(|| Refusal {
             code: "rate_limited".to_owned(),
             detail: "this caller's recent writes have used its share of the leader's time for \
@@ -83,6 +95,24 @@ impl WorkShares {
             retry_after_ms: self.wait_ms(caller, now_ms),
             ..Refusal::default()
         })
+    }
+
+    /// Charges the last command for taking `time_ms`, if that costs more than its steps did.
+    pub(super) fn charge_time(&mut self, time_ms: u64, now_ms: u64) {
+        if let Some(paid_ms) = self.last_cost_ms.take()
+            && time_ms >= FREE_TIME_MS
+        {
+            let cost_ms = time_ms.saturating_mul(TIME_FACTOR).saturating_sub(paid_ms);
+            self.charge_last_caller(cost_ms, now_ms);
+        }
+    }
+
+    fn charge_last_caller(&mut self, cost_ms: u64, now_ms: u64) {
+        if cost_ms > 0 {
+            let wait_ms = self.wait_ms(&self.last_caller, now_ms).saturating_add(cost_ms);
+            self.full_at_ms.retain(|_, full_at_ms| *full_at_ms > now_ms);
+            self.full_at_ms.insert(self.last_caller.clone(), now_ms + wait_ms.min(WAIT_MS_MAX));
+        }
     }
 
     /// The time until the caller's bucket is full.

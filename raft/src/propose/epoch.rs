@@ -227,7 +227,10 @@ impl<'a> Epoch<'a> {
             *seen = place.attempt;
         }
         let now_ms = self.parts.clock.now_ms();
-        match self.decider.decide(number, &task.command, now_ms)? {
+        let began = Instant::now();
+        let verdict = self.decider.decide(number, &task.command, now_ms)?;
+        self.decider.charge_time(began.elapsed(), now_ms);
+        match verdict {
             CommandVerdict::Proposed(outcome) => {
                 refusals::log(&task.command, &outcome);
                 self.building_bulk += bulk_weight(&task);

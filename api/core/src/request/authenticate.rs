@@ -95,6 +95,7 @@ pub async fn authorize_request<'s>(
     let caller = caller.with_meter(meter);
     caller.charge_request();
     let of_caller = state.acquire_for(&caller)?;
+    state.front().budgets().wait_for_handler_time().await?;
     Ok((RequestPermit { _among_all: among_all, _of_caller: of_caller }, caller))
 }
 

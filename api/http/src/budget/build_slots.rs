@@ -21,8 +21,8 @@ use crate::error::{Code, Problem};
 
 /// Bytes of documents that a request may read without a build slot.
 pub const LARGE_RESPONSE_BYTES: usize = 1 << 20;
-/// One response may take three eighths of the node's memory to build, but at least this much.
-const BUILD_BYTES_MAX_FLOOR: usize = 384 << 20;
+/// One response may take an eighth of the node's memory to build, but at least this much.
+const BUILD_BYTES_MAX_FLOOR: usize = 128 << 20;
 /// The least that the reservation of an unfinished response grows by.
 const RESERVATION_STEP_BYTES: usize = 256 << 10;
 /// Requests of one caller that may wait for a slot. Each holds up to [`LARGE_RESPONSE_BYTES`].
@@ -132,7 +132,7 @@ impl MemoryBudgets {
             return Ok(());
         }
         // The download budget is a quarter of the node's memory.
-        let bytes_max = (self.downloads.bytes_max() / 2 * 3).max(BUILD_BYTES_MAX_FLOOR);
+        let bytes_max = (self.downloads.bytes_max() / 2).max(BUILD_BYTES_MAX_FLOOR);
         if bytes > bytes_max {
             let detail = format!(
                 "building the response takes more than {} MiB of this node's memory: request fewer \

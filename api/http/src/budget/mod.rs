@@ -8,6 +8,7 @@
 
 mod backlog;
 mod build_slots;
+mod handler_time;
 mod memory;
 mod metrics;
 mod pace;
@@ -29,11 +30,13 @@ use futures::FutureExt;
 use http::Method;
 use prometheus::Registry;
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::time::Instant;
 
 use crate::error::Problem;
 pub use backlog::{BACKLOG_RETRY, BacklogBudget, BacklogHold, BacklogItem, SocketBacklog};
 use build_slots::{BuildSlot, BuildSlots};
 pub use build_slots::{LARGE_RESPONSE_BYTES, has_build_slot};
+use handler_time::{FREE_POLL_TIME, HandlerTimes};
 pub use memory::{BudgetCaller, MemoryBudget, Reservation};
 use metrics::BudgetMetrics;
 pub use request_body::BodyReservation;
@@ -66,6 +69,7 @@ pub struct MemoryBudgets {
     /// Messages and changes that wait for WebSocket clients. As large as `responses`.
     pub sockets: Arc<BacklogBudget>,
     build_slots: BuildSlots,
+    handler_times: HandlerTimes,
 }
 
 impl MemoryBudgets {
@@ -84,6 +88,7 @@ impl MemoryBudgets {
             downloads: MemoryBudget::new("downloads", download_bytes_max, 0, downloads),
             sockets: BacklogBudget::new(response_bytes_max, sockets),
             build_slots: BuildSlots::new(slots.clamp(BUILD_SLOTS_MIN, BUILD_SLOTS_MAX)),
+            handler_times: HandlerTimes::default(),
         })
     }
 }
@@ -221,14 +226,24 @@ pub async fn isolate_handler() {
 }
 
 /// Polls the handler of the current request. An isolated one first hands the other tasks of its
-/// thread to another thread.
-pub fn poll_handler<F: Future>(handler: Pin<&mut F>, context: &mut Context<'_>) -> Poll<F::Output> {
+/// thread to another thread. Any other is charged if it keeps them waiting.
+pub fn poll_handler<F: Future>(
+    budgets: &MemoryBudgets,
+    handler: Pin<&mut F>,
+    context: &mut Context<'_>,
+) -> Poll<F::Output> {
     let is_isolated = REQUEST_ACCOUNT.try_with(|account| account.borrow().is_isolated);
     if is_isolated.unwrap_or(false)
         && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread
     {
         tokio::task::block_in_place(|| handler.poll(context))
     } else {
-        handler.poll(context)
+        let began = Instant::now();
+        let polled = handler.poll(context);
+        let time = began.elapsed();
+        if time > FREE_POLL_TIME {
+            budgets.handler_times.charge(&current_caller(), time);
+        }
+        polled
     }
 }

@@ -129,7 +129,13 @@ fn a_caller_cannot_repeat_expensive_writes() {
         assert!(show(&leader.decide(&command)).starts_with("query_too_expensive"));
     }
 
+    // A command that takes long is charged although it counted few steps.
     leader.clock_ms += refusal.retry_after_ms;
+    leader.decide(&by("ann", put("c", "slow", r#"{"n":2}"#)));
+    leader.decider.charge_time(std::time::Duration::from_secs(1), leader.clock_ms);
+    assert!(show(&leader.decide(&by("ann", put_long_text()))).starts_with("rate_limited"));
+
+    leader.clock_ms += 8_000;
     assert!(show(&leader.decide(&by("ann", put_long_text()))).starts_with("query_too_expensive"));
 }
 

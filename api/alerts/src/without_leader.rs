@@ -25,7 +25,7 @@ use aerodb_api_http::panics::of_cluster;
 const LOG_TARGET: &str = "aerodb_api::alerts::without_leader";
 /// How often the cluster is looked at.
 const LOOK: Duration = Duration::from_secs(5);
-/// How long there may be no leader before somebody is told.
+/// How long the cluster may be without a leader before receivers are notified.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A time without a leader.

@@ -6,7 +6,7 @@ use serde::Serialize;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// Address that stands for keeping mails instead of sending them.
+/// The `smtp_url` value that captures emails instead of sending them.
 pub(crate) const KEEP: &str = "keep:";
 
 /// They are kept for a day.

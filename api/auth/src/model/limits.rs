@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The longest pause between two mails to one address.
+/// The largest configurable interval between two emails to one address.
 const MAIL_PAUSE_SECONDS_MAX: u32 = 3_600;
 
 /// Hourly rate limits. Each allows a burst of the full amount and then refills at a steady rate.

@@ -1,5 +1,5 @@
-//! `/admin/mails`: mails that are kept instead of sent, for development. The mail server is then
-//! called `keep:`.
+//! `/admin/mails`: emails that are captured instead of sent, for development. This applies when
+//! `smtp_url` is `keep:`.
 
 use axum::extract::State;
 use axum::response::Response;

@@ -2,7 +2,7 @@
 //! installed.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let files = ["backup.proto", "command.proto", "log.proto", "peer.proto"]
+    let files = ["backup.proto", "command.proto", "log.proto", "peer.proto", "sql.proto"]
         .map(|f| format!("proto/aerodb/v1/{f}"));
     for file in &files {
         println!("cargo:rerun-if-changed={file}");
@@ -11,10 +11,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Maps in the order of their keys: equal messages have equal bytes, on every node.
     let mut config = tonic_prost_build::configure().bytes(".").btree_map(".");
     // Rare and large: every effect and every outcome would carry room for them.
-    for rare in ["schema", "next_schema", "defaults", "date_times", "past"] {
+    for rare in
+        ["schema", "next_schema", "defaults", "date_times", "past", "sql_table", "sql_definitions"]
+    {
         config = config.boxed(format!("aerodb.v1.Collection.{rare}"));
     }
-    config = config.boxed("aerodb.v1.CollectionInfo.collection");
+    config = config.boxed("aerodb.v1.CollectionInfo.collection").boxed("aerodb.v1.Refusal.sql");
     config.compile_fds(descriptors)?;
     Ok(())
 }

@@ -6,7 +6,6 @@
 mod damage_tests;
 mod error;
 pub mod mongodb;
-mod plan;
 pub mod pocketbase;
 pub mod postgres;
 mod providers;
@@ -15,8 +14,8 @@ mod storable;
 
 use std::io::Read;
 
+pub use aerodb_ddl::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 pub use error::SourceError;
-pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 pub use record::{SourceDocument, SourceFile, SourceIdentity, SourceUser};
 
 /// Records one after the other, as they come from a source. Behind one that is wrong the others

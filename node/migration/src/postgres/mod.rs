@@ -3,7 +3,6 @@
 mod accounts;
 mod archive;
 mod connection;
-mod definitions;
 mod documents;
 mod dump;
 mod equal_rows;
@@ -15,17 +14,16 @@ mod refused_ids;
 mod rows;
 mod sources;
 mod table_reader;
-mod tables;
 #[cfg(test)]
 mod tests;
 
-pub use definitions::{
-    CollectionColumn, ColumnKind, collection_columns, document_id, plan_project, read_schema,
-};
-pub use tables::{
+pub use aerodb_ddl::{
     AccessRestriction, DatabaseSchema, DomainType, ForeignKey, PolicyStatement, ROW_OPERATIONS,
     Routine, SchemaGrant, SqlStatement, TableCheck, TableColumn, TableGrant, TableIndex,
     TableSchema, TableTrigger, TriggerAction,
+};
+pub use aerodb_ddl::{
+    CollectionColumn, ColumnKind, collection_columns, document_id, plan_project, read_schema,
 };
 
 pub use project::{PostgresProject, open_database, open_dump};

@@ -17,6 +17,8 @@ use crate::postgres::sources::read_paths;
 use crate::postgres::table_reader::TableReader;
 use crate::{NoteKind, SourceError, SourceProject};
 
+mod access;
+
 /// The rows of each table, with their values.
 type TableTexts = BTreeMap<String, Vec<Vec<String>>>;
 

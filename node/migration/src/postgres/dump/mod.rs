@@ -4,12 +4,11 @@ mod content;
 mod encoding;
 mod input;
 mod lexer;
-mod names;
 mod script;
 mod settings;
 
+pub(crate) use aerodb_ddl::{InsertStart, attached_partition, copy_target, insert_start};
 pub(crate) use content::{DumpContent, choose_database};
 pub(crate) use encoding::{DecodingReader, DumpEncoding};
 pub(crate) use input::{FileKind, InputFile};
-pub(crate) use names::{InsertStart, attached_partition, copy_target, insert_start};
 pub(crate) use script::{ScriptReader, split_statements};

@@ -9,11 +9,11 @@ use encoding_rs::{UTF_16BE, UTF_16LE};
 use crate::postgres::SqlStatement;
 use crate::postgres::dump::input::no_dump;
 use crate::postgres::dump::lexer::SqlLexer;
-use crate::postgres::dump::names::{InsertStart, RowTarget, copy_target, insert_start};
 use crate::postgres::dump::settings::ScriptSettings;
 use crate::postgres::dump::{DumpContent, InputFile};
 use crate::postgres::rows::{RowFormat, RowPart, RowSource, read_line, skip_copy_rows};
 use crate::{NoteKind, PlanNote, SourceError};
+use aerodb_ddl::{InsertStart, RowTarget, copy_target, insert_start};
 
 /// The longest statement other than rows: functions with whole programs in them have megabytes.
 const STATEMENT_BYTES_MAX: usize = 64 << 20;

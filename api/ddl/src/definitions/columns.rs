@@ -1,0 +1,158 @@
+//! The fields that a table's columns become, and what their values are.
+
+use serde_json::{Value, json};
+
+use super::names::{base_type, fields};
+use super::references::{ReferencePlan, references};
+use crate::{DatabaseSchema, TableSchema};
+
+/// A column as documents have it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CollectionColumn {
+    /// The field: `id` for a primary key of one column.
+    pub name: String,
+    /// What its values are in JSON.
+    pub kind: ColumnKind,
+}
+
+/// The values of a column in JSON, and how PostgreSQL's text becomes them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ColumnKind {
+    /// A text, as it is.
+    Text,
+    /// An integer of up to 64 bits.
+    Integer,
+    /// The id of a document whose collection has integer ids: a text of 16 digits, such as
+    /// `"0000000000000042"`.
+    IntegerId,
+    /// Any other number. What JSON lacks (`NaN`, `Infinity`) becomes null.
+    Number,
+    /// `t` or `f`.
+    Boolean,
+    /// JSON, as it is.
+    Json,
+    /// A moment: RFC 3339 with an offset.
+    DateTime,
+    /// A date and time of no time zone, such as `2026-01-02T03:04:05`.
+    LocalDateTime,
+    /// A date, such as `2026-01-02`.
+    Date,
+    /// Bytes, as PostgreSQL and PostgREST write them: a text of `\x` and hexadecimal digits.
+    Bytes,
+    /// A string in an array whose elements are separated by this character instead of a comma.
+    DelimitedText(u8),
+    /// An array. Its elements may be null, or arrays.
+    Array(Box<ColumnKind>),
+}
+
+/// The columns in the table's order, as many as the table has.
+pub fn collection_columns(table: &TableSchema, schema: &DatabaseSchema) -> Vec<CollectionColumn> {
+    columns_with(table, schema, &references(schema).0)
+}
+
+/// The columns of a table, where all references are known.
+pub(super) fn columns_with(
+    table: &TableSchema,
+    schema: &DatabaseSchema,
+    references: &[ReferencePlan<'_>],
+) -> Vec<CollectionColumn> {
+    let is_own = |it: &TableSchema| it.schema == table.schema && it.name == table.name;
+    let own: Vec<_> = references.iter().filter(|reference| is_own(reference.table)).collect();
+    let fields = fields(table).into_iter();
+    let column = |(column, name): (&crate::TableColumn, String)| {
+        let reference = own.iter().find(|reference| reference.column == column.name);
+        let kind = match (reference, kind_of(&column.sql_type, schema)) {
+            _ if name == "id" => id_kind(kind_of(&column.sql_type, schema)),
+            (Some(reference), _) if reference.integer_ids => ColumnKind::IntegerId,
+            (Some(_), _) => ColumnKind::Text,
+            (None, kind) => kind,
+        };
+        CollectionColumn { name, kind }
+    };
+    fields.map(column).collect()
+}
+
+/// Ids are texts.
+fn id_kind(kind: ColumnKind) -> ColumnKind {
+    if kind == ColumnKind::Integer { ColumnKind::IntegerId } else { ColumnKind::Text }
+}
+
+/// What the values of a type are.
+pub(super) fn kind_of(sql_type: &str, schema: &DatabaseSchema) -> ColumnKind {
+    let base = base_type(sql_type, schema);
+    if let Some(element) = base.strip_suffix("[]") {
+        // PostgreSQL does not tell `integer[]` from `integer[][]`.
+        let element = element.trim_end_matches("[]");
+        let name = base_type(element, schema).split('(').next().unwrap_or_default();
+        let element = match name.rsplit('.').next().unwrap_or_default() {
+            "box" if matches!(name, "box" | "pg_catalog.box") => ColumnKind::DelimitedText(b';'),
+            // The types of PostGIS, in whichever schema it is installed.
+            "geometry" | "geography" if labels(element, schema).is_none() => {
+                ColumnKind::DelimitedText(b':')
+            }
+            _ => kind_of(element, schema),
+        };
+        return ColumnKind::Array(Box::new(element));
+    }
+    match base.split('(').next().unwrap_or_default() {
+        "integer" | "bigint" | "smallint" => ColumnKind::Integer,
+        "oid" => ColumnKind::Integer,
+        "numeric" | "real" | "double precision" => ColumnKind::Number,
+        "boolean" => ColumnKind::Boolean,
+        "json" | "jsonb" => ColumnKind::Json,
+        "timestamp with time zone" => ColumnKind::DateTime,
+        "timestamp without time zone" => ColumnKind::LocalDateTime,
+        "date" => ColumnKind::Date,
+        "bytea" => ColumnKind::Bytes,
+        _ => ColumnKind::Text,
+    }
+}
+
+/// The labels of an enum.
+pub(super) fn labels<'s>(sql_type: &str, schema: &'s DatabaseSchema) -> Option<&'s [String]> {
+    let base = base_type(sql_type, schema);
+    schema.enums.iter().find(|(name, _)| name == base).map(|(_, labels)| &labels[..])
+}
+
+/// The JSON Schema of the values of a type.
+pub(super) fn json_schema(
+    sql_type: &str,
+    kind: &ColumnKind,
+    nullable: bool,
+    schema: &DatabaseSchema,
+) -> Value {
+    let base = base_type(sql_type, schema);
+    let (name, length) = base.split_once('(').unwrap_or((base, ""));
+    let length = length.trim_end_matches(')').parse::<u64>().ok();
+    let of = |name: &str| if nullable { json!([name, "null"]) } else { json!(name) };
+    match kind {
+        ColumnKind::Json => json!({}),
+        ColumnKind::Integer => json!({ "type": of("integer") }),
+        ColumnKind::Number => json!({ "type": of("number") }),
+        ColumnKind::Boolean => json!({ "type": of("boolean") }),
+        ColumnKind::DateTime => json!({ "type": of("string"), "format": "date-time" }),
+        ColumnKind::Date => json!({ "type": of("string"), "format": "date" }),
+        ColumnKind::LocalDateTime
+        | ColumnKind::Bytes
+        | ColumnKind::IntegerId
+        | ColumnKind::DelimitedText(_) => {
+            json!({ "type": of("string") })
+        }
+        ColumnKind::Array(element) => {
+            let items = json_schema(base.trim_end_matches("[]"), element, true, schema);
+            json!({ "type": of("array"), "items": items })
+        }
+        ColumnKind::Text => {
+            let mut text = json!({ "type": of("string") });
+            if let Some(labels) = labels(sql_type, schema) {
+                let null = nullable.then_some(Value::Null);
+                text["enum"] = labels.iter().map(|label| json!(label)).chain(null).collect();
+            } else if name == "uuid" {
+                text["format"] = json!("uuid");
+            } else if let (Some(length), "character varying" | "character") = (length, name) {
+                text["maxLength"] = json!(length);
+            }
+            text
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! Unique constraints and indexes.
+
+use serde_json::{Map, Value, json};
+use sqlparser::ast::{BinaryOperator, Expr};
+
+use super::columns::{CollectionColumn, ColumnKind};
+use super::names::{RowKey, free_name};
+use super::policies::{CallerClass, DatabaseFacts, RuleScope};
+use super::sql::{bare, name_of, parse_expression, readable, text_of, uncast};
+use crate::plan::{NoteKind, PlanNote};
+use crate::{TableIndex, TableSchema};
+
+/// Fields of an index at most.
+const FIELDS_MAX: usize = 8;
+/// Indexes of a collection at most, references among them.
+const INDEXES_MAX: usize = 64;
+
+/// What an index becomes.
+enum IndexOutcome {
+    /// This body, without its name.
+    Body(Map<String, Value>),
+    /// Nothing: what it does is done anyway.
+    Needless,
+    /// Nothing: the reason, and what to do.
+    Lost(String, &'static str),
+}
+
+/// Bodies of indexes, and notes about those that have no counterpart.
+pub(super) fn indexes(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+    columns: &[CollectionColumn],
+) -> (Vec<Value>, Vec<PlanNote>) {
+    let (mut bodies, mut notes): (Vec<Value>, Vec<PlanNote>) = (Vec::new(), Vec::new());
+    let references: Vec<_> = facts
+        .references
+        .iter()
+        .filter(|reference| std::ptr::eq(reference.table, table))
+        .filter_map(|reference| reference.definition["field"].as_str())
+        .collect();
+    let key = (RowKey::of(table) == RowKey::Several).then(|| TableIndex {
+        name: format!("{}_pkey", table.name),
+        columns: table.primary_key.clone(),
+        unique: true,
+        method: "btree".to_owned(),
+        condition: None,
+        nulls_equal: false,
+        place: table.place.clone(),
+    });
+    // Unique ones first: they bind, and the others only make queries quick.
+    let (unique, others): (Vec<_>, Vec<_>) =
+        key.iter().chain(&table.indexes).partition(|index| index.unique);
+    for index in unique.into_iter().chain(others) {
+        let outcome = match outcome(facts, table, index, columns, &references) {
+            IndexOutcome::Body(_) if bodies.len() + references.len() >= INDEXES_MAX => {
+                IndexOutcome::Lost(
+                    format!("a collection can have at most {INDEXES_MAX} indexes and references"),
+                    "remove an index that no query uses",
+                )
+            }
+            outcome => outcome,
+        };
+        match outcome {
+            IndexOutcome::Body(mut body) => {
+                if bodies.iter().any(|known| {
+                    known.get("fields") == body.get("fields")
+                        && known.get("filter") == body.get("filter")
+                }) {
+                    continue;
+                }
+                let name = if index.name.is_empty() { "by_fields" } else { &index.name };
+                let name = free_name(name, |name| bodies.iter().any(|body| body["name"] == name));
+                body.insert("name".to_owned(), name.into());
+                bodies.push(Value::Object(body));
+            }
+            IndexOutcome::Needless => {}
+            IndexOutcome::Lost(text, advice) => {
+                notes.push(note(index, NoteKind::Missing, &text, advice))
+            }
+        }
+        if index.unique && index.nulls_equal {
+            notes.push(note(
+                index,
+                NoteKind::Differs,
+                "multiple documents can have null in the indexed fields",
+                "require a value in the schema",
+            ));
+        }
+    }
+    (bodies, notes)
+}
+
+fn outcome(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+    index: &TableIndex,
+    columns: &[CollectionColumn],
+    references: &[&str],
+) -> IndexOutcome {
+    let mut fields: Vec<Value> = Vec::new();
+    let mut paths: Vec<String> = Vec::new();
+    for column in &index.columns {
+        let (name, order) = match column.strip_suffix(" desc") {
+            Some(name) if !column.starts_with('(') => (name, "desc"),
+            _ => (column.as_str(), "asc"),
+        };
+        let Some(path) = path_of(name, table, columns) else {
+            return lost_expression(index, column);
+        };
+        if !paths.contains(&path) {
+            fields.push(json!({ "path": path, "order": order }));
+            paths.push(path);
+        }
+    }
+    if paths.first().is_none_or(|path| path == "id")
+        || (index.unique && paths.iter().any(|path| path == "id"))
+    {
+        // Documents are found by their ids, of which no two are equal.
+        return IndexOutcome::Needless;
+    }
+    let kind =
+        |path: &str| columns.iter().find(|column| column.name == path).map(|column| &column.kind);
+    let is_whole = |path: &String| {
+        matches!(kind(path), Some(ColumnKind::Json)) || is_special(path, table, columns)
+    };
+    if let Some(path) = paths.iter().find(|path| is_special(path, table, columns))
+        && let Some(advice) = search_index(&index.method)
+    {
+        let text = format!("`{path}` requires a different kind of index");
+        return IndexOutcome::Lost(text, advice);
+    }
+    if let Some(path) = paths.iter().find(|path| is_whole(path)) {
+        return IndexOutcome::Lost(
+            format!("`{path}` is not indexed: {} has no equivalent", index.method),
+            "create an index on the nested fields that queries use, such as `data.city`",
+        );
+    }
+    if !index.unique
+        && index.condition.is_none()
+        && paths.len() == 1
+        && references.contains(&&*paths[0])
+    {
+        // A reference is an index, too.
+        return IndexOutcome::Needless;
+    }
+    if fields.len() > FIELDS_MAX {
+        if index.unique {
+            return IndexOutcome::Lost(
+                format!("the index has {} fields, but the maximum is {FIELDS_MAX}", fields.len()),
+                "concatenate the values into one field, and create a unique index on it",
+            );
+        }
+        fields.truncate(FIELDS_MAX);
+    }
+    let mut body = Map::new();
+    body.insert("fields".to_owned(), fields.into());
+    if index.unique {
+        body.insert("unique".to_owned(), true.into());
+    }
+    if let Some(condition) = &index.condition {
+        let caller = CallerClass::Anonymous;
+        let scope = RuleScope::of_index(facts, &caller, table);
+        let filter = parse_expression(condition).ok();
+        let filter = filter.and_then(|filter| scope.decide(&filter, true, 0).ok());
+        match filter.filter(|filter| !filter.looks_elsewhere()) {
+            Some(filter) => drop(body.insert("filter".to_owned(), filter.to_filter())),
+            None if index.unique => {
+                return IndexOutcome::Lost(
+                    format!(
+                        "the index condition has no equivalent filter: {}",
+                        readable(condition)
+                    ),
+                    "create the index with an equivalent `filter`",
+                );
+            }
+            // Without it the index has more entries, and serves the same queries.
+            None => {}
+        }
+    }
+    IndexOutcome::Body(body)
+}
+
+/// The path of an indexed column, or of `(data ->> 'city')`.
+fn path_of(text: &str, table: &TableSchema, columns: &[CollectionColumn]) -> Option<String> {
+    if !text.starts_with('(') {
+        let at = table.columns.iter().position(|column| column.name == text)?;
+        return Some(columns[at].name.clone());
+    }
+    let expression = parse_expression(text).ok()?;
+    let mut names = Vec::new();
+    let mut rest = bare(&expression);
+    while let Expr::BinaryOp {
+        left,
+        op: BinaryOperator::Arrow | BinaryOperator::LongArrow,
+        right,
+    } = rest
+    {
+        let Expr::Value(name) = uncast(right) else { return None };
+        names.push(text_of(&name.value).filter(|name| !name.contains('.'))?.to_owned());
+        rest = bare(left);
+    }
+    let Expr::Identifier(column) = rest else { return None };
+    names.push(path_of(&name_of(column), table, columns)?);
+    names.reverse();
+    Some(names.join("."))
+}
+
+/// How to create the index that searches vectors or words, in the place of one by this method.
+fn search_index(method: &str) -> Option<&'static str> {
+    match method {
+        "hnsw" | "ivfflat" => Some(
+            "create a vector index with `aerodb index create COLLECTION --vector \
+                 FIELD:DIMENSIONS`",
+        ),
+        "gin" => Some("create a text index with `aerodb index create COLLECTION --text FIELDS`"),
+        _ => None,
+    }
+}
+
+/// Whether values of a column mean more than their text: full texts, vectors, places.
+fn is_special(path: &str, table: &TableSchema, columns: &[CollectionColumn]) -> bool {
+    let at = columns.iter().position(|column| column.name == path);
+    let sql_type = at.map_or("", |at| &table.columns[at].sql_type);
+    let name = sql_type.rsplit('.').next().unwrap_or_default();
+    let name = name.split('(').next().unwrap_or_default();
+    matches!(
+        name,
+        "tsvector"
+            | "vector"
+            | "halfvec"
+            | "sparsevec"
+            | "geometry"
+            | "geography"
+            | "point"
+            | "box"
+            | "polygon"
+    ) || name.ends_with("range")
+}
+
+fn lost_expression(index: &TableIndex, column: &str) -> IndexOutcome {
+    let advice = match index.unique {
+        true => {
+            "store the result of the expression in a separate field, and create a unique index on \
+             it"
+        }
+        false => {
+            "store the result of the expression in a separate field, and create an index on it"
+        }
+    };
+    let column = readable(column);
+    IndexOutcome::Lost(format!("expression indexes are not supported: {column}"), advice)
+}
+
+fn note(index: &TableIndex, kind: NoteKind, text: &str, advice: &str) -> PlanNote {
+    let what = if index.unique { "unique index" } else { "index" };
+    PlanNote {
+        kind,
+        subject: format!("{what} {}", index.name),
+        place: index.place.clone(),
+        text: text.to_owned(),
+        advice: advice.to_owned(),
+    }
+}

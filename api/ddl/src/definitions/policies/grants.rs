@@ -1,0 +1,203 @@
+//! What roles were granted on a table, which binds them beside its policies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::{DatabaseFacts, PolicyRule};
+use crate::definitions::names::is_app_schema;
+use crate::plan::{NoteKind, PlanNote};
+use crate::{AccessRestriction, DatabaseSchema, ROW_OPERATIONS, TableSchema};
+
+/// Roles of callers in Supabase.
+pub(super) const CALLERS: [&str; 2] = ["anon", "authenticated"];
+
+/// What is granted on a table.
+pub(in crate::definitions) struct TableAccess {
+    /// Whether each operation is granted to each role, by the last statement that names both.
+    grants: BTreeMap<(String, &'static str), bool>,
+    /// The roles and operations that are granted on some columns.
+    pub(super) column_grants: BTreeSet<(String, &'static str)>,
+    /// What keeps operations closed although they are granted.
+    pub(super) restrictions: Vec<AccessRestriction>,
+    /// What is not granted is closed: the source has all grants, some role is granted something, or
+    /// the table is in a schema where Supabase grants nothing by itself.
+    is_known: bool,
+}
+
+impl TableAccess {
+    /// What the statements say of `table`.
+    pub(in crate::definitions) fn of(table: &TableSchema, schema: &DatabaseSchema) -> Self {
+        let own = |name: &Option<String>| name.as_ref() == Some(&table.name);
+        let grants = schema.grants.iter().filter(|it| it.schema == table.schema && own(&it.table));
+        let is_whole = schema.has_all_grants || table.schema != "public";
+        let mut access = Self {
+            grants: BTreeMap::new(),
+            column_grants: BTreeSet::new(),
+            restrictions: table.restrictions.clone(),
+            is_known: is_whole && is_app_schema(&table.schema),
+        };
+        for grant in grants {
+            access.is_known |= !grant.revoked && !grant.operations.is_empty();
+            let everybody =
+                if grant.roles.iter().any(|it| it == "public") { &CALLERS[..] } else { &[] };
+            for role in grant.roles.iter().map(String::as_str).chain(everybody.iter().copied()) {
+                for operation in &grant.operations {
+                    access.grants.insert((role.to_owned(), *operation), !grant.revoked);
+                }
+                for operation in &grant.column_operations {
+                    if !grant.revoked {
+                        access.column_grants.insert((role.to_owned(), *operation));
+                    }
+                }
+            }
+        }
+        access
+    }
+
+    /// What the last statement about a role and an operation says, if there is one.
+    fn explicit_grant(&self, role: &str, operation: &str) -> Option<bool> {
+        let mut grants = self.grants.iter();
+        grants.find(|(key, _)| key.0 == role && key.1 == operation).map(|(_, granted)| *granted)
+    }
+
+    /// Whether a role has the privilege for an operation on the whole table.
+    pub(super) fn has_privilege(&self, role: &str, operation: &str) -> bool {
+        self.explicit_grant(role, operation).unwrap_or_else(|| {
+            if CALLERS.contains(&role) {
+                !self.is_known
+            } else {
+                // Dumps omit memberships; the app's own roles usually inherit from this one.
+                self.has_privilege("authenticated", operation)
+            }
+        })
+    }
+
+    /// Whether a policy may open an operation to a role.
+    pub(super) fn allows(&self, role: &str, operation: &str) -> bool {
+        let closes = |restriction: &AccessRestriction| {
+            restriction.operations.contains(&operation)
+                && restriction.role.as_deref().is_none_or(|only| only == role)
+        };
+        self.has_privilege(role, operation) && !self.restrictions.iter().any(closes)
+    }
+
+    /// Whether callers may do something with the table, if a policy opens it.
+    pub(super) fn is_granted(&self) -> bool {
+        CALLERS
+            .iter()
+            .any(|role| ROW_OPERATIONS.iter().any(|operation| self.has_privilege(role, operation)))
+    }
+
+    /// The rule for the operations that the role is granted.
+    pub(super) fn bound(&self, rule: PolicyRule, role: &str) -> Vec<PolicyRule> {
+        let operations = match rule.operation.as_str() {
+            "all" => &ROW_OPERATIONS[..],
+            one => ROW_OPERATIONS
+                .iter()
+                .position(|known| *known == one)
+                .map_or(&[][..], |at| &ROW_OPERATIONS[at..=at]),
+        };
+        let allowed: Vec<_> = operations.iter().filter(|one| self.allows(role, one)).collect();
+        if allowed.len() == operations.len() {
+            return vec![rule];
+        }
+        let single = |operation: &&&str| match **operation {
+            "insert" => {
+                let check = rule.check.clone().or_else(|| rule.using.clone());
+                PolicyRule { operation: "insert".to_owned(), using: None, check }
+            }
+            "update" => PolicyRule { operation: "update".to_owned(), ..rule.clone() },
+            other => {
+                PolicyRule { operation: other.to_owned(), using: rule.using.clone(), check: None }
+            }
+        };
+        allowed.iter().map(single).collect()
+    }
+}
+
+/// Policies of a table without row-level security, and what to say about it: it is open as far as
+/// the grants say so.
+pub(in crate::definitions) fn open_table(
+    table: &TableSchema,
+    access: &TableAccess,
+) -> (Vec<Value>, PlanNote) {
+    let mut open: Vec<(Vec<&str>, Vec<&str>)> = Vec::new();
+    for role in CALLERS {
+        let is_open = |operation: &&str| {
+            access.explicit_grant(role, operation) == Some(true) && access.allows(role, operation)
+        };
+        let operations: Vec<&str> = ROW_OPERATIONS.into_iter().filter(is_open).collect();
+        match open.iter_mut().find(|(known, _)| *known == operations) {
+            Some((_, roles)) => roles.push(role),
+            None if operations.is_empty() => {}
+            None => open.push((operations, vec![role])),
+        }
+    }
+    let mut bodies = Vec::new();
+    for (granted, roles) in &open {
+        let operations =
+            if granted.len() == ROW_OPERATIONS.len() { &["all"][..] } else { &granted[..] };
+        for operation in operations {
+            let name = format!("granted {operation} to {}", roles.join(" and "));
+            bodies
+                .push(json!({ "name": name, "operation": operation, "roles": roles, "using": {} }));
+        }
+    }
+    let who: Vec<_> = open
+        .iter()
+        .map(|(granted, roles)| format!("{} may {}", roles.join(" and "), granted.join(", ")))
+        .collect();
+    let (kind, text, advice) = if open.is_empty() {
+        (
+            NoteKind::Missing,
+            "row-level security is disabled and nothing is granted to the app's callers: only the \
+             service key and admins can access the collection"
+                .to_owned(),
+            "write a policy if users need access",
+        )
+    } else {
+        (
+            NoteKind::Differs,
+            format!(
+                "ROW-LEVEL SECURITY IS OFF: {} all documents, as in the source",
+                who.join("; ")
+            ),
+            "write policies for the collection, then delete those whose names start with \
+             \"granted\"",
+        )
+    };
+    let subject = format!("table {}.{}", table.schema, table.name);
+    (
+        bodies,
+        PlanNote { kind, subject, place: table.place.clone(), text, advice: advice.to_owned() },
+    )
+}
+
+/// The note about a dump without grants, which stands for all its tables.
+pub(in crate::definitions) fn absent_grants(facts: &DatabaseFacts<'_>) -> PlanNote {
+    let is_closed = |table: &TableSchema| {
+        !table.row_security || !TableAccess::of(table, facts.schema).is_granted()
+    };
+    let closed = facts.collections.iter().filter(|(table, _)| is_closed(table));
+    let closed: Vec<_> = closed.map(|(_, name)| name.as_str()).collect();
+    let mut text = "the dump contains no grants, so Supabase's defaults are assumed: `anon` and \
+         `authenticated` can access every table in `public`, subject to its policies"
+        .to_owned();
+    if !closed.is_empty() {
+        text.push_str(&format!(
+            ". Inaccessible to users, because row-level security is disabled or the table is in \
+             another schema: {}",
+            closed.join(", ")
+        ));
+    }
+    let advice = "if the source grants less, include the grants in the dump: use `supabase db dump`, or \
+         `pg_dump` without `--no-privileges`, `--no-acl` and `-x`";
+    PlanNote {
+        kind: NoteKind::Differs,
+        subject: "grants".to_owned(),
+        place: String::new(),
+        text,
+        advice: advice.to_owned(),
+    }
+}

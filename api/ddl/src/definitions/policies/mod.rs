@@ -1,0 +1,405 @@
+//! Row-level security becomes policies.
+//!
+//! PostgreSQL asks a policy for each request who the caller is. Here that is known for callers who
+//! are not signed in and for users, so each policy is translated for both: `auth.uid()` is null for
+//! the former, and a value for the latter. What cannot mean exactly the same stays out: a
+//! permissive policy opens nothing then, and a restrictive one closes everything.
+
+mod claims;
+mod coalesce;
+mod compare;
+mod decide;
+mod denials;
+mod formula;
+mod functions;
+mod grants;
+mod guards;
+mod joins;
+mod lookup;
+mod operands;
+mod restrictions;
+mod scope;
+mod updates;
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value};
+
+pub(super) use decide::chain;
+pub(super) use functions::{database_functions, query_function, written_name};
+pub(super) use grants::{absent_grants, open_table};
+pub(super) use guards::policy_columns;
+pub(super) use lookup::only_table;
+pub(super) use operands::{arguments, boolean};
+pub(super) use restrictions::restricted_access;
+pub(super) use scope::{CallerClass, DatabaseFacts, RuleScope};
+
+use compare::about_roles;
+use formula::Formula;
+use grants::TableAccess;
+use lookup::is_for;
+use scope::Refusal;
+use updates::readable_updates;
+
+use super::sql::parse_expression;
+use super::statements::USE_DUMP;
+use crate::plan::{NoteKind, PlanNote};
+use crate::{DatabaseSchema, PolicyStatement, TableSchema};
+
+/// Bytes of a policy's name at most.
+const NAME_BYTES_MAX: usize = 64;
+/// Policies of a collection at most.
+const POLICIES_MAX: usize = 64;
+
+/// Roles of PostgreSQL that no policy binds, or that nobody signs in with.
+const SERVICE_ROLES: [&str; 8] = [
+    "service_role",
+    "postgres",
+    "supabase_admin",
+    "supabase_auth_admin",
+    "supabase_storage_admin",
+    "authenticator",
+    "dashboard_user",
+    "supabase_read_only_user",
+];
+
+/// Bodies of policies for a table, and notes about those that have no counterpart.
+pub(super) fn policies(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+    access: &TableAccess,
+) -> (Vec<Value>, Vec<PlanNote>) {
+    let (mut bodies, mut notes) = (Vec::new(), Vec::new());
+    for policy in &table.policies {
+        let mut rules: Vec<(Vec<String>, Vec<PolicyRule>)> = Vec::new();
+        let mut refused: Vec<(Refusal, Vec<String>)> = Vec::new();
+        for caller in callers(policy, &mut notes) {
+            let role = caller.role().to_owned();
+            let translated = translated(facts, table, policy, &caller).unwrap_or_else(|refusal| {
+                // One note for all roles.
+                match refused.iter_mut().find(|(known, _)| known.text == refusal.text) {
+                    Some((_, roles)) => roles.push(role.clone()),
+                    None => refused.push((refusal, vec![role.clone()])),
+                }
+                let closed = || Some(Formula::NEVER);
+                let rule = PolicyRule {
+                    operation: policy.operation.clone(),
+                    using: closed(),
+                    check: None,
+                };
+                if policy.restrictive { vec![rule] } else { Vec::new() }
+            });
+            let translated = match policy.restrictive {
+                true => translated,
+                false => {
+                    // All users are `authenticated` here; there, those with another role are not.
+                    let others = facts.user_roles.iter().filter(|own| !is_for(policy, own));
+                    let asked = match role.as_str() {
+                        "authenticated" => about_roles(others, false),
+                        _ => Formula::ALWAYS,
+                    };
+                    let bound = translated.into_iter().flat_map(|rule| access.bound(rule, &role));
+                    bound.map(|rule| rule.narrowed(&asked)).collect()
+                }
+            };
+            match rules.iter_mut().find(|(_, known)| *known == translated) {
+                Some((roles, _)) => roles.push(role),
+                None => rules.push((vec![role], translated)),
+            }
+        }
+        notes.extend(refused.iter().map(|(refusal, roles)| lost(policy, refusal, roles)));
+        for (roles, rules) in rules {
+            for rule in rules {
+                let name = free_name(&policy.name, &bodies);
+                bodies.push(rule.body(&name, &roles, policy.restrictive));
+            }
+        }
+    }
+    for (role, rule) in readable_updates(facts, table, access) {
+        let name = free_name("changed documents stay readable", &bodies);
+        bodies.push(rule.body(&name, &[role.to_owned()], true));
+    }
+    let is_permissive = |body: &Value| body.get("kind").is_none();
+    if !facts.schema.lacks_grants
+        && !access.is_granted()
+        && table.policies.iter().any(|policy| !policy.restrictive)
+        && !bodies.iter().any(is_permissive)
+    {
+        notes.push(PlanNote {
+            kind: NoteKind::Differs,
+            subject: format!("policies of {}", table.name),
+            place: table.place.clone(),
+            text: "the app's callers have no privileges on the table, so its policies allow no \
+                 access"
+                .to_owned(),
+            advice: "write policies for the collection if users need access".to_owned(),
+        });
+    }
+    if bodies.len() > POLICIES_MAX {
+        let text = format!(
+            "{} policies exceed the limit of {POLICIES_MAX} per collection, so none are created",
+            bodies.len()
+        );
+        notes.push(PlanNote {
+            kind: NoteKind::Missing,
+            subject: format!("policies of {}", table.name),
+            place: table.place.clone(),
+            text,
+            advice: "merge policies for the same operation".to_owned(),
+        });
+        bodies.clear();
+    }
+    (bodies, notes)
+}
+
+/// What a policy allows one class of callers.
+#[derive(Clone, Debug, PartialEq)]
+struct PolicyRule {
+    operation: String,
+    /// `None`: there is nothing before an insert.
+    using: Option<Formula>,
+    /// `None`: as `using`.
+    check: Option<Formula>,
+}
+
+impl PolicyRule {
+    /// The rule for callers of whom `asked` holds, too.
+    fn narrowed(self, asked: &Formula) -> Self {
+        let narrowed = |rule: Option<Formula>| Some(Formula::all([rule?, asked.clone()]));
+        Self { using: narrowed(self.using), check: narrowed(self.check), ..self }
+    }
+
+    fn body(&self, name: &str, roles: &[String], restrictive: bool) -> Value {
+        let mut body = Map::new();
+        body.insert("name".to_owned(), name.into());
+        body.insert("operation".to_owned(), self.operation.as_str().into());
+        body.insert("roles".to_owned(), roles.into());
+        if restrictive {
+            body.insert("kind".to_owned(), "restrictive".into());
+        }
+        for (member, rule) in [("using", &self.using), ("check", &self.check)] {
+            if let Some(rule) = rule {
+                body.insert(member.to_owned(), rule.to_filter());
+            }
+        }
+        Value::Object(body)
+    }
+}
+
+/// Whether users can have a role here, beside `authenticated`.
+fn is_user_role(role: &str) -> bool {
+    role.len() <= NAME_BYTES_MAX
+        && role.starts_with(|one: char| one.is_ascii_lowercase())
+        && role.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-'))
+        && !SERVICE_ROLES.contains(&role)
+        && !matches!(role, "public" | "anon" | "authenticated" | "admin" | "service")
+}
+
+/// Roles that users have or policies name, beside `authenticated`, and notes about them.
+pub(super) fn user_roles(schema: &DatabaseSchema) -> (BTreeSet<String>, Vec<PlanNote>) {
+    let named = schema.tables.iter().flat_map(|table| &table.policies);
+    let named = named.flat_map(|policy| &policy.roles).filter(|role| is_user_role(role));
+    let (mut roles, mut notes) = (named.cloned().collect::<BTreeSet<_>>(), Vec::new());
+    let mut note = |role: &str, text: &str, advice: &str| {
+        notes.push(PlanNote {
+            kind: NoteKind::Differs,
+            subject: format!("users with the role {role:?}"),
+            place: String::new(),
+            text: text.to_owned(),
+            advice: advice.to_owned(),
+        });
+    };
+    for role in schema.user_roles.iter().filter(|role| !SERVICE_ROLES.contains(&role.as_str())) {
+        if is_user_role(role) {
+            roles.insert(role.clone());
+        } else {
+            note(
+                role,
+                "this role is not valid in AeroDB: they become ordinary users, and all policies \
+                 for `authenticated` apply to them",
+                "assign them another role in the source before you migrate, or ban them in AeroDB",
+            );
+        }
+    }
+    for role in &roles {
+        note(
+            role,
+            "policies for `authenticated` do not apply to them",
+            "if the role is a member of `authenticated` in the source, remove `$auth.role` from \
+             these policies",
+        );
+    }
+    (roles, notes)
+}
+
+/// The classes of callers that a policy is for.
+fn callers(policy: &PolicyStatement, notes: &mut Vec<PlanNote>) -> Vec<CallerClass> {
+    let mut callers = Vec::new();
+    if is_for(policy, "anon") {
+        callers.push(CallerClass::Anonymous);
+    }
+    if is_for(policy, "authenticated") {
+        callers.push(CallerClass::User("authenticated".to_owned()));
+    }
+    let others = policy.roles.iter().map(String::as_str);
+    for role in others.filter(|role| !matches!(*role, "public" | "anon" | "authenticated")) {
+        if SERVICE_ROLES.contains(&role) {
+            // The service key may do everything anyway.
+        } else if is_user_role(role)
+            && !matches!(role, "user" | "users" | "all" | "everyone" | "anonymous")
+        {
+            callers.push(CallerClass::User(role.to_owned()));
+        } else {
+            let users = CallerClass::User("authenticated".to_owned());
+            if policy.restrictive && !callers.contains(&users) {
+                // Its users are among all others here.
+                callers.push(users);
+            }
+            let text = format!(
+                "the policy applies to the role {role:?}, which is not a valid user role in \
+                 AeroDB"
+            );
+            notes.push(note(
+                policy,
+                &text,
+                "assign these users another role, and list it in the policy",
+            ));
+        }
+    }
+    callers
+}
+
+fn translated(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+    policy: &PolicyStatement,
+    caller: &CallerClass,
+) -> Result<Vec<PolicyRule>, Refusal> {
+    if let Some(reason) = &policy.unknown {
+        return Err(Refusal { text: reason.clone(), advice: USE_DUMP.to_owned() });
+    }
+    let scope = RuleScope::of_policy(facts, caller, table);
+    let rule = |text: &Option<String>| {
+        let Some(text) = text else { return Ok(None) };
+        let expression = parse_expression(text)
+            .map_err(|error| Refusal::of(text, &format!("cannot read the file: {error}")))?;
+        let formula = scope.decide(&expression, true, 0)?;
+        match formula.too_long() {
+            Some(reason) => Err(Refusal::of(text, &reason)),
+            None => Ok(Some(formula)),
+        }
+    };
+    let (using, check) = (rule(&policy.using)?, rule(&policy.check)?);
+    // What a policy does not say opens nothing, and closes nothing.
+    let unsaid = if policy.restrictive { Formula::ALWAYS } else { Formula::NEVER };
+    let (using, check) = match policy.operation.as_str() {
+        "insert" => (None, Some(check.unwrap_or(unsaid))),
+        "select" | "delete" => (Some(using.unwrap_or(unsaid)), None),
+        _ => {
+            let check = check.filter(|check| Some(check) != using.as_ref());
+            (Some(using.unwrap_or(unsaid)), check)
+        }
+    };
+    let too_many = || {
+        Refusal::of(
+            &policy.name,
+            "the policy has too many conditions on optional user attributes, such as metadata",
+        )
+    };
+    let branches = |rule: Option<Formula>| match rule {
+        Some(rule) => rule
+            .branches()
+            .map(|branches| branches.into_iter().map(Some).collect())
+            .ok_or_else(too_many),
+        None => Ok(Vec::new()),
+    };
+    let (mut using, mut check): (Vec<Option<Formula>>, Vec<Option<Formula>>) =
+        (branches(using)?, branches(check)?);
+    if policy.restrictive && (using.len() > 1 || check.len() > 1) {
+        return Err(too_many());
+    }
+    // Branches that stand side by side: one with nothing beside it opens nothing on that side.
+    let count = using.len().max(check.len());
+    if !using.is_empty() && !check.is_empty() {
+        using.resize(count, Some(Formula::NEVER));
+        check.resize(count, Some(Formula::NEVER));
+    }
+    let side = |all: &[Option<Formula>], at: usize| all.get(at).cloned().flatten();
+    let rules = (0..count).map(|at| PolicyRule {
+        operation: policy.operation.clone(),
+        using: side(&using, at),
+        check: side(&check, at),
+    });
+    let idle = if policy.restrictive { Formula::ALWAYS } else { Formula::NEVER };
+    let is_idle = |side: &Option<Formula>| side.as_ref().is_none_or(|side| *side == idle);
+    Ok(rules.filter(|rule| !(is_idle(&rule.using) && is_idle(&rule.check))).collect())
+}
+
+/// A name that a policy can have, other than those of `bodies`.
+fn free_name(name: &str, bodies: &[Value]) -> String {
+    let allowed = |one: char| if one.is_control() || "/\\?#%".contains(one) { '-' } else { one };
+    let name: String = name.chars().map(allowed).collect();
+    let short = |text: &str, max: usize| {
+        let mut end = text.len().min(max);
+        while !text.is_char_boundary(end) {
+            end -= 1;
+        }
+        text[..end].trim().to_owned()
+    };
+    let mut free = short(&name, NAME_BYTES_MAX);
+    if free.is_empty() || matches!(&*free, "." | "..") {
+        free = "policy".to_owned();
+    }
+    let base = free.clone();
+    for number in 2.. {
+        if bodies.iter().all(|body| body["name"] != free.as_str()) {
+            break;
+        }
+        let end = format!(" {number}");
+        free = format!("{}{end}", short(&base, NAME_BYTES_MAX - end.len()));
+    }
+    free
+}
+
+/// The note about a policy without a counterpart, with what that means for those whom it is for.
+fn lost(policy: &PolicyStatement, refusal: &Refusal, roles: &[String]) -> PlanNote {
+    let callers = roles.iter().map(|role| describe_callers(role));
+    let callers = callers.collect::<Vec<_>>().join(" and ");
+    let action = match policy.operation.as_str() {
+        "select" => "read",
+        "insert" => "create",
+        "update" => "change",
+        "delete" => "delete",
+        _ => "read or write",
+    };
+    let allowed = if policy.restrictive {
+        "nothing in this collection"
+    } else {
+        "only what other policies allow"
+    };
+    let text = format!("{}. As a result, {callers} can {action} {allowed}", refusal.text);
+    let advice = match refusal.advice.as_str() {
+        "" => "write an equivalent policy, and test it with `aerodb policy test`",
+        advice => advice,
+    };
+    note(policy, &text, advice)
+}
+
+/// What the report calls the callers with a role.
+fn describe_callers(role: &str) -> String {
+    match role {
+        "anon" => "unauthenticated callers".to_owned(),
+        "authenticated" => "users".to_owned(),
+        other => format!("users with the role {other:?}"),
+    }
+}
+
+fn note(policy: &PolicyStatement, text: &str, advice: &str) -> PlanNote {
+    PlanNote {
+        kind: NoteKind::Missing,
+        subject: format!("policy {:?}", policy.name),
+        place: policy.place.clone(),
+        text: text.to_owned(),
+        advice: advice.to_owned(),
+    }
+}

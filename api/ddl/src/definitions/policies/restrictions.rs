@@ -1,0 +1,126 @@
+//! Everything besides policies and table grants that restricts access to a table. None of it is
+//! migrated, so the operations that it affects stay closed, and the report says why.
+
+use super::denials::denied_policies;
+use super::grants::{CALLERS, TableAccess};
+use super::guards::{guard_checks, guard_triggers};
+use super::{DatabaseFacts, describe_callers};
+use crate::definitions::names::is_app_schema;
+use crate::definitions::routines::{find_routines, may_use_schema, raises_error};
+use crate::definitions::tokens::{TokenCursor, tokenize};
+use crate::plan::{NoteKind, PlanNote};
+use crate::{AccessRestriction, DatabaseSchema, ROW_OPERATIONS, TableSchema};
+
+/// What policies may open on a table, and a note for each restriction that keeps something closed.
+pub(in crate::definitions) fn restricted_access(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+) -> (TableAccess, Vec<PlanNote>) {
+    let schema = facts.schema;
+    let mut access = TableAccess::of(table, schema);
+    let mut found = column_grants(table, &access);
+    if let Some(restriction) = unexposed_schema(table, schema) {
+        found.push(restriction);
+    } else {
+        let own_roles = facts.user_roles.iter().map(String::as_str);
+        for role in CALLERS.into_iter().chain(own_roles) {
+            if may_use_schema(schema, &table.schema, role) {
+                found.extend(denied_policies(facts, table, &access, role));
+            } else {
+                let reason = format!("`{role}` has no `USAGE` on it");
+                let restriction =
+                    of_schema(table, reason, "write policies if these callers need access");
+                found.push(AccessRestriction { role: Some(role.to_owned()), ..restriction });
+            }
+        }
+        found.extend(pre_request_check(table, schema));
+        found.extend(guard_triggers(facts, table));
+        found.extend(guard_checks(table));
+    }
+    access.restrictions.extend(found);
+    let notes = table.notes.iter().cloned().chain(access.restrictions.iter().map(note)).collect();
+    (access, notes)
+}
+
+fn note(restriction: &AccessRestriction) -> PlanNote {
+    let operations = match &restriction.operations[..] {
+        all if all.len() == ROW_OPERATIONS.len() => "all operations are".to_owned(),
+        [one] => format!("{one} is"),
+        several => format!("{} are", several.join(" and ")),
+    };
+    let callers = restriction.role.as_deref().map_or("the app's callers".into(), describe_callers);
+    PlanNote {
+        kind: NoteKind::Missing,
+        subject: restriction.subject.clone(),
+        place: restriction.place.clone(),
+        text: format!("{}, so {operations} denied to {callers}", restriction.reason),
+        advice: restriction.advice.clone(),
+    }
+}
+
+fn of_schema(table: &TableSchema, reason: String, advice: &str) -> AccessRestriction {
+    AccessRestriction {
+        operations: ROW_OPERATIONS.to_vec(),
+        role: None,
+        subject: format!("schema {}", table.schema),
+        reason,
+        advice: advice.to_owned(),
+        place: table.place.clone(),
+    }
+}
+
+/// Supabase serves only the schemas that a project exposes, and a dump does not list them. Grants
+/// in other schemas usually exist so that policies can read their tables.
+fn unexposed_schema(table: &TableSchema, schema: &DatabaseSchema) -> Option<AccessRestriction> {
+    let name = &table.schema;
+    let is_served = schema.served_schemas.as_ref().is_none_or(|served| served.contains(name));
+    if !is_app_schema(name)
+        || schema.exposed_schemas.contains(name)
+        || (name == "public" && is_served)
+    {
+        return None;
+    }
+    let reason = if is_served {
+        "Supabase does not expose this schema by default"
+    } else {
+        "`pgrst.db_schemas` does not list this schema"
+    };
+    let advice = format!("if the app queries it directly, add `--expose-schema {name}`");
+    Some(of_schema(table, reason.to_owned(), &advice))
+}
+
+/// A policy opens whole documents, so it cannot express a grant on some columns.
+fn column_grants(table: &TableSchema, access: &TableAccess) -> Vec<AccessRestriction> {
+    let partial = access.column_grants.iter().filter(|(role, operation)| {
+        CALLERS.contains(&role.as_str()) && !access.has_privilege(role, operation)
+    });
+    partial
+        .map(|(role, operation)| AccessRestriction {
+            operations: vec![*operation],
+            role: Some(role.clone()),
+            subject: "column privileges".to_owned(),
+            reason: format!("`{role}` is granted {operation} on some columns only"),
+            advice: "move the protected fields to their own collection, then write a policy"
+                .to_owned(),
+            place: table.place.clone(),
+        })
+        .collect()
+}
+
+/// PostgREST's `db_pre_request` function can reject any request.
+fn pre_request_check(table: &TableSchema, schema: &DatabaseSchema) -> Option<AccessRestriction> {
+    let setting = schema.pre_request.as_ref().filter(|_| is_app_schema(&table.schema))?;
+    let call = tokenize(&format!("{}()", setting.text));
+    let is_known = TokenCursor(&call).calls().any(|it| !find_routines(schema, &it).is_empty());
+    (!is_known || raises_error(schema, &call)).then(|| AccessRestriction {
+        operations: ROW_OPERATIONS.to_vec(),
+        role: None,
+        subject: format!("function {}", setting.text),
+        reason: "`pgrst.db_pre_request` runs this function before each request, and the function \
+             can reject requests"
+            .to_owned(),
+        advice: "write policies that make the same checks, or reset the setting and migrate again"
+            .to_owned(),
+        place: setting.place.clone(),
+    })
+}

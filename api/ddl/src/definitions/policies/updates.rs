@@ -1,0 +1,139 @@
+//! What an update may leave. PostgreSQL refuses a changed row that its writer could not read,
+//! beside what the policies for updates say. Where these do not see to it, a restrictive policy
+//! does.
+
+use serde_json::json;
+
+use super::compare::{about_caller, about_roles};
+use super::formula::{FieldCondition, Formula, membership};
+use super::grants::TableAccess;
+use super::lookup::is_for;
+use super::scope::{CallerClass, DatabaseFacts, RuleScope};
+use super::{PolicyRule, SERVICE_ROLES};
+use crate::definitions::sql::parse_expression;
+use crate::{PolicyStatement, TableSchema};
+
+/// Callers of one kind, and the roles that policies know them by.
+struct UpdateScope<'s> {
+    facts: &'s DatabaseFacts<'s>,
+    table: &'s TableSchema,
+    access: &'s TableAccess,
+    roles: Vec<CallerClass>,
+}
+
+/// Restrictive policies that keep changed documents readable, with the role that each is for.
+pub(super) fn readable_updates(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+    access: &TableAccess,
+) -> Vec<(&'static str, PolicyRule)> {
+    let own = table.policies.iter().flat_map(|policy| &policy.roles).map(String::as_str);
+    let own = own.filter(|role| {
+        !matches!(*role, "public" | "anon" | "authenticated") && !SERVICE_ROLES.contains(role)
+    });
+    let users = std::iter::once("authenticated").chain(own);
+    let users = users.map(|role| CallerClass::User(role.to_owned())).collect();
+    let kinds = [("anon", vec![CallerClass::Anonymous]), ("authenticated", users)];
+    let policy = |(role, roles)| {
+        let scope = UpdateScope { facts, table, access, roles };
+        let rule = PolicyRule {
+            operation: "update".to_owned(),
+            using: Some(Formula::ALWAYS),
+            check: Some(scope.missing_condition()?),
+        };
+        Some((role, rule))
+    };
+    kinds.into_iter().filter_map(policy).collect()
+}
+
+impl UpdateScope<'_> {
+    /// What updates have to leave, and their own policies do not ask for.
+    fn missing_condition(&self) -> Option<Formula> {
+        let is_open = |policy: &PolicyStatement, operation: &str| {
+            !policy.restrictive && (policy.operation == operation || policy.operation == "all")
+        };
+        let readable = self.conditions(
+            "select",
+            |policy| is_open(policy, "select"),
+            |policy| policy.using.as_ref(),
+        );
+        let written = self.conditions(
+            "update",
+            |policy| is_open(policy, "update"),
+            |policy| policy.check.as_ref().or(policy.using.as_ref()),
+        );
+        let readable = Formula::any(readable);
+        if readable == Formula::NEVER || written.iter().all(|one| implies(one, &readable)) {
+            return None;
+        }
+        // A restrictive policy does not hold for callers without one of its variables.
+        let certain = readable.branches().unwrap_or_default();
+        let certain = Formula::any(certain.into_iter().filter(|branch| !branch.may_lack()));
+        let readable = if certain == Formula::NEVER { readable } else { certain };
+        Some(if readable.too_long().is_some() { Formula::NEVER } else { readable })
+    }
+
+    /// The conditions of the policies that are `wanted`, as far as they have a counterpart.
+    fn conditions(
+        &self,
+        operation: &str,
+        wanted: impl Fn(&PolicyStatement) -> bool,
+        text: impl Fn(&PolicyStatement) -> Option<&String>,
+    ) -> Vec<Formula> {
+        let mut conditions = Vec::new();
+        for caller in self.roles.iter().filter(|it| self.access.allows(it.role(), operation)) {
+            let scope = RuleScope::of_policy(self.facts, caller, self.table);
+            let policies = self.table.policies.iter().filter(|it| it.unknown.is_none());
+            for policy in policies.filter(|it| wanted(it) && is_for(it, caller.role())) {
+                let expression = text(policy).and_then(|text| parse_expression(text).ok());
+                let condition = expression.and_then(|one| scope.decide(&one, true, 0).ok());
+                conditions.extend(condition.map(|condition| match caller {
+                    CallerClass::User(role) if role != "authenticated" => {
+                        let has_role = about_caller("$auth.role", json!({ "$eq": role }), false);
+                        Formula::all([has_role, condition])
+                    }
+                    CallerClass::User(_) => {
+                        let others = self.facts.user_roles.iter();
+                        let others = others.filter(|own| !is_for(policy, own));
+                        Formula::all([about_roles(others, false), condition])
+                    }
+                    CallerClass::Anonymous => condition,
+                }));
+            }
+        }
+        conditions
+    }
+}
+
+/// Whether all that satisfies `asked` satisfies `rule`, as far as that can be seen.
+fn implies(asked: &Formula, rule: &Formula) -> bool {
+    if let Formula::Any(parts) = asked {
+        return parts.iter().all(|part| implies(part, rule));
+    }
+    let is_seen = match rule {
+        Formula::All(parts) => parts.iter().all(|part| implies(asked, part)),
+        Formula::Any(parts) => parts.iter().any(|part| implies(asked, part)),
+        Formula::Test(test) => asked
+            .conjuncts()
+            .iter()
+            .any(|part| matches!(part, Formula::Test(part) if is_narrower(part, test))),
+    };
+    let has_alternatives = |part: &Formula| matches!(part, Formula::Any(_)) && implies(part, rule);
+    is_seen || asked.conjuncts().iter().any(has_alternatives)
+}
+
+/// Whether a test is the other one, or lists fewer values of the same collection.
+fn is_narrower(test: &FieldCondition, other: &FieldCondition) -> bool {
+    if test == other {
+        return true;
+    }
+    let list = |one: &FieldCondition| one.test.get("$in").and(membership(&one.test)).cloned();
+    let (Some(listed), Some(others)) = (list(test), list(other)) else { return false };
+    let (Some(asked), Some(wanted)) = (listed["where"].as_object(), others["where"].as_object())
+    else {
+        return false;
+    };
+    test.field == other.field
+        && ["$from", "field"].iter().all(|name| listed[*name] == others[*name])
+        && wanted.iter().all(|(name, value)| asked.get(name) == Some(value))
+}

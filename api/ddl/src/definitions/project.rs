@@ -1,0 +1,104 @@
+//! The plan of a whole database.
+
+use super::collection::collection;
+use super::names::collections;
+use super::others::others;
+use super::policies::{
+    DatabaseFacts, absent_grants, database_functions, policies, policy_columns, restricted_access,
+    user_roles,
+};
+use super::references::references;
+use crate::DatabaseSchema;
+use crate::plan::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+
+/// Collections of a cluster at most.
+const COLLECTIONS_MAX: usize = 1_000;
+
+/// What a database becomes. `origin` says what it was read from.
+pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
+    let (references, lost) = references(schema);
+    let (user_roles, role_notes) = user_roles(schema);
+    let facts = DatabaseFacts {
+        schema,
+        collections: collections(schema),
+        references,
+        functions: database_functions(schema),
+        policy_columns: policy_columns(schema),
+        user_roles,
+    };
+    let mut plan = ProjectPlan { origin, notes: schema.notes.clone(), ..ProjectPlan::default() };
+    for (table, name) in &facts.collections {
+        let mut collection = collection(&facts, table, name);
+        let own = lost.iter().filter(|(of, _)| std::ptr::eq(*of, *table));
+        collection.notes.extend(own.map(|(_, note)| note.clone()));
+        plan.collections.push(collection);
+    }
+    if plan.collections.len() > COLLECTIONS_MAX {
+        plan.notes.push(PlanNote {
+            kind: NoteKind::Missing,
+            subject: "collections".to_owned(),
+            place: String::new(),
+            text: format!(
+                "{} tables exceed the limit of {COLLECTIONS_MAX} collections per cluster",
+                plan.collections.len()
+            ),
+            advice: "exclude tables that the app does not use".to_owned(),
+        });
+    }
+    plan.collections = in_order(plan.collections);
+    for table in schema.tables.iter().filter(|it| !it.policies.is_empty() || !it.notes.is_empty()) {
+        match (table.schema.as_str(), table.name.as_str()) {
+            ("storage", "objects") => {
+                let (access, restrictions) = restricted_access(&facts, table);
+                let (bodies, notes) = policies(&facts, table, &access);
+                plan.file_policies.extend(bodies);
+                plan.file_notes.extend(restrictions.into_iter().chain(notes));
+            }
+            (of @ ("storage" | "realtime" | "auth"), name) if !table.policies.is_empty() => {
+                plan.notes.push(PlanNote {
+                    kind: NoteKind::Missing,
+                    subject: format!("policies of {of}.{name}"),
+                    place: table.place.clone(),
+                    text: "these policies are not migrated, because AeroDB has its own access \
+                         rules for this service"
+                        .to_owned(),
+                    advice: match of {
+                        "realtime" => "set policies on the collection `_messages`",
+                        _ => {
+                            "only admins and the service key can create and update buckets and \
+                             users"
+                        }
+                    }
+                    .to_owned(),
+                })
+            }
+            _ => {}
+        }
+    }
+    plan.notes.extend(role_notes);
+    plan.notes.extend(schema.lacks_grants.then(|| absent_grants(&facts)));
+    let (notes, queries) = others(&facts);
+    plan.notes.extend(notes);
+    plan.queries = queries;
+    plan
+}
+
+/// The collections, those that others refer to first. Of a circle some come before what they refer
+/// to.
+fn in_order(collections: Vec<CollectionPlan>) -> Vec<CollectionPlan> {
+    let mut waiting: Vec<Option<CollectionPlan>> = collections.into_iter().map(Some).collect();
+    let mut ordered: Vec<CollectionPlan> = Vec::with_capacity(waiting.len());
+    while ordered.len() < waiting.len() {
+        let is_waiting = |name: &str| waiting.iter().flatten().any(|other| other.name == name);
+        let is_ready = |plan: &CollectionPlan| {
+            let targets =
+                plan.references.iter().filter_map(|reference| reference["collection"].as_str());
+            targets.into_iter().all(|target| target == plan.name || !is_waiting(target))
+        };
+        let ready = waiting.iter().position(|plan| plan.as_ref().is_some_and(is_ready));
+        let next = ready.or_else(|| waiting.iter().position(Option::is_some));
+        let Some(next) = next.and_then(|at| waiting[at].take()) else { break };
+        ordered.push(next);
+    }
+    ordered
+}

@@ -1,0 +1,146 @@
+//! Foreign keys become references.
+
+use serde_json::{Value, json};
+
+use super::names::{RowKey, collection_of, collections, field_of};
+use crate::plan::{NoteKind, PlanNote};
+use crate::{DatabaseSchema, ForeignKey, TableSchema};
+
+/// References of a collection, and references that lead to one, at most.
+const REFERENCES_MAX: usize = 32;
+
+/// A foreign key that becomes a reference.
+#[derive(Debug)]
+pub(super) struct ReferencePlan<'s> {
+    /// The table that has it.
+    pub(super) table: &'s TableSchema,
+    /// Its column.
+    pub(super) column: &'s str,
+    /// The ids that it leads to are integers.
+    pub(super) integer_ids: bool,
+    /// The entry of `references`.
+    pub(super) definition: Value,
+}
+
+/// Foreign keys that have no counterpart, with the reason and what to do.
+type LostKey<'s> = (&'s TableSchema, PlanNote);
+
+/// The references of all tables, and notes about the others.
+pub(super) fn references(schema: &DatabaseSchema) -> (Vec<ReferencePlan<'_>>, Vec<LostKey<'_>>) {
+    let (mut plans, mut lost): (Vec<ReferencePlan<'_>>, Vec<LostKey<'_>>) =
+        (Vec::new(), Vec::new());
+    let named = collections(schema);
+    for (table, _) in &named {
+        let table = *table;
+        for key in &table.foreign_keys {
+            match reference(table, key, (schema, &named), &plans) {
+                Ok((plan, difference)) => {
+                    plans.push(plan);
+                    lost.extend(difference.map(|(text, advice)| {
+                        (table, note(NoteKind::Differs, table, key, &text, advice))
+                    }));
+                }
+                Err((text, advice)) => {
+                    lost.push((table, note(NoteKind::Missing, table, key, &text, advice)));
+                }
+            }
+        }
+    }
+    (plans, lost)
+}
+
+/// What happens to a key, and what to do.
+type Difference = (String, &'static str);
+
+fn reference<'s>(
+    table: &'s TableSchema,
+    key: &'s ForeignKey,
+    (schema, named): (&DatabaseSchema, &[(&TableSchema, String)]),
+    others: &[ReferencePlan<'_>],
+) -> Result<(ReferencePlan<'s>, Option<Difference>), Difference> {
+    let [column] = &key.columns[..] else {
+        return Err((
+            format!(
+                "a reference must have exactly one field, but this key has {}",
+                key.columns.join(", ")
+            ),
+            "reference the other document's ID, or enforce the key in a function that performs \
+             the write",
+        ));
+    };
+    let target = format!("{}.{}", key.table.0, key.table.1);
+    let Some(collection) = collection_of(named, &key.table) else {
+        return Err((
+            format!("{target} is not migrated to a collection"),
+            "enforce the foreign key in a function that performs the write",
+        ));
+    };
+    let referred =
+        schema.tables.iter().find(|it| it.schema == key.table.0 && it.name == key.table.1);
+    let referred_key = referred.map_or(RowKey::Text, RowKey::of);
+    let id = match referred {
+        Some(table) if collection != "_users" => table.primary_key.clone(),
+        _ => vec!["id".to_owned()],
+    };
+    if id.len() != 1 || !(key.referred.is_empty() || key.referred == id) {
+        return Err((
+            format!(
+                "the foreign key references {} of {target}, but a reference must point to an ID",
+                key.referred.join(", ")
+            ),
+            "store the other document's ID in the field, or enforce the key in a function that \
+             performs the write",
+        ));
+    }
+    let field = field_of(table, column);
+    let is_own = |other: &&ReferencePlan<'_>| std::ptr::eq(other.table, table);
+    if others.iter().filter(is_own).any(|other| other.column == column) {
+        return Err((
+            format!("{column} already has a reference"),
+            "choose which foreign key to keep",
+        ));
+    }
+    let leads_there = |other: &&ReferencePlan<'_>| other.definition["collection"] == collection;
+    if others.iter().filter(is_own).count() >= REFERENCES_MAX
+        || others.iter().filter(leads_there).count() >= REFERENCES_MAX
+    {
+        return Err((
+            format!(
+                "a collection can have at most {REFERENCES_MAX} outgoing references and as many \
+                 incoming references"
+            ),
+            "delete referencing documents in a trigger",
+        ));
+    }
+    let (on_delete, difference) = match key.on_delete.as_str() {
+        "cascade" => ("cascade", None),
+        "set null" if field != "id" => ("set_null", None),
+        "set default" => (
+            "restrict",
+            Some((
+                format!("a delete in {target} is rejected instead of setting the default"),
+                "choose `set_null` or `cascade` in the collection's references",
+            )),
+        ),
+        _ => ("restrict", None),
+    };
+    let definition = json!({ "field": field, "collection": collection, "on_delete": on_delete });
+    let integer_ids = referred_key == RowKey::Integer;
+    Ok((ReferencePlan { table, column, integer_ids, definition }, difference))
+}
+
+fn note(
+    kind: NoteKind,
+    table: &TableSchema,
+    key: &ForeignKey,
+    text: &str,
+    advice: &str,
+) -> PlanNote {
+    PlanNote {
+        kind,
+        subject: format!("foreign key {}", key.name),
+        place: table.place.clone(),
+        text: text.to_owned(),
+        advice: advice.to_owned(),
+    }
+}

@@ -1,0 +1,174 @@
+//! Functions, triggers and rules: code that is not migrated, and that can restrict access.
+
+use super::SchemaReader;
+use crate::definitions::routines::called_bodies;
+use crate::definitions::tokens::{TokenCursor, WrittenName};
+use crate::{ROW_OPERATIONS, Routine, SqlStatement, TableTrigger, TriggerAction};
+
+impl SchemaReader {
+    /// Records what a statement does to functions, triggers and rules.
+    pub(super) fn read_code(
+        &mut self,
+        mut statement: TokenCursor<'_>,
+        text: &str,
+        source: &SqlStatement,
+    ) -> Option<()> {
+        if let Some((table, trigger)) = parse_trigger(statement, source) {
+            self.add_trigger(&table.resolve(), trigger);
+        } else if let Some(routine) = parse_routine(statement, text) {
+            self.add_routine(routine);
+        } else if statement.eat_any(&["drop function", "drop routine", "drop procedure"]) {
+            statement.eat("if exists");
+            self.drop_routines(statement);
+        } else if statement.eat_any(&["drop trigger", "drop rule"]) {
+            statement.eat("if exists");
+            let name = statement.name()?;
+            statement.eat("on");
+            let table = self.table_named(&statement.qualified_name()?.resolve())?;
+            table.triggers.retain(|trigger| trigger.name != name);
+        } else if statement.eat("create event trigger") {
+            // It enables row-level security on each table that is created later.
+            let bodies = called_bodies(&self.schema, statement.0);
+            let mut literals = bodies.iter().flat_map(|body| TokenCursor(body).literals());
+            self.secures_new_tables |=
+                literals.any(|sql| sql.to_lowercase().contains("enable row level security"));
+        } else if statement.eat("alter table") {
+            self.switch_triggers(statement)?;
+        }
+        Some(())
+    }
+
+    pub(super) fn add_trigger(&mut self, table: &(String, String), trigger: TableTrigger) {
+        if let Some(table) = self.table_or_objects(table, &trigger.place) {
+            table.triggers.retain(|known| known.name != trigger.name || known.name.contains('%'));
+            table.triggers.push(trigger);
+        }
+    }
+
+    /// Adds a function. One that replaces another keeps its privileges.
+    pub(super) fn add_routine(&mut self, mut routine: Routine) {
+        (routine.executors, routine.assumed_executors) =
+            self.new_functions.in_schema(&routine.name.0);
+        match self.routine_like(&routine) {
+            Some(known) => {
+                (known.body, known.language) = (routine.body, routine.language);
+                known.is_uncertain = false;
+            }
+            None => self.schema.routines.push(routine),
+        }
+    }
+
+    /// The known function with the same name and number of arguments.
+    pub(super) fn routine_like(&mut self, other: &Routine) -> Option<&mut Routine> {
+        let mut routines = self.schema.routines.iter_mut();
+        routines.find(|known| known.name == other.name && known.arguments == other.arguments)
+    }
+
+    fn drop_routines(&mut self, list: TokenCursor<'_>) {
+        for mut function in list.split(",") {
+            let Some(name) = function.qualified_name().map(WrittenName::resolve) else { continue };
+            let arguments = argument_count(&mut function);
+            self.schema.routines.retain(|known| {
+                known.name != name || arguments.is_some_and(|count| count != known.arguments)
+            });
+            if list.contains("cascade") && arguments.is_none_or(|count| count == 0) {
+                let action = TriggerAction::Function(name);
+                for table in &mut self.schema.tables {
+                    table.triggers.retain(|trigger| trigger.action != action);
+                }
+            }
+        }
+    }
+
+    /// `ALTER TABLE … ENABLE TRIGGER`, `DISABLE TRIGGER`, and the same for rules.
+    fn switch_triggers(&mut self, mut statement: TokenCursor<'_>) -> Option<()> {
+        let table = self.table_named(&altered_table(&mut statement)?.resolve())?;
+        for mut action in statement.split(",") {
+            let is_disabled = action.eat_any(&["disable", "enable replica"]);
+            if !is_disabled && !action.eat_any(&["enable always", "enable"]) {
+                continue;
+            }
+            let is_rule = action.eat("rule");
+            if !is_rule && !action.eat("trigger") {
+                continue;
+            }
+            let is_all = action.eat_any(&["all", "user"]);
+            let name = action.name();
+            for trigger in &mut table.triggers {
+                if is_rule == (trigger.action == TriggerAction::Instead)
+                    && (is_all || name == Some(trigger.name.as_str()))
+                {
+                    trigger.is_disabled = is_disabled;
+                }
+            }
+        }
+        Some(())
+    }
+}
+
+/// Consumes the name that follows `ALTER TABLE`.
+pub(super) fn altered_table(statement: &mut TokenCursor<'_>) -> Option<WrittenName> {
+    statement.eat("if exists");
+    statement.eat("only");
+    statement.qualified_name()
+}
+
+/// Consumes the argument list of a function, and counts the arguments that a caller passes.
+pub(super) fn argument_count(function: &mut TokenCursor<'_>) -> Option<usize> {
+    Some(function.parenthesized()?.iter().filter(|item| !item.starts_with("out")).count())
+}
+
+/// Reads `CREATE FUNCTION` or `CREATE PROCEDURE`. `text` is what the tokens were read from.
+pub(super) fn parse_routine(mut statement: TokenCursor<'_>, text: &str) -> Option<Routine> {
+    if !statement.eat_any(&["create or replace", "create"])
+        || !statement.eat_any(&["function", "procedure"])
+    {
+        return None;
+    }
+    let name = statement.qualified_name()?.resolve();
+    let arguments = argument_count(&mut statement)?;
+    let quoted = statement.after_each("as").find_map(|body| body.literals().next());
+    let inline = || statement.0.first().and_then(|token| text.get(token.offset..));
+    let language = statement.after_each("language").find_map(|rest| rest.0.first());
+    Some(Routine {
+        name,
+        arguments,
+        body: quoted.or_else(inline).unwrap_or_default().to_owned(),
+        language: language.map_or("sql".to_owned(), |token| token.text.to_lowercase()),
+        ..Routine::default()
+    })
+}
+
+/// Reads `CREATE TRIGGER`, or `CREATE RULE … DO INSTEAD`, and returns it with its table.
+pub(super) fn parse_trigger(
+    mut statement: TokenCursor<'_>,
+    source: &SqlStatement,
+) -> Option<(WrittenName, TableTrigger)> {
+    if !statement.eat_any(&["create or replace", "create"]) {
+        return None;
+    }
+    let is_rule = statement.eat("rule");
+    if !is_rule && !statement.eat_any(&["trigger", "constraint trigger"]) {
+        return None;
+    }
+    let name = statement.name()?.to_owned();
+    let events = statement.take_until(&[if is_rule { "to" } else { "on" }]);
+    statement.eat_any(&["to", "on"]);
+    let table = statement.qualified_name()?;
+    let action = if is_rule {
+        statement.contains("do instead").then_some(TriggerAction::Instead)?
+    } else {
+        let mut call = statement.after_each("execute").last()?;
+        call.eat_any(&["function", "procedure"]);
+        TriggerAction::Function(call.qualified_name()?.resolve())
+    };
+    let trigger = TableTrigger {
+        name,
+        operations: ROW_OPERATIONS.into_iter().filter(|one| events.contains(one)).collect(),
+        is_before_row: events.contains("before") && statement.contains("row"),
+        is_disabled: false,
+        action,
+        place: source.place.clone(),
+    };
+    Some((table, trigger))
+}

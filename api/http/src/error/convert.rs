@@ -132,6 +132,9 @@ pub fn refusal_problem(refusal: proto::Refusal, revision: u64) -> Problem {
     let wait = Some(std::time::Duration::from_millis(refusal.retry_after_ms));
     let mut problem = Problem::new(code, refusal.detail.as_str())
         .with_retry_after(wait.filter(|wait| !wait.is_zero()));
+    if let Some(failure) = refusal.sql {
+        problem = problem.with_sql(failure);
+    }
     if let Some(index) = refusal.index {
         problem = problem.with("index", index);
         if refusal.violations.is_empty() {

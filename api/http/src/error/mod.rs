@@ -1,6 +1,7 @@
 //! The published error codes, and the format of all API errors (RFC 9457).
 
 pub mod convert;
+mod sql;
 
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ macro_rules! codes {
                 match self { $(Code::$variant => $name,)* }
             }
 
-            /// The status that always goes with it.
+            /// The usual status. [`Problem::status`] is the status of a response.
             pub const fn status(self) -> u16 {
                 match self { $(Code::$variant => $status,)* }
             }
@@ -87,6 +88,7 @@ codes! {
     QueryTooExpensive "query_too_expensive" 400 "Query too expensive": "The query or write exceeds its time, work or memory limit. Narrow the filter, remove the sort order, create an index, or write fewer documents at once. If a smaller page would succeed, `page_items` suggests a `limit`.";
     FullScanForbidden "full_scan_forbidden" 400 "Full scan forbidden": "The query requires a full scan, which the collection does not allow. Create an index for the query.";
     TextIndexMissing "text_index_missing" 400 "Full-text index missing": "The filter requires a full-text index, but the collection has none. Create one, or search a single field.";
+    SqlError "sql_error" 400 "SQL error": "A SQL statement, function, trigger or check constraint failed. `sql` has the `sqlstate`, `message`, `detail`, `hint` and `constraint`. The status is 403 for SQLSTATE `42501`, and 409 for `23503` and `23505`.";
     // Authentication and access.
     Unauthorized "unauthorized" 401 "Not authenticated": "The API key or access token is missing or invalid. Send it as `Authorization: Bearer <key>` or `apikey: <key>`.";
     SessionNotFound "session_not_found" 401 "Session not found": "The access token's session has expired or was revoked. Sign in again.";
@@ -223,6 +225,9 @@ struct ProblemData {
     at: Option<ReadRevision>,
     cause: Option<String>,
     form: Option<ProblemRenderer>,
+    sql: Option<aerodb_proto::SqlFailure>,
+    /// Replaces the status of the code, for services whose clients expect another one.
+    status: Option<u16>,
 }
 
 /// The body of a problem, as the clients of one service read it.
@@ -254,6 +259,8 @@ impl Problem {
             at: None,
             cause: None,
             form: None,
+            sql: None,
+            status: None,
         }))
     }
 
@@ -418,8 +425,17 @@ impl Problem {
         &self.0.errors
     }
 
-    fn status(&self) -> StatusCode {
-        StatusCode::from_u16(self.0.code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+    /// Responds with `status` instead of the code's status, unless one has been chosen already.
+    pub fn with_status(mut self, status: u16) -> Self {
+        self.0.status.get_or_insert(status);
+        self
+    }
+
+    /// The status of the response.
+    pub fn status(&self) -> StatusCode {
+        let status = self.0.status.or_else(|| self.find_sql_status());
+        StatusCode::from_u16(status.unwrap_or(self.0.code.status()))
+            .unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 
     /// The body.
@@ -428,7 +444,7 @@ impl Problem {
         let mut body = Map::new();
         body.insert("type".into(), format!("urn:aerodb:error:{}", inner.code.name()).into());
         body.insert("title".into(), inner.code.title().into());
-        body.insert("status".into(), inner.code.status().into());
+        body.insert("status".into(), self.status().as_u16().into());
         body.insert("code".into(), inner.code.name().into());
         body.insert("detail".into(), inner.detail.as_str().into());
         if let Some(request_id) = request_id {
@@ -458,7 +474,7 @@ impl Problem {
         if let Some(seconds) = self.retry_after_seconds() {
             headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
         }
-        if self.0.code == Code::Unauthorized {
+        if self.0.code == Code::Unauthorized || self.0.status == Some(401) {
             headers.insert(
                 header::WWW_AUTHENTICATE,
                 HeaderValue::from_static("Bearer realm=\"aerodb\""),

@@ -74,6 +74,7 @@ for ((k = 1; k < last; k += 1)); do
 done
 
 note "desk# ${commands[last]}"
+: >"$work/app.log"
 follow "${commands[last]}" >"$work/app.log" 2>&1 </dev/null &
 visits() { grep -c '"n":' "$work/app.log"; }
 has_visits() { (($(visits) >= $1)); }

@@ -7,11 +7,19 @@ use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
 use serde_json::{Error, Value};
 
+use crate::shared::output::{CommandOutput, OutputFormat};
+
 /// Ignores unknown fields, and reads a missing field as `None`, zero, false or empty. An enum in
 /// `T` must be optional and have a `#[serde(other)]` variant, and `T` must not use `flatten` or
-/// `alias`; otherwise the whole result can be `T::default()`.
+/// `alias`; otherwise decoding can fail, which prints a warning and returns `T::default()`.
 pub(crate) fn decode<T: DeserializeOwned + Default>(response: &Value) -> T {
-    T::deserialize(LenientValue(response)).unwrap_or_default()
+    T::deserialize(LenientValue(response)).unwrap_or_else(|error| {
+        CommandOutput::new(OutputFormat::Table).note(format_args!(
+            "warning: cannot read the server's response, so the output is incomplete ({error}); \
+             use the CLI of the server's version"
+        ));
+        T::default()
+    })
 }
 
 struct LenientValue<'de>(&'de Value);

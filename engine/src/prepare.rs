@@ -87,6 +87,8 @@ pub struct InsertBody {
     pub documents: Vec<NewDocument>,
     /// The body was an array: the answer is one too.
     pub many: bool,
+    /// The ascending positions of the documents that came without an ID.
+    pub generated_ids: Vec<u32>,
 }
 
 /// The bounds of JSON that documents are read with.
@@ -141,11 +143,13 @@ pub(crate) fn plain_insert(
     limits: &Limits,
 ) -> Option<InsertBody> {
     let (documents, many) = plain::documents(bytes, limits)?;
+    let positions = (0..).zip(&documents);
+    let generated_ids = positions.filter(|(_, it)| it.id.is_none()).map(|(at, _)| at).collect();
     let named = |plain: plain::PlainDocument| NewDocument {
         id: plain.id.unwrap_or_else(&mut *new_id),
         fields: plain.fields,
     };
-    Some(InsertBody { documents: documents.into_iter().map(named).collect(), many })
+    Some(InsertBody { documents: documents.into_iter().map(named).collect(), many, generated_ids })
 }
 
 /// The slow path of [`insert`], for any body.
@@ -157,6 +161,7 @@ pub(crate) fn insert_by_values(
     check_document_count(bytes, limits.insert_documents_max)?;
     match body(bytes, limits)? {
         Value::Array(items) => {
+            let generated_ids = list_positions(&items, |item| item.get("id").is_none());
             let prepared = items.into_iter().enumerate().map(|(index, item)| {
                 document(item, None, new_id, limits).map_err(|error| Error {
                     path: format!("/{index}{}", error.path),
@@ -164,12 +169,22 @@ pub(crate) fn insert_by_values(
                     ..error
                 })
             });
-            Ok(InsertBody { documents: prepared.collect::<Result<_, _>>()?, many: true })
+            Ok(InsertBody {
+                documents: prepared.collect::<Result<_, _>>()?,
+                many: true,
+                generated_ids,
+            })
         }
         single => {
-            Ok(InsertBody { documents: vec![document(single, None, new_id, limits)?], many: false })
+            let generated_ids = if single.get("id").is_none() { vec![0] } else { Vec::new() };
+            let documents = vec![document(single, None, new_id, limits)?];
+            Ok(InsertBody { documents, many: false, generated_ids })
         }
     }
+}
+
+fn list_positions(items: &[Value], is_wanted: impl Fn(&Value) -> bool) -> Vec<u32> {
+    (0..).zip(items).filter(|(_, item)| is_wanted(item)).map(|(at, _)| at).collect()
 }
 
 /// Refuses an array of more than `max` documents before it is parsed.

@@ -91,15 +91,19 @@ pub(super) fn write(
         }
     };
     let ids: Vec<&str> = matching.iter().map(String::as_str).collect();
-    let mut bytes = 0;
+    let (mut bytes, mut matched, mut own) = (0, 0, 0);
     for ids in ids.chunks(FETCHED_MAX) {
         for (id, existing) in ids.iter().zip(writer.overlay.documents(to.id, ids)?) {
-            match &change {
+            let (is_matched, is_modified) = match &change {
                 Some(change) => {
-                    bytes += writer.change(&to, id, change, existing)?.reference.body.len()
+                    let written = writer.change(&to, id, change, existing)?;
+                    bytes += written.reference.body.len();
+                    (!written.is_skipped, written.reference.revision == writer.stamp.revision)
                 }
-                None => writer.remove(&to, id, existing)?,
-            }
+                None => writer.remove(&to, id, existing).map(|removed| (removed, removed))?,
+            };
+            matched += u64::from(is_matched);
+            own += u64::from(is_modified);
             let max = writer.limits.transaction_bytes_max;
             if bytes > max || writer.overlay.staged_bytes() > 2 * max {
                 let detail =
@@ -108,12 +112,10 @@ pub(super) fn write(
             }
         }
     }
-    let own = writer.overlay.staged_count() as u64;
+    let staged = writer.overlay.staged_count();
     references::settle(writer)?;
     // Callers under policies do not learn how many documents refer to the deleted ones.
-    let modified = if writer.guard.is_some() { own } else { writer.overlay.staged_count() as u64 };
-    writer.finish(outcome::Result::Affected(proto::Affected {
-        matched: matching.len() as u64,
-        modified,
-    }))
+    let cascaded = if writer.guard.is_some() { 0 } else { writer.overlay.staged_count() - staged };
+    let modified = own + cascaded as u64;
+    writer.finish(outcome::Result::Affected(proto::Affected { matched, modified }))
 }

@@ -47,6 +47,19 @@ impl DocumentPatch {
         self.bytes * PATCH_BYTE_STEPS + document_bytes * passes
     }
 
+    /// The top-level fields that the change names.
+    pub(super) fn list_fields(&self) -> Vec<&str> {
+        match &self.kind {
+            PatchKind::Merge(change) => {
+                change.as_object().unwrap_or_default().iter().map(|(name, _)| &**name).collect()
+            }
+            PatchKind::Update(update) => update
+                .writes()
+                .filter_map(|(path, _)| Some(path.segments().first()?.name()))
+                .collect(),
+        }
+    }
+
     /// Applies the change to the stored text, if that works without parsing all fields.
     pub(super) fn splice(&self, body: &[u8]) -> Option<SpliceResult> {
         match &self.kind {

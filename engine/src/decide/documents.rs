@@ -7,11 +7,13 @@ use proto::precondition::Kind as Condition;
 use proto::{Collection, DocumentRef, NewDocument, Precondition, Refusal, outcome};
 
 use super::change::DocumentPatch;
+use super::file_names::OBJECTS;
 use super::guard::PolicyGuard;
 use super::overlay::{FETCHED_MAX, Overlay};
+use super::sql::native::{InsertOptions, WriteOrigin};
 use super::{OperationDecision, audit, references, refusal, schema, snapshots};
 use crate::catalog::is_system;
-use crate::credential::{AccessOperation, Principal};
+use crate::credential::{AccessOperation, Principal, USERS};
 use crate::date_time::InCollection;
 use crate::error::Error;
 use crate::filter::Filter;
@@ -107,6 +109,26 @@ pub(super) struct WrittenDocument {
     pub(super) reference: DocumentRef,
     /// It did not exist before.
     pub(super) created: bool,
+    /// A BEFORE trigger skipped the write, or an upsert ignored it. `reference` has only the ID.
+    pub(super) is_skipped: bool,
+}
+
+impl WrittenDocument {
+    pub(super) fn skipped(id: &str) -> Self {
+        let reference = DocumentRef { id: id.to_owned(), ..DocumentRef::default() };
+        Self { reference, created: false, is_skipped: true }
+    }
+
+    pub(super) fn unchanged(id: &str, existing: DocumentRecord) -> Self {
+        let (revision, body) = (existing.revision, existing.body);
+        let reference = DocumentRef { id: id.to_owned(), revision, body };
+        Self { reference, created: false, is_skipped: false }
+    }
+
+    /// The document for the response, unless it was skipped.
+    pub(super) fn into_reference(self) -> Option<DocumentRef> {
+        (!self.is_skipped).then_some(self.reference)
+    }
 }
 
 /// Behaviour of a change if the document does not exist.
@@ -140,12 +162,13 @@ impl OverlayWriter<'_> {
         &mut self,
         to: &TargetCollection,
         document: &NewDocument,
+        options: InsertOptions<'_>,
     ) -> Result<WrittenDocument, DecideError> {
         self.check_open(to, AccessOperation::Insert)?;
         let is_there = self.overlay.document(to.id, &document.id)?.is_some();
         let body =
             body::render(document, self.stamp.time_ms, self.stamp.time_ms, self.stamp.revision);
-        self.insert_new(to, document, body, is_there)
+        self.insert_new(to, document, body, is_there, options)
     }
 
     /// Inserts a document that would be stored as `body` if its collection had no defaults.
@@ -155,8 +178,20 @@ impl OverlayWriter<'_> {
         document: &NewDocument,
         body: Bytes,
         is_there: bool,
+        options: InsertOptions<'_>,
     ) -> Result<WrittenDocument, DecideError> {
-        match self.with_defaults(to, document)? {
+        let completed = self.with_defaults(to, document)?;
+        if let Some(table) = self.find_sql_table(to, None, Some(&document.fields))? {
+            let unchecked = completed.as_ref().map(|_| to.unchecked());
+            let target = (unchecked.as_ref().unwrap_or(to), &*table);
+            let document = completed.as_ref().unwrap_or(document);
+            return self.write_sql_row(target, document, None, WriteOrigin::Insert(options));
+        }
+        if options.on_conflict.is_some() {
+            let detail = "the table's definition changed after the request was prepared: retry it";
+            return Err(refusal("prepared_too_early", detail).into());
+        }
+        match completed {
             None => self.create(to, document, body, is_there),
             Some(document) => {
                 let body = body::render(
@@ -181,13 +216,7 @@ impl OverlayWriter<'_> {
         // First, so that a caller who may not insert does not learn which ids are taken.
         self.check_after(to, &document.id, &body, AccessOperation::Insert)?;
         if is_there {
-            let detail =
-                format!("document {:?} already exists in collection {:?}", document.id, to.name);
-            return Err(Refusal {
-                document_id: document.id.clone(),
-                ..refusal("already_exists", detail)
-            }
-            .into());
+            return Err(already_exists(&to.name, &document.id).into());
         }
         self.stage(to, document, body, None)
     }
@@ -214,8 +243,21 @@ impl OverlayWriter<'_> {
         let Some(existing) = existing else {
             let (time_ms, revision) = (self.stamp.time_ms, self.stamp.revision);
             let body = body::render(document, time_ms, time_ms, revision);
-            return self.insert_new(to, document, body, false);
+            return self.insert_new(to, document, body, false, InsertOptions::default());
         };
+        self.update(to, document, existing, WriteOrigin::Replace)
+    }
+
+    fn update(
+        &mut self,
+        to: &TargetCollection,
+        document: &NewDocument,
+        existing: DocumentRecord,
+        origin: WriteOrigin<'_>,
+    ) -> Result<WrittenDocument, DecideError> {
+        if let Some(table) = self.find_sql_table(to, Some(&existing), Some(&document.fields))? {
+            return self.write_sql_row((to, &table), document, Some(existing), origin);
+        }
         let body =
             body::render(document, existing.created_ms, self.stamp.time_ms, self.stamp.revision);
         self.check_after(to, &document.id, &body, AccessOperation::Update)?;
@@ -274,50 +316,63 @@ impl OverlayWriter<'_> {
                 (after != before).then_some(after)
             }
         };
-        let Some(fields) = fields else {
-            // As in PostgreSQL, `check` also applies to an update that changes nothing.
-            self.check_after(to, id, &existing.body, AccessOperation::Update)?;
-            let (revision, body) = (existing.revision, existing.body);
-            let reference = DocumentRef { id: id.to_owned(), revision, body };
-            return Ok(WrittenDocument { reference, created: false });
+        // As in PostgreSQL, triggers and `check` also apply to an update that changes nothing.
+        let fields = match fields {
+            Some(fields) => fields,
+            None if self.find_sql_table(to, Some(&existing), Some(&existing.body))?.is_some() => {
+                fields_of(parse_stored(&existing)?).to_bytes()
+            }
+            None => {
+                self.check_after(to, id, &existing.body, AccessOperation::Update)?;
+                return Ok(WrittenDocument::unchanged(id, existing));
+            }
         };
         let document = NewDocument { id: id.to_owned(), fields: fields.into() };
-        self.write_for_caller(to, &document, Some(existing))
+        self.update(to, &document, existing, WriteOrigin::Patch(change))
     }
 
+    /// Returns false if a BEFORE trigger keeps the document.
     pub(super) fn delete(
         &mut self,
         to: &TargetCollection,
         id: &str,
         preconditions: &[Precondition],
-    ) -> Result<(), DecideError> {
+    ) -> Result<bool, DecideError> {
         let existing = self.overlay.document(to.id, id)?;
         self.check_before(to, id, existing.as_ref(), AccessOperation::Delete)?;
         self.check(to, id, preconditions, existing.as_ref())?;
         self.remove(to, id, existing)
     }
 
-    /// Deletes a document that is there as `existing`.
+    /// Deletes the document `existing`. Returns false if a BEFORE trigger keeps it.
     pub(super) fn remove(
         &mut self,
         to: &TargetCollection,
         id: &str,
         existing: Option<DocumentRecord>,
-    ) -> Result<(), DecideError> {
-        if existing.is_none() {
-            return Err(no_document(&to.name, id).into());
+    ) -> Result<bool, DecideError> {
+        let Some(existing) = existing else { return Err(no_document(&to.name, id).into()) };
+        if let Some(table) = self.find_sql_table(to, Some(&existing), None)? {
+            return self.delete_sql_row((to, &table), id, existing);
         }
-        self.overlay.stage_document(to.id, id, existing, None);
-        Ok(())
+        self.overlay.stage_document(to.id, id, Some(existing), None);
+        Ok(true)
     }
 
-    /// Stages `document` over `existing`.
+    /// Stages `document` over `existing`, regardless of policies.
     pub(super) fn write(
         &mut self,
         to: &TargetCollection,
         document: &NewDocument,
         existing: Option<DocumentRecord>,
     ) -> Result<WrittenDocument, DecideError> {
+        if let Some(table) = self.find_sql_table(to, existing.as_ref(), Some(&document.fields))? {
+            let origin = match existing {
+                Some(_) => WriteOrigin::Internal,
+                None => WriteOrigin::Insert(InsertOptions::default()),
+            };
+            return self.write_sql_row((to, &table), document, existing, origin);
+        }
         let created_ms =
             existing.as_ref().map_or(self.stamp.time_ms, |existing| existing.created_ms);
         let body = body::render(document, created_ms, self.stamp.time_ms, self.stamp.revision);
@@ -337,7 +392,8 @@ impl OverlayWriter<'_> {
         self.stage_created_at(to, document, body, created_ms, existing)
     }
 
-    /// Like [`Self::stage`], for a `body` whose creation time is `created_ms`.
+    /// Like [`Self::stage`], for a `body` whose creation time is `created_ms`. No SQL default,
+    /// trigger or check runs, so only restores and the code that runs them may call this.
     pub(super) fn stage_created_at(
         &mut self,
         to: &TargetCollection,
@@ -372,7 +428,7 @@ impl OverlayWriter<'_> {
         let now = DocumentRecord { revision, created_ms, body: body.clone() };
         self.overlay.stage_document(to.id, &document.id, existing, Some(now));
         let reference = DocumentRef { id: document.id.clone(), revision, body };
-        Ok(WrittenDocument { reference, created })
+        Ok(WrittenDocument { reference, created, is_skipped: false })
     }
 
     /// Evaluates the regular expressions of partial indexes within the budget. Computing the
@@ -479,6 +535,8 @@ pub(super) struct TargetCollection {
     /// that the documents fit.
     pub(super) checked_version: u64,
     pub(super) integer_ids: bool,
+    /// False if no SQL default, check or trigger can apply.
+    pub(super) may_run_sql: bool,
 }
 
 impl TargetCollection {
@@ -509,19 +567,15 @@ impl TargetCollection {
 impl TargetCollection {
     /// This collection, for a document that no node has checked against its schemas.
     pub(super) fn unchecked(&self) -> Self {
-        Self {
-            id: self.id,
-            name: self.name.clone(),
-            checked_version: 0,
-            integer_ids: self.integer_ids,
-        }
+        Self { name: self.name.clone(), checked_version: 0, ..*self }
     }
 }
 
 impl From<&Collection> for TargetCollection {
     fn from(collection: &Collection) -> Self {
         let (name, integer_ids) = (collection.name.clone(), collection.integer_ids);
-        Self { id: collection.id, name, checked_version: 0, integer_ids }
+        let may_run_sql = collection.sql_table.is_some() || name == USERS.name || name == OBJECTS;
+        Self { id: collection.id, name, checked_version: 0, integer_ids, may_run_sql }
     }
 }
 
@@ -544,12 +598,10 @@ pub(super) fn insert(
             to.checked_version = checked_version(insert, index);
             // This request itself may bring an id twice.
             let is_there = existing.is_some() || writer.overlay.is_staged(to.id, &document.id);
-            documents.push(
-                writer
-                    .insert_new(&to, document, body, is_there)
-                    .map_err(|stop| stop.with_index(index))?
-                    .reference,
-            );
+            let is_id_generated = to.may_run_sql && is_listed(&insert.generated_ids, index);
+            let options = InsertOptions { is_id_generated, on_conflict: None };
+            let written = writer.insert_new(&to, document, body, is_there, options);
+            documents.extend(written.map_err(|stop| stop.with_index(index))?.into_reference());
         }
     }
     let created = !documents.is_empty();
@@ -561,9 +613,17 @@ pub(super) fn insert(
 
 /// The version of the collection's schemas under which the document at `index` was found to fit.
 pub(super) fn checked_version(insert: &proto::InsertDocuments, index: usize) -> u64 {
-    // In ascending order.
-    let unfit = insert.unfit.binary_search(&(index as u32)).is_ok();
-    if unfit { 0 } else { insert.schema_version }
+    if is_listed(&insert.unfit, index) { 0 } else { insert.schema_version }
+}
+
+/// Whether the ascending `positions` include `index`.
+pub(super) fn is_listed(positions: &[u32], index: usize) -> bool {
+    positions.binary_search(&(index as u32)).is_ok()
+}
+
+fn single_result(to: TargetCollection, written: WrittenDocument) -> outcome::Result {
+    let created = written.created;
+    result(to, written.into_reference().into_iter().collect(), false, created)
 }
 
 pub(super) fn put(
@@ -576,7 +636,7 @@ pub(super) fn put(
     };
     let document = put.document.clone().unwrap_or_default();
     let written = writer.put(&to, &document, &put.preconditions)?;
-    writer.settle_and_finish(result(to, vec![written.reference], false, written.created))
+    writer.settle_and_finish(single_result(to, written))
 }
 
 pub(super) fn patch(
@@ -588,7 +648,7 @@ pub(super) fn patch(
     let change = DocumentPatch::parse(&patch.patch, writer.limits)
         .map_err(|refusal| DecideError::from(refusal).of_document(&patch.id))?;
     let written = writer.patch(&to, &patch.id, &change, missing, &patch.preconditions)?;
-    writer.settle_and_finish(result(to, vec![written.reference], false, written.created))
+    writer.settle_and_finish(single_result(to, written))
 }
 
 pub(super) fn delete(
@@ -613,11 +673,26 @@ impl OverlayWriter<'_> {
         self.finish(result)
     }
 
-    /// The decision of a command whose references are settled.
+    /// Fires the remaining AFTER triggers of a command whose references are settled, and returns
+    /// its decision.
     pub(super) fn finish(
         &mut self,
-        result: outcome::Result,
+        mut result: outcome::Result,
     ) -> Result<OperationDecision, DecideError> {
+        self.fire_after_triggers()?;
+        if let outcome::Result::Documents(written) = &mut result
+            && self.overlay.sql.native.has_run
+        {
+            // A retry reads the documents from history, so the first response must also show what
+            // later triggers made of them.
+            for document in &mut written.documents {
+                if let Some((_, Some(now))) =
+                    self.overlay.written(written.collection_id, &document.id)
+                {
+                    (document.revision, document.body) = (now.revision, now.body);
+                }
+            }
+        }
         let mut effects = snapshots::before_large_change(self)?;
         effects.extend(audit::record_document_writes(self)?);
         effects.extend(self.overlay.staged_effects()?);
@@ -649,6 +724,11 @@ pub(super) const CREATE_IT: &str = "create it first";
 
 pub(super) fn no_collection(name: &str, so: &str) -> Refusal {
     refusal("collection_not_found", format!("collection {name:?} does not exist: {so}"))
+}
+
+pub(super) fn already_exists(collection: &str, id: &str) -> Refusal {
+    let detail = format!("document {id:?} already exists in collection {collection:?}");
+    Refusal { document_id: id.to_owned(), ..refusal("already_exists", detail) }
 }
 
 pub(super) fn no_document(collection: &str, id: &str) -> Refusal {

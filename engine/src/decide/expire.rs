@@ -1,17 +1,21 @@
 //! Documents whose time is over: ordinary deletes that the leader proposes (A5), decided by the
 //! leader's clock.
 //!
-//! A document that others refer to may have to stay. It does not hold up other deletions: each
-//! document is decided by itself. The answer says which stay, so that the leader need not ask again
-//! at once.
+//! A reference or a trigger can keep a document. That does not hold up other deletions, because
+//! each document is decided separately. The outcome lists those that stay, so that the leader does
+//! not propose them again at once.
 
 use aerodb_proto as proto;
 use proto::outcome;
 
 use super::OperationDecision;
-use super::documents::{DecideError, OverlayWriter, parse_stored};
+use super::documents::{DecideError, OverlayWriter, TargetCollection, parse_stored};
 use super::references::ReferenceChecks;
+use super::refusal;
 use crate::state::record::DocumentRecord;
+
+/// SQL steps after which the remaining documents are left to the next command.
+const TRIGGER_STEPS_MAX: u64 = 400_000;
 
 /// Deletes those documents that are still as they were seen, and whose time is over by the leader's
 /// clock: times given before may be ahead of it.
@@ -29,14 +33,18 @@ pub(super) fn expire(
     let is_restoring = writer.overlay.catalog().is_restoring(expire.collection_id);
     let index = index.filter(|_| !is_restoring);
     let is_referred_to = !writer.overlay.catalog().referrers(expire.collection_id).is_empty();
+    let collection = writer.overlay.catalog().by_id(expire.collection_id);
+    let to = collection.map(|collection| TargetCollection::from(&**collection));
     let mut settlement = ReferenceChecks::default();
     let mut done = proto::Done::default();
     for seen in &expire.documents {
         // The index may have been dropped meanwhile.
-        let Some(index) = &index else { break };
+        let (Some(index), Some(to)) = (&index, &to) else { break };
         // The leader and every subscriber hold a revision in memory. The rest expires with the
         // next command.
-        if writer.overlay.staged_bytes() > 2 * writer.limits.transaction_bytes_max {
+        if writer.overlay.staged_bytes() > 2 * writer.limits.transaction_bytes_max
+            || writer.overlay.sql.native.steps > TRIGGER_STEPS_MAX
+        {
             break;
         }
         let document = writer.overlay.document(expire.collection_id, &seen.id)?;
@@ -46,14 +54,12 @@ pub(super) fn expire(
         if index.expires_ms(&parse_stored(&document)?).is_none_or(|end_ms| end_ms > now_ms) {
             continue;
         }
-        if !is_referred_to {
-            writer.overlay.stage_document(expire.collection_id, &seen.id, Some(document), None);
+        if !is_referred_to && !to.may_run_sql {
+            writer.remove(to, &seen.id, Some(document))?;
             continue;
         }
         let alone = writer.overlay.staged_count() == 0 && !settlement.has_looked();
-        let Err(refusal) =
-            delete(writer, &mut settlement, (expire.collection_id, &seen.id), document)?
-        else {
+        let Err(refusal) = delete(writer, &mut settlement, (to, &seen.id), document)? else {
             continue;
         };
         if refusal.code == "too_large" && !alone {
@@ -76,14 +82,23 @@ pub(super) fn expire(
 fn delete(
     writer: &mut OverlayWriter<'_>,
     settlement: &mut ReferenceChecks,
-    (collection, id): (u32, &str),
+    (to, id): (&TargetCollection, &str),
     document: DocumentRecord,
 ) -> Result<Result<(), proto::Refusal>, DecideError> {
     writer.overlay.set_savepoint();
-    writer.overlay.stage_document(collection, id, Some(document), None);
-    match settlement.delete(writer, vec![(collection, id.to_owned())]) {
-        Ok(()) => Ok(Ok(())),
+    let deleted = writer.remove(to, id, Some(document)).and_then(|is_removed| {
+        if is_removed {
+            settlement.delete(writer, vec![(to.id, id.to_owned())])?;
+            writer.fire_after_triggers()?;
+        }
+        Ok(is_removed)
+    });
+    match deleted {
+        Ok(true) => Ok(Ok(())),
+        // What the trigger wrote instead stays.
+        Ok(false) => Ok(Err(refusal("conflict", "a BEFORE DELETE trigger kept the document"))),
         Err(DecideError::Refused(refusal)) => {
+            writer.overlay.sql.native.discard_queued();
             writer.overlay.roll_back();
             Ok(Err(refusal))
         }

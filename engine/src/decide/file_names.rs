@@ -24,7 +24,7 @@ use crate::policy::{PolicySide, TrialOutcome};
 use crate::state::record::DocumentRecord;
 
 /// The collection of files, with an index on these two members.
-const OBJECTS: &str = "_objects";
+pub(super) const OBJECTS: &str = "_objects";
 const BUCKET: &str = "bucket_id";
 const NAME: &str = "name";
 /// The member with the id of the user who uploaded a file.

@@ -9,9 +9,13 @@ use proto::operation::Action;
 use proto::{DocumentRef, NewDocument, Operated, Operation, Refusal, Transaction, outcome};
 
 use super::change::DocumentPatch;
-use super::documents::{CREATE_IT, DecideError, OnMissing, OverlayWriter, TargetCollection};
+use super::documents::{
+    CREATE_IT, DecideError, OnMissing, OverlayWriter, TargetCollection, is_listed,
+};
 use super::overlay::Overlay;
+use super::sql::native::InsertOptions;
 use super::{OperationDecision, references, refusal};
+use crate::catalog::is_system;
 use crate::credential::AccessOperation as Right;
 use crate::error::Error;
 use crate::planted;
@@ -34,10 +38,26 @@ pub(super) fn transact(
         })
     };
     references::settle(writer).map_err(place)?;
+    end_statement(writer, transaction, transaction.operations.len())?;
     for operated in &mut operations {
         as_it_ends(writer, operated)?;
     }
     writer.finish(outcome::Result::Transacted(proto::Transacted { operations })).map_err(place)
+}
+
+/// Fires the AFTER triggers of the statement that precedes the operation at `next`.
+fn end_statement(
+    writer: &mut OverlayWriter<'_>,
+    transaction: &Transaction,
+    next: usize,
+) -> Result<(), DecideError> {
+    writer.fire_after_triggers().map_err(|stop| {
+        let done = &transaction.operations[..next];
+        match done.iter().rposition(|operation| !is_system(&operation.collection)) {
+            Some(index) if !transaction.is_one_statement => stop.with_index(index),
+            _ => stop,
+        }
+    })
 }
 
 /// Stages what the operations do, and says what became of each.
@@ -58,11 +78,19 @@ pub(super) fn stage(
     let mut bytes = 0;
     for (index, operation) in transaction.operations.iter().enumerate() {
         if !transaction.is_one_statement {
+            // A service's writes, such as a user and their identity, belong together.
+            if !is_system(&operation.collection) {
+                end_statement(writer, transaction, index)?;
+            }
             writer.begin_statement()?;
         }
         let to =
             target(writer.overlay, &operation.collection, CREATE_IT).map_err(DecideError::from);
-        let operated = to.and_then(|to| operate(writer, &to, operation, read_revision));
+        let options = InsertOptions {
+            is_id_generated: is_listed(&transaction.generated_ids, index),
+            on_conflict: transaction.on_conflict.as_ref(),
+        };
+        let operated = to.and_then(|to| operate(writer, &to, operation, read_revision, options));
         let operated = operated.map_err(|stop| named(stop, operation).with_index(index))?;
         bytes += operated.document.as_ref().map_or(0, |document| document.body.len());
         if bytes > max || writer.overlay.staged_bytes() > 2 * max {
@@ -95,6 +123,7 @@ fn operate(
     to: &TargetCollection,
     operation: &Operation,
     read_revision: u64,
+    options: InsertOptions<'_>,
 ) -> Result<Operated, DecideError> {
     let (id, preconditions) = (&operation.id, &operation.preconditions[..]);
     // During a restore the caller has read what was there before it.
@@ -117,7 +146,7 @@ fn operate(
             }
             let document = NewDocument { id: id.clone(), fields: fields.clone() };
             let document = writer.with_next_id(to, &document)?.unwrap_or(document);
-            writer.insert(to, &document)?
+            writer.insert(to, &document, options)?
         }
         Some(Action::Put(fields)) => writer.put(
             to,
@@ -133,8 +162,8 @@ fn operate(
             writer.patch(to, id, &change, OnMissing::Create, preconditions)?
         }
         Some(Action::Delete(_)) => {
-            writer.delete(to, id, preconditions)?;
-            return Ok(Operated { collection_id: to.id, document: None, created: false });
+            let is_skipped = !writer.delete(to, id, preconditions)?;
+            return Ok(Operated { collection_id: to.id, is_skipped, ..Operated::default() });
         }
         Some(Action::Get(_)) => {
             writer.check_open(to, Right::Select)?;
@@ -146,7 +175,7 @@ fn operate(
                 revision: found.revision,
                 body: found.body,
             });
-            return Ok(Operated { collection_id: to.id, document, created: false });
+            return Ok(Operated { collection_id: to.id, document, ..Operated::default() });
         }
         None => {
             return Err(refusal(
@@ -158,8 +187,9 @@ fn operate(
     };
     Ok(Operated {
         collection_id: to.id,
-        document: Some(written.reference),
         created: written.created,
+        is_skipped: written.is_skipped,
+        document: written.into_reference(),
     })
 }
 
@@ -177,12 +207,17 @@ fn hides(
 fn named(stop: DecideError, operation: &Operation) -> DecideError {
     match stop {
         DecideError::Refused(refusal) => DecideError::Refused(Refusal {
+            // A default or a trigger may have given the document another ID.
+            document_id: if refusal.code == "already_exists" {
+                refusal.document_id.clone()
+            } else {
+                operation.id.clone()
+            },
             code: if refusal.code == "precondition_failed" {
                 "conflict".to_owned()
             } else {
                 refusal.code
             },
-            document_id: operation.id.clone(),
             ..refusal
         }),
         failed @ DecideError::Failed(_) => failed,

@@ -3,9 +3,10 @@
 use aerodb_proto as proto;
 
 use super::documents::{
-    CREATE_IT, DecideError, OverlayWriter, TargetCollection, checked_version, result,
+    CREATE_IT, DecideError, OverlayWriter, TargetCollection, checked_version, is_listed, result,
 };
 use super::overlay::FETCHED_MAX;
+use super::sql::native::InsertOptions;
 use super::{OperationDecision, refusal};
 
 pub(super) fn upsert(
@@ -28,10 +29,16 @@ pub(super) fn upsert(
                 None => (existing.is_some(), existing),
             };
             all_new &= !was_there;
-            let written = writer
-                .check_before_upsert(&to, &document.id, existing.as_ref())
-                .and_then(|()| writer.write_for_caller(&to, document, existing));
-            documents.push(written.map_err(|stop| stop.with_index(index))?.reference);
+            let allowed = writer.check_before_upsert(&to, &document.id, existing.as_ref());
+            let written = allowed.and_then(|()| {
+                if to.may_run_sql && is_listed(&insert.generated_ids, index) {
+                    let options = InsertOptions { is_id_generated: true, on_conflict: None };
+                    writer.insert(&to, document, options)
+                } else {
+                    writer.write_for_caller(&to, document, existing)
+                }
+            });
+            documents.extend(written.map_err(|stop| stop.with_index(index))?.into_reference());
             check_bytes(writer).map_err(|stop| stop.with_index(index))?;
         }
     }

@@ -170,7 +170,7 @@ impl SystemWrite {
         let transaction = proto::Transaction {
             operations: self.operations,
             read_revision: self.read_revision,
-            is_one_statement: false,
+            ..proto::Transaction::default()
         };
         proto::SystemWrite { transaction: Some(transaction), ..self.write }
     }

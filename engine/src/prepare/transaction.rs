@@ -29,7 +29,13 @@ pub fn transaction(
     for (name, value) in members {
         let path = format!("/{}", super::escape(&name));
         match name.as_str() {
-            "operations" => transaction.operations = operations(value, new_id, limits)?,
+            "operations" => {
+                let items = value.as_array().unwrap_or_default();
+                transaction.generated_ids = super::list_positions(items, |item| {
+                    item.get("id").or_else(|| item.get("document")?.get("id")).is_none()
+                });
+                transaction.operations = operations(value, new_id, limits)?;
+            }
             "read_revision" => {
                 transaction.read_revision =
                     whole(&value).filter(|revision| *revision > 0).ok_or_else(|| {

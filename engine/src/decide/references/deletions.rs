@@ -9,10 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_proto::{NewDocument, OnDelete, Refusal};
+use aerodb_sql::SqlError;
 
 use super::{ReferenceChecks, check_settled, name};
-use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection, parse_stored};
+use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection, parse_stored, read};
 use crate::decide::refusal;
+use crate::decide::sql::native::refuse_sql;
 use crate::error::Error;
 use crate::index::CompiledIndex;
 use crate::maps::DocKey;
@@ -44,7 +46,10 @@ impl ReferenceChecks {
                 OnDelete::Cascade,
                 &mut |writer, collection, _, id| {
                     let found = writer.overlay.document(collection, id)?;
-                    writer.overlay.stage_document(collection, id, found, None);
+                    let to = find_target(writer, collection)?;
+                    if !writer.remove(&to, id, found)? {
+                        return Err(refuse_skipped(&to));
+                    }
                     deleted.push((collection, id.to_owned()));
                     within_bounds(writer)
                 },
@@ -86,6 +91,27 @@ impl ReferenceChecks {
             )?;
         }
         losses.into_iter().try_for_each(|(document, losses)| lose(writer, &document, &losses))
+    }
+
+    /// Refuses to give a document another ID while others refer to it by `id`.
+    pub(in crate::decide) fn check_unreferenced(
+        &mut self,
+        writer: &mut OverlayWriter<'_>,
+        collection: u32,
+        id: &str,
+    ) -> Result<(), DecideError> {
+        let target = (collection, id.to_owned());
+        for kind in [OnDelete::Cascade, OnDelete::Restrict, OnDelete::SetNull] {
+            self.each_referrer(writer, &target, kind, &mut |writer, _, _, _| {
+                let message = format!(
+                    "update on table \"{}\" violates a foreign key constraint: other rows \
+                     reference the key",
+                    name(writer.overlay.catalog(), collection)
+                );
+                Err(refuse_sql(SqlError::new("23503", message)))
+            })?;
+        }
+        Ok(())
     }
 
     /// Hands over all documents that refer to `target` by references of this kind, in the order of
@@ -136,16 +162,13 @@ fn lose(
     writer.meter.spend(estimate_parse_steps(&existing.body))?;
     let mut fields = fields_of(parse_stored(&existing)?);
     losses.iter().for_each(|(index, ids)| index.remove_ids(&mut fields, ids));
-    let of = writer
-        .overlay
-        .catalog()
-        .by_id(*collection)
-        .map(|collection| TargetCollection::from(&**collection));
-    let to = of.ok_or_else(|| {
-        Error::Inconsistent(format!("collection {collection} is missing from the catalog"))
-    })?;
+    let to = find_target(writer, *collection)?;
     let document = NewDocument { id: id.clone(), fields: fields.to_bytes().into() };
-    writer.write(&to, &document, Some(existing)).map_err(|stop| match stop {
+    let written = writer.write(&to, &document, Some(existing)).map_err(|stop| match stop {
+        // The caller may not be allowed to know the document's ID.
+        DecideError::Refused(refusal) if refusal.sql.is_some() => {
+            DecideError::Refused(Refusal { document_id: String::new(), ..refusal })
+        }
         DecideError::Refused(mut refusal) => {
             let lost = losses.first().map_or("", |(index, _)| index.path());
             refusal.detail.insert_str(
@@ -156,7 +179,34 @@ fn lose(
         }
         failed @ DecideError::Failed(_) => failed,
     })?;
+    if written.is_skipped {
+        return Err(refuse_skipped(&to));
+    }
+    if to.may_run_sql
+        && let Some(now) = writer.overlay.document(*collection, &written.reference.id)?
+    {
+        // A BEFORE trigger may have put a reference back.
+        for (index, lost) in losses {
+            if !index.ids(&read(&now, &index.members)?).ids.is_disjoint(lost) {
+                return Err(refuse_skipped(&to));
+            }
+        }
+    }
     within_bounds(writer)
+}
+
+fn find_target(writer: &OverlayWriter<'_>, collection: u32) -> Result<TargetCollection, Error> {
+    let found = writer.overlay.catalog().by_id(collection);
+    found.map(|found| TargetCollection::from(&**found)).ok_or_else(|| {
+        Error::Inconsistent(format!("collection {collection} is missing from the catalog"))
+    })
+}
+
+/// The refusal when a BEFORE trigger prevents a cascade, which would leave a dangling reference.
+fn refuse_skipped(to: &TargetCollection) -> DecideError {
+    let message =
+        format!("a trigger on table \"{}\" kept a row that references the deleted row", to.name);
+    refuse_sql(SqlError::new("23503", message))
 }
 
 fn too_many(writer: &OverlayWriter<'_>) -> Refusal {

@@ -1,0 +1,149 @@
+//! Defaults, triggers and checks for rows that the host authorizes and stores itself. The host
+//! prepares each row, stores it, queues it, and fires the AFTER triggers when its statement ends.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::PendingWrite;
+use crate::builtins::ActiveRegex;
+use crate::{
+    ColumnSource, ErrorKind, SqlError, SqlResult, SqlSession, SqlTable, SqlValue, StoredRow,
+    TableField,
+};
+
+/// A change of one row that does not come from SQL.
+#[derive(Clone, Debug)]
+pub struct HostWrite {
+    /// The table.
+    pub table: Arc<SqlTable>,
+    /// The stored row; `None` for an insert.
+    pub old: Option<StoredRow>,
+    /// The new row; `None` for a delete.
+    pub new: Option<Vec<SqlValue>>,
+    /// The fields that the request names. In an insert, the other columns take their defaults.
+    pub assigned: Vec<TableField>,
+}
+
+/// What became of a [`HostWrite`] before it is stored.
+#[derive(Debug)]
+pub enum RowVerdict {
+    /// The row can be stored if the policies allow it.
+    Accepted,
+    /// A BEFORE trigger skipped the row.
+    Skipped,
+    /// The row violates `NOT NULL` or a check. A policy violation takes precedence.
+    Invalid(SqlError),
+}
+
+/// The regular expressions that the sessions of one request have compiled, so that it is charged
+/// once for each.
+#[derive(Default)]
+pub struct RequestRegexes(BTreeMap<String, ActiveRegex>);
+
+impl<'w> PendingWrite<'w> {
+    fn from_host(
+        (table, assigned): (&'w Arc<SqlTable>, &'w [TableField]),
+        old: Option<StoredRow>,
+        new: Option<Vec<SqlValue>>,
+    ) -> Self {
+        let assigned = assigned.iter().collect();
+        Self { table, old, new, assigned, is_returned: false, is_cascade: false }
+    }
+}
+
+impl HostWrite {
+    /// Whether an AFTER trigger of `catalog` watches this change.
+    pub fn has_after_triggers(&self, catalog: &crate::SqlCatalog) -> bool {
+        let operation = PendingWrite::classify(self.old.is_some(), self.new.is_some());
+        let mut triggers = catalog.triggers(&self.table).iter().map(|it| &it.syntax);
+        triggers.any(|it| !it.is_before && it.operations.contains(&operation))
+    }
+}
+
+impl SqlSession<'_> {
+    /// Applies defaults, BEFORE triggers and generated columns to `write.new`, and checks it.
+    pub fn prepare_row(
+        &mut self,
+        write: &mut HostWrite,
+        fires_triggers: bool,
+        regexes: &mut RequestRegexes,
+    ) -> SqlResult<RowVerdict> {
+        self.enter_with(regexes, |session| {
+            session.fill_defaults(write)?;
+            let (old, new) = (write.old.take(), write.new.take());
+            let mut pending = PendingWrite::from_host((&write.table, &write.assigned), old, new);
+            let is_kept = !fires_triggers || session.fire_before_triggers(&mut pending)?;
+            (write.old, write.new) = (pending.old, pending.new);
+            if !is_kept {
+                return Ok(RowVerdict::Skipped);
+            }
+            let Some(row) = &mut write.new else { return Ok(RowVerdict::Accepted) };
+            session.generate_columns(&write.table, row)?;
+            match session.check_row(&write.table, row) {
+                Ok(()) => Ok(RowVerdict::Accepted),
+                Err(error) if error.kind == ErrorKind::Ordinary => Ok(RowVerdict::Invalid(error)),
+                Err(error) => Err(error),
+            }
+        })
+    }
+
+    /// Fires the AFTER triggers of rows that were stored, in their order.
+    pub fn fire_after_triggers(
+        &mut self,
+        writes: Vec<HostWrite>,
+        regexes: &mut RequestRegexes,
+    ) -> SqlResult<()> {
+        self.enter_with(regexes, |session| {
+            for HostWrite { table, old, new, assigned } in writes {
+                let write = PendingWrite::from_host((&table, &assigned), old, new);
+                let change = write.describe();
+                for trigger in session.catalog.triggers(&table) {
+                    session.meter.spend(1)?;
+                    if write.is_watched_by(trigger, false)
+                        && session.meets_condition(trigger, &change)?
+                    {
+                        session.fire_trigger(trigger, &change)?;
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// The row that `values` collides with in the table's unique index at position `index`.
+    pub fn find_duplicate(
+        &mut self,
+        table: &SqlTable,
+        index: usize,
+        values: &[SqlValue],
+    ) -> SqlResult<Option<StoredRow>> {
+        self.enter(|session| session.host.find_conflict(table, index, values, &mut session.meter))
+    }
+
+    fn fill_defaults(&mut self, write: &mut HostWrite) -> SqlResult<()> {
+        let Some(row) = &mut write.new else { return Ok(()) };
+        for (at, column) in write.table.definition.columns.iter().enumerate() {
+            match (&column.source, &write.table.sources[at]) {
+                (ColumnSource::Generated(_), _) => row[at] = SqlValue::Null,
+                (_, Some(default))
+                    if write.old.is_none() && !write.assigned.contains(&TableField::Column(at)) =>
+                {
+                    row[at] = self.evaluate_standalone(default, &[], &[], &column.column_type)?;
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn enter_with<T>(
+        &mut self,
+        regexes: &mut RequestRegexes,
+        run: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        std::mem::swap(&mut self.regexes, &mut regexes.0);
+        let result = self.enter(run);
+        std::mem::swap(&mut self.regexes, &mut regexes.0);
+        result
+    }
+}

@@ -1,0 +1,163 @@
+//! SQL defaults, generated columns, checks and triggers for writes that do not come from SQL.
+//!
+//! Every method of [`OverlayWriter`] that writes or deletes a document asks
+//! [`OverlayWriter::find_sql_table`] first, and [`OverlayWriter::finish`] fires the AFTER triggers
+//! that are still queued. Only restores and the SQL host stage documents below these methods.
+
+mod conflicts;
+mod rows;
+
+use std::sync::Arc;
+
+use aerodb_proto::{OnConflict, Refusal};
+use aerodb_sql::{HostWrite, RequestRegexes, RowOperation, SqlError, SqlResult, SqlSession};
+
+use super::with_session;
+use crate::credential::{ADMIN, USERS};
+use crate::decide::change::DocumentPatch;
+use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
+use crate::json::{MemberNames, Value};
+use crate::sql::{MappedTable, SQL_ERROR, TableKind, to_refusal};
+use crate::state::record::DocumentRecord;
+
+/// The trigger state of the command being decided.
+#[derive(Default)]
+pub(in crate::decide) struct NativeState {
+    /// Stored rows whose AFTER triggers have not fired yet.
+    queued: Vec<HostWrite>,
+    regexes: RequestRegexes,
+    /// The command writes a user. Its triggers run without a caller, as they do in Supabase, whose
+    /// auth server has its own database role.
+    writes_user: bool,
+    /// Whether any SQL has run for the command's rows.
+    pub(in crate::decide) has_run: bool,
+    /// The SQL steps spent so far.
+    pub(in crate::decide) steps: u64,
+}
+
+impl NativeState {
+    /// Drops the AFTER triggers of writes that were rolled back.
+    pub(in crate::decide) fn discard_queued(&mut self) {
+        self.queued.clear();
+    }
+}
+
+/// How a request inserts a document.
+#[derive(Clone, Copy, Default)]
+pub(in crate::decide) struct InsertOptions<'a> {
+    /// The request had no ID, and the API generated one.
+    pub(in crate::decide) is_id_generated: bool,
+    pub(in crate::decide) on_conflict: Option<&'a OnConflict>,
+}
+
+/// What asks for a write. It determines the fields that `UPDATE OF` sees.
+#[derive(Clone, Copy)]
+pub(in crate::decide) enum WriteOrigin<'a> {
+    Insert(InsertOptions<'a>),
+    /// A replacement, which names every field.
+    Replace,
+    Patch(&'a DocumentPatch),
+    /// A reference or the engine itself. It names the fields that change, and no policy applies.
+    Internal,
+}
+
+/// Converts an error that the interpreter or the row mapping raised.
+pub(in crate::decide) fn refuse_sql(error: SqlError) -> DecideError {
+    DecideError::Refused(to_refusal(&error))
+}
+
+impl OverlayWriter<'_> {
+    /// The table whose SQL has to run when the document `existing` gets these `fields`, if any.
+    /// `None` for `existing` is an insert, and for `fields` a delete.
+    #[inline]
+    pub(in crate::decide) fn find_sql_table(
+        &mut self,
+        to: &TargetCollection,
+        existing: Option<&DocumentRecord>,
+        fields: Option<&[u8]>,
+    ) -> Result<Option<Arc<MappedTable>>, DecideError> {
+        if !to.may_run_sql {
+            return Ok(None);
+        }
+        self.overlay.sql.native.writes_user |= to.name == USERS.name;
+        let operation = match (existing, fields) {
+            (None, _) => RowOperation::Insert,
+            (_, None) => RowOperation::Delete,
+            _ => RowOperation::Update,
+        };
+        let catalog = self.overlay.catalog();
+        if !catalog.by_id(to.id).is_some_and(|it| catalog.has_sql_behavior(it, operation)) {
+            return Ok(None);
+        }
+        let Some(table) = catalog.sql().table(to.id) else {
+            let message = format!("the SQL definition of collection {:?} is invalid", to.name);
+            return Err(refuse_sql(SqlError::new("42P17", message)));
+        };
+        let definition = &table.table.definition;
+        let has_only_triggers = table.kind != TableKind::Collection
+            || (definition.is_schemaless && definition.checks.is_empty());
+        let mut versions = existing.map(|it| &it.body[..]).into_iter().chain(fields);
+        // A developer's trigger must not be able to lock an operator out or keep one in.
+        if (has_only_triggers && self.overlay.sql.skips_triggers)
+            || (table.kind == TableKind::AuthUsers && versions.any(is_operator))
+        {
+            return Ok(None);
+        }
+        table.check_writable().map_err(refuse_sql)?;
+        Ok(Some(table.clone()))
+    }
+
+    /// Ends a statement by firing the AFTER triggers of its rows.
+    pub(in crate::decide) fn fire_after_triggers(&mut self) -> Result<(), DecideError> {
+        if self.overlay.sql.native.queued.is_empty() {
+            return Ok(());
+        }
+        let writes = std::mem::take(&mut self.overlay.sql.native.queued);
+        self.run_for_rows(0, |session, regexes| session.fire_after_triggers(writes, regexes))
+    }
+
+    /// Runs SQL on behalf of `request_rows` rows, each of which adds to the command's limits.
+    fn run_for_rows<T>(
+        &mut self,
+        request_rows: usize,
+        run: impl FnOnce(&mut SqlSession<'_>, &mut RequestRegexes) -> SqlResult<T>,
+    ) -> Result<T, DecideError> {
+        let (who, guard) = (self.who, self.guard);
+        if self.overlay.sql.native.writes_user {
+            (self.who, self.guard) = (None, None);
+        }
+        let (mut regexes, mut steps) = (std::mem::take(&mut self.overlay.sql.native.regexes), 0);
+        self.overlay.sql.allow_rows(request_rows);
+        let result = with_session(self, |session| {
+            let before = session.meter().steps();
+            let result = run(session, &mut regexes);
+            steps = session.meter().steps() - before;
+            result
+        });
+        (self.who, self.guard) = (who, guard);
+        self.overlay.sql.native.regexes = regexes;
+        self.overlay.sql.native.has_run = true;
+        self.overlay.sql.native.steps += steps;
+        result.map_err(|stop| match stop {
+            // Services retry a conflict or report it as their own, such as an email address that is
+            // taken. A trigger's conflict is about another document.
+            DecideError::Refused(refusal) if is_conflict(&refusal) => {
+                DecideError::Refused(Refusal { code: SQL_ERROR.to_owned(), ..refusal })
+            }
+            other => other,
+        })
+    }
+}
+
+fn is_conflict(refusal: &Refusal) -> bool {
+    ["already_exists", "unique_violation", "reference_violation", "conflict", "not_found"]
+        .contains(&refusal.code.as_str())
+}
+
+/// Whether the JSON of a user is that of an operator.
+fn is_operator(user: &[u8]) -> bool {
+    let mut members = MemberNames::default();
+    members.add_name("role");
+    let found = crate::body::read(user, &members);
+    found.is_ok_and(|user| user.get("role").and_then(Value::as_str) == Some(ADMIN))
+}

@@ -1,0 +1,361 @@
+//! Takes one document through its table's SQL: defaults, BEFORE triggers, generated columns, the
+//! policy check, checks and the schema, and the write. AFTER triggers are queued.
+
+use aerodb_proto::NewDocument;
+use aerodb_sql::{
+    ColumnSource, HostWrite, RowVerdict, SqlError, SqlResult, SqlValue, StoredRow, TableField,
+};
+
+use super::{WriteOrigin, refuse_sql};
+use crate::credential::AccessOperation;
+use crate::decide::documents::{
+    DecideError, OverlayWriter, TargetCollection, WrittenDocument, already_exists,
+};
+use crate::decide::{references, refusal};
+use crate::json::{self, Value};
+use crate::sql::{MappedTable, TableKind};
+use crate::state::record::DocumentRecord;
+use crate::work::estimate_parse_steps;
+use crate::{body, prepare};
+
+/// Columns of `auth.users` and `storage.objects` that change with every write of their document.
+const WRITE_TIME_COLUMNS: [&str; 2] = ["updated_at", "last_accessed_at"];
+
+impl OverlayWriter<'_> {
+    /// Writes `sent` over `existing`, as the SQL of `table` leaves it.
+    pub(in crate::decide) fn write_sql_row(
+        &mut self,
+        (to, table): (&TargetCollection, &MappedTable),
+        sent: &NewDocument,
+        existing: Option<DocumentRecord>,
+        origin: WriteOrigin<'_>,
+    ) -> Result<WrittenDocument, DecideError> {
+        let old = self.read_old_row(table, existing.as_ref())?;
+        self.meter.spend(estimate_parse_steps(&sent.fields))?;
+        let created_ms = existing.as_ref().map_or(self.stamp.time_ms, |it| it.created_ms);
+        let (time_ms, revision) = (self.stamp.time_ms, self.stamp.revision);
+        let render = |document: &NewDocument| body::render(document, created_ms, time_ms, revision);
+        let (write, document, verdict) = if table.kind == TableKind::Collection {
+            let mut write = self.describe_write((to, table), sent, old, origin)?;
+            let verdict = self.prepare_row(table, &mut write)?;
+            if matches!(verdict, RowVerdict::Skipped) {
+                return Ok(WrittenDocument::skipped(&sent.id));
+            }
+            let document = self.build_document(table, &mut write, sent, existing.as_ref())?;
+            (write, document, verdict)
+        } else {
+            let (write, document) = self.prepare_service_row(table, sent, &render(sent), old)?;
+            (write, document, RowVerdict::Accepted)
+        };
+        let is_unchanged = matches!(origin, WriteOrigin::Patch(_))
+            && existing.as_ref().is_some_and(|it| has_content(it, &document));
+        let body = match &existing {
+            Some(existing) if is_unchanged => existing.body.clone(),
+            _ => render(&document),
+        };
+        if !matches!(origin, WriteOrigin::Internal) {
+            let operation =
+                if existing.is_some() { AccessOperation::Update } else { AccessOperation::Insert };
+            self.check_after(to, &document.id, &body, operation)?;
+        }
+        if let RowVerdict::Invalid(error) = verdict {
+            return Err(refuse_sql(error).of_document(&document.id));
+        }
+        if let WriteOrigin::Insert(options) = origin
+            && let Some(on_conflict) = options.on_conflict
+            && let Some(id) = self.find_duplicate(table, &write, on_conflict)?
+        {
+            return self.resolve_conflict((to, table), &id, (sent, &document), on_conflict);
+        }
+        let is_created = existing.is_none();
+        let written = match existing {
+            Some(existing) if is_unchanged => {
+                self.check_not_rewritten(to, &sent.id, &existing)?;
+                WrittenDocument::unchanged(&sent.id, existing)
+            }
+            existing => {
+                let replaced = self.vacate_id(to, (&sent.id, &document.id), existing)?;
+                // The node that prepared the command validated only what was sent.
+                let unchecked = (document.fields != sent.fields).then(|| to.unchecked());
+                let to = unchecked.as_ref().unwrap_or(to);
+                self.stage_created_at(to, &document, body, created_ms, replaced)?
+            }
+        };
+        if table.kind != TableKind::Collection && !is_created && write.assigned.is_empty() {
+            return Ok(written);
+        }
+        self.queue_after_triggers(write);
+        Ok(WrittenDocument { created: is_created, ..written })
+    }
+
+    /// Deletes `existing`. Returns false if a BEFORE trigger keeps it.
+    pub(in crate::decide) fn delete_sql_row(
+        &mut self,
+        (to, table): (&TargetCollection, &MappedTable),
+        id: &str,
+        existing: DocumentRecord,
+    ) -> Result<bool, DecideError> {
+        let old = self.read_old_row(table, Some(&existing))?;
+        let mut write =
+            HostWrite { table: table.table.clone(), old, new: None, assigned: Vec::new() };
+        if matches!(self.prepare_row(table, &mut write)?, RowVerdict::Skipped) {
+            return Ok(false);
+        }
+        self.check_not_rewritten(to, id, &existing)?;
+        self.overlay.stage_document(to.id, id, Some(existing), None);
+        self.queue_after_triggers(write);
+        Ok(true)
+    }
+
+    fn read_old_row(
+        &self,
+        table: &MappedTable,
+        existing: Option<&DocumentRecord>,
+    ) -> Result<Option<StoredRow>, DecideError> {
+        if self.who.is_none() {
+            // As in `stage_created_at`, the budget of a node's own command is for each document.
+            self.meter.reset();
+        }
+        let Some(existing) = existing else { return Ok(None) };
+        self.meter.spend(estimate_parse_steps(&existing.body))?;
+        table.read_row(&existing.body).map(Some).map_err(refuse_sql)
+    }
+
+    /// The change that a request makes to a row of a collection, before any SQL has run.
+    fn describe_write(
+        &self,
+        (to, table): (&TargetCollection, &MappedTable),
+        sent: &NewDocument,
+        old: Option<StoredRow>,
+        origin: WriteOrigin<'_>,
+    ) -> Result<HostWrite, DecideError> {
+        let fields = parse_fields(sent)?;
+        let is_id_generated = matches!(origin, WriteOrigin::Insert(it) if it.is_id_generated);
+        // Otherwise the primary key's default or a trigger provides the ID.
+        let has_id = !is_id_generated || to.integer_ids || table.table.definition.is_schemaless;
+        let new = table.read_values(has_id.then_some(&*sent.id), &fields).map_err(refuse_sql)?;
+        let mut assigned = match origin {
+            WriteOrigin::Insert(_) | WriteOrigin::Replace => {
+                find_fields(table, list_names(&fields))
+            }
+            WriteOrigin::Patch(patch) => find_fields(table, patch.list_fields().into_iter()),
+            WriteOrigin::Internal => Ok(Vec::new()),
+        }
+        .map_err(refuse_sql)?;
+        if !self.overlay.sql.skips_triggers {
+            check_assignable(table, &assigned, old.as_ref(), &new).map_err(refuse_sql)?;
+        }
+        match &old {
+            Some(old) => assigned.extend(list_changes(table, &old.values, &new)),
+            None => assigned.extend(table.id_column().filter(|_| has_id).map(TableField::Column)),
+        }
+        Ok(HostWrite { table: table.table.clone(), old, new: Some(new), assigned })
+    }
+
+    /// Runs the BEFORE triggers of `auth.users` or `storage.objects`, unless no column changes.
+    /// `body` is how `sent` would be stored.
+    fn prepare_service_row(
+        &mut self,
+        table: &MappedTable,
+        sent: &NewDocument,
+        body: &[u8],
+        old: Option<StoredRow>,
+    ) -> Result<(HostWrite, NewDocument), DecideError> {
+        let new = table.read_row(body).map_err(refuse_sql)?.values;
+        let assigned = match &old {
+            Some(old) => list_changes(table, &old.values, &new),
+            None => (0..table.table.definition.columns.len()).map(TableField::Column).collect(),
+        };
+        let is_visible =
+            assigned.iter().any(|field| !WRITE_TIME_COLUMNS.contains(&name_column(table, field)));
+        let assigned = if is_visible { assigned } else { Vec::new() };
+        let mut write =
+            HostWrite { table: table.table.clone(), old, new: Some(new.clone()), assigned };
+        if is_visible && let RowVerdict::Invalid(error) = self.prepare_row(table, &mut write)? {
+            return Err(refuse_sql(error));
+        }
+        let Some(values) = write.new.as_mut().filter(|values| **values != new) else {
+            return Ok((write, sent.clone()));
+        };
+        let fields = table.write_fields(values, Some(body)).map_err(refuse_sql)?;
+        Ok((write, NewDocument { id: sent.id.clone(), fields: fields.to_bytes().into() }))
+    }
+
+    fn prepare_row(
+        &mut self,
+        table: &MappedTable,
+        write: &mut HostWrite,
+    ) -> Result<RowVerdict, DecideError> {
+        let fires_triggers = !self.overlay.sql.skips_triggers;
+        let verdict = self.run_for_rows(1, |session, regexes| {
+            session.prepare_row(write, fires_triggers, regexes)
+        })?;
+        if matches!(verdict, RowVerdict::Skipped) && table.kind != TableKind::Collection {
+            // The service's other writes, such as sessions or file content, depend on the row.
+            let definition = &table.table.definition;
+            let message = format!(
+                "a trigger on {}.{} cannot skip a row: return the row or raise an exception",
+                definition.schema, definition.name
+            );
+            return Err(refuse_sql(SqlError::new("09000", message)));
+        }
+        Ok(verdict)
+    }
+
+    /// The document that stores the prepared row of a collection.
+    fn build_document(
+        &self,
+        table: &MappedTable,
+        write: &mut HostWrite,
+        sent: &NewDocument,
+        existing: Option<&DocumentRecord>,
+    ) -> Result<NewDocument, DecideError> {
+        let values = write.new.as_deref_mut().unwrap_or_default();
+        // Typed columns are stored in their canonical form, and other fields as they were sent.
+        let template = if table.table.definition.is_schemaless {
+            Some(&sent.fields[..])
+        } else {
+            existing.map(|existing| &existing.body[..])
+        };
+        let fields = table.write_fields(values, template).map_err(refuse_sql)?.to_bytes();
+        let old_id = write.old.as_ref().map(|old| table.derive_id(&old.values));
+        let old_id = old_id.transpose().map_err(refuse_sql)?.flatten();
+        let id = table.derive_id(values).map_err(refuse_sql)?;
+        let id = id.filter(|id| Some(id) != old_id.as_ref()).unwrap_or_else(|| sent.id.clone());
+        if table.id_column().is_some_and(|at| values[at].is_null())
+            && table.table.definition.is_schemaless
+        {
+            table.set_id(values, &id).map_err(refuse_sql)?;
+        }
+        if id == sent.id && fields == sent.fields {
+            return Ok(sent.clone());
+        }
+        let document = prepare::put(&id, &fields, self.limits);
+        document.map_err(|error| refusal(error.code, error.message).into())
+    }
+
+    /// Checks that the document that was `existing` under `old_id` can be stored under `new_id`,
+    /// and removes it if the two differ. Returns the version that it replaces there.
+    fn vacate_id(
+        &mut self,
+        to: &TargetCollection,
+        (old_id, new_id): (&str, &str),
+        existing: Option<DocumentRecord>,
+    ) -> Result<Option<DocumentRecord>, DecideError> {
+        if let Some(existing) = existing {
+            self.check_not_rewritten(to, old_id, &existing)?;
+            if old_id == new_id {
+                return Ok(Some(existing));
+            }
+            self.overlay.stage_document(to.id, old_id, Some(existing), None);
+            references::ReferenceChecks::default().check_unreferenced(self, to.id, old_id)?;
+        }
+        if self.overlay.document(to.id, new_id)?.is_some() {
+            return Err(already_exists(&to.name, new_id).into());
+        }
+        Ok(None)
+    }
+
+    /// Refuses to overwrite what a BEFORE trigger has written since `existing` was read.
+    fn check_not_rewritten(
+        &self,
+        to: &TargetCollection,
+        id: &str,
+        existing: &DocumentRecord,
+    ) -> Result<(), DecideError> {
+        match self.overlay.written(to.id, id) {
+            Some((_, now)) if now.as_ref().is_none_or(|now| now.body != existing.body) => {
+                let message = "the row was already modified by an operation triggered by the \
+                               current command; use an AFTER trigger";
+                Err(refuse_sql(SqlError::new("27000", message)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn queue_after_triggers(&mut self, write: HostWrite) {
+        if !self.overlay.sql.skips_triggers
+            && write.has_after_triggers(self.overlay.catalog().sql().catalog())
+        {
+            self.overlay.sql.native.queued.push(write);
+        }
+    }
+}
+
+pub(super) fn parse_fields(document: &NewDocument) -> Result<Value, DecideError> {
+    let fields = json::parse(&document.fields, &json::STORED);
+    fields.map_err(|error| refusal(error.code(), error.to_string()).into())
+}
+
+fn list_names(fields: &Value) -> impl Iterator<Item = &str> {
+    fields.as_object().unwrap_or_default().iter().map(|(name, _)| name.as_str())
+}
+
+/// The columns of these document fields.
+fn find_fields<'n>(
+    table: &MappedTable,
+    names: impl Iterator<Item = &'n str>,
+) -> SqlResult<Vec<TableField>> {
+    let find = |name: &str| {
+        table.find_column(name).ok_or_else(|| {
+            let relation = &table.table.definition.name;
+            let message = format!("column \"{name}\" of relation \"{relation}\" does not exist");
+            SqlError::new("42703", message)
+        })
+    };
+    names.map(find).collect()
+}
+
+fn name_column<'t>(table: &'t MappedTable, field: &'t TableField) -> &'t str {
+    match field {
+        TableField::Column(at) => &table.table.definition.columns[*at].name,
+        TableField::Undeclared(name) => name,
+    }
+}
+
+/// The fields in which two rows differ.
+fn list_changes(table: &MappedTable, old: &[SqlValue], new: &[SqlValue]) -> Vec<TableField> {
+    let columns = table.table.definition.columns.len();
+    let mut changes: Vec<_> =
+        (0..columns).filter(|at| old[*at] != new[*at]).map(TableField::Column).collect();
+    if let (Some(SqlValue::Json(old)), Some(SqlValue::Json(new))) =
+        (old.get(columns), new.get(columns))
+    {
+        let names = old.members().iter().chain(new.members()).map(|(name, _)| &**name);
+        let changed = names.filter(|name| old.get(name) != new.get(name));
+        changes.extend(changed.map(|name| TableField::Undeclared(name.to_owned())));
+    }
+    changes
+}
+
+/// Refuses a value for a `GENERATED ALWAYS` column. The stored value is accepted, so that a client
+/// can send back a document that it has read.
+fn check_assignable(
+    table: &MappedTable,
+    assigned: &[TableField],
+    old: Option<&StoredRow>,
+    new: &[SqlValue],
+) -> SqlResult<()> {
+    for field in assigned {
+        let TableField::Column(at) = *field else { continue };
+        let column = &table.table.definition.columns[at];
+        if matches!(column.source, ColumnSource::Generated(_) | ColumnSource::Identity(_))
+            && new[at] != *old.map_or(&SqlValue::Null, |old| &old.values[at])
+        {
+            let message = format!("column \"{}\" is generated: omit it", column.name);
+            return Err(SqlError::new("428C9", message));
+        }
+    }
+    Ok(())
+}
+
+/// Whether `existing` already has the ID and the fields of `document`.
+fn has_content(existing: &DocumentRecord, document: &NewDocument) -> bool {
+    let rendered = body::render(document, 0, 0, 0);
+    match (body::BodyHeader::of(&existing.body), body::BodyHeader::of(&rendered)) {
+        (Some(old), Some(new)) => {
+            old.id == new.id && existing.body[old.end..] == rendered[new.end..]
+        }
+        _ => false,
+    }
+}

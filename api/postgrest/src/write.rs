@@ -157,8 +157,10 @@ struct RowWrite<'a> {
     body: Value,
     /// The body as it was sent.
     text: Bytes,
-    /// The columns that have a default.
+    /// The columns that have a default, or that a trigger may fill.
     defaults: Vec<String>,
+    /// The primary key of a table that has SQL columns.
+    sql_key: Option<Vec<String>>,
     key: Option<proto::IdempotencyKey>,
 }
 
@@ -201,6 +203,14 @@ impl<'a> RowWrite<'a> {
         let body = prepare::body(bytes, state.limits()).map_err(Problem::from)?;
         let (types, defaults) = columns_of(state, collection, query.columns.is_some())?;
         check_named(collection, query.columns.as_deref().unwrap_or_default(), &types)?;
+        let catalog = state.catalog();
+        let table = catalog.get(collection).and_then(|found| found.sql_table.as_ref());
+        let table = table.filter(|table| !table.columns.is_empty());
+        if let Some(table) = table.filter(|_| action != AccessOperation::Delete) {
+            check_sql_columns(collection, table, query.columns.as_deref(), &body)?;
+        }
+        let sql_key = table.map(|table| table.primary_key.clone());
+        drop(catalog);
         query.items = with_own_count(std::mem::take(&mut query.items), &types);
         check_columns(&query.items, &types)?;
         check_groups(&query.items)?;
@@ -216,6 +226,7 @@ impl<'a> RowWrite<'a> {
             body,
             text,
             defaults,
+            sql_key,
             key,
         };
         if write.returns_rows() {
@@ -288,6 +299,16 @@ impl<'a> RowWrite<'a> {
         operations: Vec<Value>,
         read_revision: u64,
     ) -> Result<WrittenRows, RestFailure> {
+        self.transact_on_conflict(operations, read_revision, None).await
+    }
+
+    /// Like [`Self::transact`]. With `on_conflict`, the leader resolves the inserts' conflicts.
+    async fn transact_on_conflict(
+        &self,
+        operations: Vec<Value>,
+        read_revision: u64,
+        on_conflict: Option<proto::OnConflict>,
+    ) -> Result<WrittenRows, RestFailure> {
         let mut members = vec![("operations".to_owned(), Value::Array(operations))];
         if read_revision > 0 {
             members.push(("read_revision".to_owned(), Value::UInt(read_revision)));
@@ -300,14 +321,22 @@ impl<'a> RowWrite<'a> {
         let transaction =
             prepare::transaction(&asked, &mut new_id, &limits).map_err(Problem::from)?;
         // One request is one SQL statement: no row may authorize another.
-        let transaction = proto::Transaction { is_one_statement: true, ..transaction };
+        let transaction = proto::Transaction { is_one_statement: true, on_conflict, ..transaction };
         let writer = CallerWriter {
             state: self.state,
             caller: self.caller,
             key: self.key.clone(),
             minimal: false,
         };
-        let (revision, operated) = writer.transact(transaction).await?;
+        let (revision, mut operated) = writer.transact(transaction).await?;
+        if self.action == AccessOperation::Delete {
+            // See `remembering`: a row that a trigger kept was read, but not deleted.
+            let half = operated.len() / 2;
+            let (reads, deletes) = operated.split_at_mut(half);
+            for (read, _) in reads.iter_mut().zip(deletes).filter(|(_, it)| it.is_skipped) {
+                read.document = None;
+            }
+        }
         let written = WrittenRows::of(revision, operated);
         // Only a repeated request is answered with versions that history no longer has.
         if self.key.is_none() || !written.is_incomplete() {
@@ -406,7 +435,17 @@ impl<'a> RowWrite<'a> {
                     let mut written = done?;
                     // Deleted rows are shown with their last values.
                     match self.action {
-                        AccessOperation::Delete if written.revision > read => written.rows = rows,
+                        AccessOperation::Delete
+                            if written.revision > read || written.skipped.contains(&true) =>
+                        {
+                            // The deletes are the last operations.
+                            let first = written.skipped.len().saturating_sub(rows.len());
+                            let is_deleted =
+                                |at: usize| written.skipped.get(first + at) != Some(&true);
+                            let deleted =
+                                rows.into_iter().enumerate().filter(|(at, _)| is_deleted(*at));
+                            written.rows = deleted.map(|(_, row)| row).collect();
+                        }
                         _ => {
                             let answered = self.with_deleted(written).await;
                             written = answered.map_err(RestFailure::after_write)?;
@@ -556,6 +595,9 @@ impl<'a> RowWrite<'a> {
         written: WrittenRows,
     ) -> Result<Response, RestFailure> {
         let (revision, count) = (written.revision, written.rows.len());
+        if count == 0 && written.skipped.contains(&true) {
+            self.check_single(0)?;
+        }
         let (mut response, shown) = if self.returns_rows() {
             let status = if status == StatusCode::NO_CONTENT { StatusCode::OK } else { status };
             let shown = self.shown(status, written).await;
@@ -649,18 +691,40 @@ fn columns_of(
         None => Value::Null,
     };
     let names = defaults.as_object().unwrap_or_default().iter().map(|(name, _)| name.clone());
-    Ok((TableSchema::of(found), names.collect()))
+    let types = TableSchema::of(found);
+    let columns = found.sql_table.iter().filter(|_| wants_defaults).flat_map(|it| &it.columns);
+    let columns = columns.map(|column| column.name.clone()).filter(|name| name != types.id_name());
+    let names = names.chain(columns).collect();
+    Ok((types, names))
+}
+
+/// Refuses a column that a SQL table lacks, among those `named` or else those of the first row.
+fn check_sql_columns(
+    collection: &str,
+    table: &proto::SqlTableSchema,
+    named: Option<&[String]>,
+    body: &Value,
+) -> Result<(), RestError> {
+    let row = body.as_array().and_then(<[Value]>::first).unwrap_or(body);
+    let members = row.as_object().filter(|_| named.is_none()).unwrap_or_default();
+    let mut names = named.into_iter().flatten().chain(members.iter().map(|(name, _)| name));
+    let is_known = |name: &str| {
+        name == "id" || name.starts_with('_') || table.columns.iter().any(|it| it.name == name)
+    };
+    names.find(|name| !is_known(name)).map_or(Ok(()), |name| Err(no_column(collection, name)))
+}
+
+fn no_column(collection: &str, column: &str) -> RestError {
+    let message =
+        format!("Could not find the '{column}' column of '{collection}' in the schema cache");
+    RestError::new(400, "PGRST204", message)
 }
 
 /// Refuses columns that no document can have.
 fn check_named(collection: &str, columns: &[String], types: &TableSchema) -> Result<(), RestError> {
     match columns.iter().find(|column| types.check(column).is_err()) {
         None => Ok(()),
-        Some(column) => Err(RestError::new(
-            400,
-            "PGRST204",
-            format!("Could not find the '{column}' column of '{collection}' in the schema cache"),
-        )),
+        Some(column) => Err(no_column(collection, column)),
     }
 }
 

@@ -20,6 +20,8 @@ pub(super) struct WrittenRows {
     pub(super) rows: Vec<DocumentRow>,
     /// History no longer has them: only their ids and revisions are known.
     pub(super) is_forgotten: bool,
+    /// For each operation, whether a BEFORE trigger or an upsert skipped it.
+    pub(super) skipped: Vec<bool>,
     /// Some row was not there before.
     is_created: bool,
     /// The documents as the cluster named them: without content if the caller may not read them or
@@ -36,11 +38,12 @@ impl WrittenRows {
     /// What the operations of a transaction have written.
     pub(super) fn of(revision: u64, operated: Vec<proto::Operated>) -> Self {
         let is_created = operated.iter().any(|operated| operated.created);
+        let skipped = operated.iter().map(|operated| operated.is_skipped).collect();
         let documents = operated.into_iter().filter_map(|operated| operated.document);
         let documents: Vec<proto::DocumentRef> = documents.collect();
         let readable = documents.iter().filter(|document| !document.body.is_empty());
         let rows = readable.map(|document| DocumentRow::new(document.body.clone())).collect();
-        Self { revision, rows, is_forgotten: false, is_created, documents }
+        Self { revision, rows, is_forgotten: false, skipped, is_created, documents }
     }
 
     /// 200 if an upsert has only merged into existing rows, else 201.

@@ -10,6 +10,9 @@ use serde_json::{Value, json};
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response;
 
+/// Supabase Storage's code for a failed trigger.
+const DATABASE_ERROR: &str = "DatabaseError";
+
 /// A refusal that this service gives by itself.
 #[derive(Clone, Debug)]
 pub(crate) struct StorageError {
@@ -171,7 +174,7 @@ impl StorageFailure {
     pub(crate) fn status(&self) -> u16 {
         match self {
             Self::Refused(error) => error.status,
-            Self::Problem(problem) => problem.code().status(),
+            Self::Problem(problem) => problem.status().as_u16(),
         }
     }
 
@@ -201,7 +204,15 @@ impl StorageFailure {
 
 impl<P: Into<Problem>> From<P> for StorageFailure {
     fn from(problem: P) -> Self {
-        Self::Problem(problem.into())
+        let problem: Problem = problem.into();
+        // Only a trigger on `storage.objects` raises SQL errors here.
+        match problem.sql() {
+            None => Self::Problem(problem),
+            Some(sql) if sql.sqlstate == "42501" => {
+                Self::new(403, "AccessDenied", "Unauthorized", &sql.message)
+            }
+            Some(sql) => Self::new(500, DATABASE_ERROR, DATABASE_ERROR, &sql.message),
+        }
     }
 }
 
@@ -212,6 +223,8 @@ impl IntoResponse for StorageFailure {
             Self::Refused(error) => {
                 let status = if error.status == 416 {
                     StatusCode::RANGE_NOT_SATISFIABLE
+                } else if error.code == DATABASE_ERROR {
+                    StatusCode::INTERNAL_SERVER_ERROR
                 } else {
                     StatusCode::BAD_REQUEST
                 };
@@ -245,7 +258,7 @@ pub(super) async fn format_errors(request: Request, next: Next) -> Response {
 /// The body of an error, as clients of this service read it.
 pub fn form(problem: &Problem) -> Value {
     let name = code(problem.code());
-    shown(problem.code().status(), name, name, problem.detail())
+    shown(problem.status().as_u16(), name, name, problem.detail())
 }
 
 /// S3's code for an error of a lower module.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use serde_json::{Value, json};
 
 use aerodb_api_http::error::{Code, Problem};
@@ -16,6 +16,9 @@ const API_VERSION: HeaderName = HeaderName::from_static("x-supabase-api-version"
 /// The first version in which `code` is a word; before it, `code` is the status and the word is
 /// `error_code`.
 const WORDS_SINCE: &str = "2024-01-01";
+
+/// GoTrue's message when a trigger fails a sign-up.
+const SIGN_UP_FAILED: &str = "Database error saving new user";
 
 /// A refusal that this service gives by itself. Its codes are GoTrue's, because clients decide by
 /// them.
@@ -80,7 +83,13 @@ impl From<AuthError> for AuthFailure {
 
 impl<P: Into<Problem>> From<P> for AuthFailure {
     fn from(problem: P) -> Self {
-        Self::Problem(problem.into())
+        let problem: Problem = problem.into();
+        if problem.sql().is_none() && problem.code() != Code::SqlError {
+            return Self::Problem(problem);
+        }
+        // As in GoTrue, the client does not learn why a trigger failed.
+        tracing::warn!(error = problem.detail(), "a trigger failed a write to auth.users");
+        Self::Refused(AuthError::new(500, "unexpected_failure", SIGN_UP_FAILED))
     }
 }
 
@@ -102,7 +111,25 @@ impl IntoResponse for AuthFailure {
 /// Gives errors the form that the client reads, wherever they come from.
 pub(crate) async fn format_errors(request: Request, next: Next) -> Response {
     let version = version(request.headers());
-    format_answer(next.run(request).await, version)
+    let message = describe_trigger_failure(request.method(), request.uri().path());
+    let mut answer = next.run(request).await;
+    if let Some(error) = answer.extensions_mut().get_mut::<AuthError>()
+        && error.message == SIGN_UP_FAILED
+    {
+        message.clone_into(&mut error.message);
+    }
+    format_answer(answer, version)
+}
+
+/// GoTrue's message when a trigger fails this request.
+fn describe_trigger_failure(method: &Method, path: &str) -> &'static str {
+    match *method {
+        Method::DELETE => "Database error deleting user",
+        Method::PUT => "Error updating user",
+        _ if path.ends_with("/admin/users") => "Database error creating new user",
+        _ if path.ends_with("/token") => "Database error granting user",
+        _ => SIGN_UP_FAILED,
+    }
 }
 
 /// The version of the protocol that a client speaks, if it is one in which `code` is a word.
@@ -139,12 +166,12 @@ pub(crate) fn format_answer(mut answer: Response, version: Option<HeaderValue>) 
 }
 
 fn with_words(problem: &Problem) -> Value {
-    shown(problem.code().status(), code(problem), problem.detail(), true)
+    shown(problem.status().as_u16(), code(problem), problem.detail(), true)
 }
 
 /// The body of an error, for clients that name no API version.
 pub fn with_numbers(problem: &Problem) -> Value {
-    shown(problem.code().status(), code(problem), problem.detail(), false)
+    shown(problem.status().as_u16(), code(problem), problem.detail(), false)
 }
 
 /// The error code that clients know.

@@ -50,10 +50,17 @@ impl CallerWriter<'_> {
         inserts: InsertBody,
         upsert: bool,
     ) -> Result<WriteResult, Problem> {
-        let InsertBody { documents, many } = inserts;
+        let InsertBody { documents, many, generated_ids } = inserts;
         // This node validates the documents against the collection's schema.
         let (schema_version, unfit) = self.state.catalog().checked(&collection, &documents);
-        let insert = proto::InsertDocuments { collection, documents, many, schema_version, unfit };
+        let insert = proto::InsertDocuments {
+            collection,
+            documents,
+            many,
+            schema_version,
+            unfit,
+            generated_ids,
+        };
         self.submit_for_documents(if upsert { Op::Upsert(insert) } else { Op::Insert(insert) })
             .await
     }

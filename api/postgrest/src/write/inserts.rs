@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use aerodb_engine::InCollection;
 use aerodb_engine::json::Value;
 use aerodb_engine::prepare;
+use aerodb_proto::OnConflict;
 use axum::response::Response;
 use http::StatusCode;
 
@@ -38,6 +39,10 @@ impl RowWrite<'_> {
             return self.answer(StatusCode::CREATED, written).await;
         };
         let columns = self.query.on_conflict.clone().filter(|columns| !columns.is_empty());
+        if let Some(primary_key) = &self.sql_key {
+            let columns = columns.unwrap_or_else(|| primary_key.clone());
+            return self.upsert_sql_rows(rows, columns, resolution).await;
+        }
         let columns = columns.unwrap_or_else(|| vec!["id".to_owned()]);
         let columns = columns.iter().map(|column| self.types.stored_path(column).to_owned());
         let columns: Vec<String> = columns.collect();
@@ -89,6 +94,29 @@ impl RowWrite<'_> {
             }
         }
         Err(Problem::internal("the retry loop of an insert exited unexpectedly").into())
+    }
+
+    /// Upserts into a SQL table. The leader finds the existing rows, because a default or a trigger
+    /// can provide the values of `columns`.
+    async fn upsert_sql_rows(
+        &self,
+        rows: Vec<Value>,
+        columns: Vec<String>,
+        resolution: ConflictResolution,
+    ) -> Result<Response, RestFailure> {
+        let fields = columns.iter().map(|column| self.types.stored_path(column).to_owned());
+        let fields: Vec<String> = fields.collect();
+        let rows = if fields.is_empty() { rows } else { each_once(rows, &fields, resolution)? };
+        self.check(rows.len())?;
+        let written = if rows.is_empty() {
+            WrittenRows::none(0)
+        } else {
+            let operations = rows.into_iter().map(|row| self.insertion(row)).collect();
+            let ignores_duplicates = resolution == ConflictResolution::Ignore;
+            let on_conflict = OnConflict { columns, ignores_duplicates };
+            self.transact_on_conflict(operations, 0, Some(on_conflict)).await?
+        };
+        self.answer(written.upsert_status(resolution), written).await
     }
 
     /// Applies `order`, `offset` and `limit` to the rows that an insert returns.

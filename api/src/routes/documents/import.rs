@@ -236,7 +236,12 @@ fn dry_run(
     upload: &UploadedFile,
     table: &TableOptions,
 ) -> Result<DryRunReport, Problem> {
-    let OpenedFile { mut source, records_line, notes } = upload.open(table)?;
+    let OpenedFile { mut source, records_line, mut notes } = upload.open(table)?;
+    if trial.view.collection(&trial.collection).is_some_and(|it| it.sql_table.is_some()) {
+        let note = "a dry run does not evaluate SQL defaults, constraints or triggers, which can \
+                    change or reject documents";
+        notes.push(note.to_owned());
+    }
     let mut found = DryRunReport {
         accepted: 0,
         rejected: 0,

@@ -140,6 +140,8 @@ struct LineResult {
     revision: u64,
     /// There was none with its id.
     created: bool,
+    /// A BEFORE trigger skipped the document.
+    is_skipped: bool,
 }
 
 impl InsertContext {
@@ -170,12 +172,16 @@ impl InsertContext {
         });
         let mut results = std::pin::pin!(results.buffered(lanes.get()));
         let (mut inserted, mut replaced, mut failed, mut stopped) = (0_u64, 0_u64, 0_u64, None);
+        let mut skipped = 0_u64;
         while let Some((number, last_line, records, result)) = results.next().await {
             let report = match result {
-                Ok(LineResult { id, revision, created }) => {
-                    let (status, count) = match created {
-                        true => (StatusCode::CREATED, &mut inserted),
-                        false => (StatusCode::OK, &mut replaced),
+                Ok(LineResult { id, revision, created, is_skipped }) => {
+                    let (status, count) = if is_skipped {
+                        (StatusCode::NO_CONTENT, &mut skipped)
+                    } else if created {
+                        (StatusCode::CREATED, &mut inserted)
+                    } else {
+                        (StatusCode::OK, &mut replaced)
                     };
                     *count += 1;
                     json!({"line": number, "status": status.as_u16(), "id": id, "revision": revision})
@@ -208,6 +214,9 @@ impl InsertContext {
         let mut summary = json!({"type": "summary", "inserted": inserted, "failed": failed, "complete": stopped.is_none()});
         if self.upsert {
             summary["replaced"] = replaced.into();
+        }
+        if skipped > 0 {
+            summary["skipped"] = skipped.into();
         }
         if let Some(code) = stopped {
             summary["stopped_by"] = code.into();
@@ -270,14 +279,12 @@ impl InsertContext {
             body_digest: idempotency::digest(&[&line[..], how]),
             minimal: false,
         });
+        let sent_id = id_of(&inserts).to_owned();
         let written = self.write(idempotency, self.with_user_ids(inserts).await?).await?;
         let proto::Documents { mut documents, created, .. } = written.documents;
-        match documents.pop() {
-            Some(document) => {
-                Ok(LineResult { id: document.id, revision: written.revision, created })
-            }
-            None => Err(Problem::internal("a single-document write returned no document")),
-        }
+        let is_skipped = documents.is_empty();
+        let id = documents.pop().map_or(sent_id, |document| document.id);
+        Ok(LineResult { id, revision: written.revision, created, is_skipped })
     }
 }
 

@@ -94,6 +94,9 @@ struct OperationResult {
     /// True when the document did not exist before.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     created: bool,
+    /// True if a BEFORE trigger skipped the operation.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    skipped: bool,
     /// The written document after the transaction, or the document that was read; null if it does
     /// not exist.
     #[schema(value_type = Option<DocumentShape>)]
@@ -159,7 +162,8 @@ impl OperationTarget {
         // valid.
         let id = operated.document.as_ref().map_or(id, |document| document.id.clone());
         let document = operated.document.as_ref().map(raw).transpose()?;
-        Ok(OperationResult { op, collection, id, created: operated.created, document })
+        let (created, skipped) = (operated.created, operated.is_skipped);
+        Ok(OperationResult { op, collection, id, created, skipped, document })
     }
 }
 

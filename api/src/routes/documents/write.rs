@@ -300,6 +300,12 @@ fn documents_answer(
     let one = match (documents.many, &documents.documents[..]) {
         (true, _) => None,
         (false, [document]) => Some(document),
+        // A BEFORE trigger skipped the write.
+        (false, []) => {
+            let mut answer = Response::new(Body::empty());
+            *answer.status_mut() = StatusCode::NO_CONTENT;
+            return Ok(ReadRevision::revision(revision).add_to(answer));
+        }
         _ => {
             return Err(Problem::internal(
                 "a single-document write returned an unexpected number of documents",

@@ -257,7 +257,8 @@ impl ChangeWriter<'_> {
             return Ok(revision);
         }
         let inserted = inserted_ids(&operations);
-        let mut operations = self.operations(operations)?;
+        let proto::Transaction { mut operations, generated_ids, .. } =
+            self.operations(operations)?;
         for operation in &mut operations {
             if let Some(id) = self.ids.document_id(&operation.id) {
                 operation.id.clone_from(id);
@@ -278,6 +279,7 @@ impl ChangeWriter<'_> {
         let transaction = write.transaction.get_or_insert_default();
         // First, so that a refusal names them by their places in the change.
         transaction.operations.splice(0..0, operations);
+        transaction.generated_ids = generated_ids;
         let command = proto::Command { op: Some(Op::System(write)), ..Default::default() };
         let caller = self.caller.for_next_write();
         let outcome = match self.state.submit(&caller, command).await {
@@ -306,7 +308,7 @@ impl ChangeWriter<'_> {
     }
 
     /// The operations of a change, read as those of a transaction.
-    fn operations(&self, operations: Value) -> Result<Vec<proto::Operation>, Problem> {
+    fn operations(&self, operations: Value) -> Result<proto::Transaction, Problem> {
         let operations = match operations {
             Value::Array(items) => Value::from(
                 items
@@ -317,8 +319,7 @@ impl ChangeWriter<'_> {
             other => other,
         };
         let body = Value::Object(vec![("operations".to_owned(), operations)]).to_bytes();
-        let transaction = prepare::transaction(&body, &mut new_id, self.state.limits())?;
-        Ok(transaction.operations)
+        Ok(prepare::transaction(&body, &mut new_id, self.state.limits())?)
     }
 
     /// Policies bind users where the change is decided. Scoped keys and operators are checked here.

@@ -214,7 +214,7 @@ fn is_async(request: &Request) -> bool {
         .any(|one| one.trim().eq_ignore_ascii_case("respond-async"))
 }
 
-/// Invokes a function with the arguments of `rpc(name, arguments)`.
+/// Calls a SQL function, a stored query or a deployed function, as `rpc(name, arguments)` does.
 #[utoipa::path(
     post, path = "/rest/v1/rpc/{name}", tag = "rest", operation_id = "callProcedure", security(()),
     params(("name" = String, Path, description = "The function name")),

@@ -17,6 +17,7 @@
 //!   credentials from logs
 //! - `webhooks`: URLs as trigger targets; `webhook_requests`: signed requests;
 //!   `webhook_deliveries`: delivery history and test deliveries
+//! - `sql_requests`: HTTP requests that SQL has queued
 
 // This crate stands outside of what replicas decide: it reads the clock and draws ids.
 #![allow(clippy::disallowed_methods)]
@@ -46,6 +47,7 @@ mod receiver;
 mod record;
 mod redaction;
 mod run;
+mod sql_requests;
 mod trigger_filter;
 mod triggers;
 mod variables;
@@ -60,7 +62,7 @@ use axum::routing::{any, get};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use aerodb_api_core::outbox::JobHandler;
+use aerodb_api_core::outbox::{JobHandler, SQL_HTTP};
 use aerodb_api_core::state::ApiState;
 pub use drafts::remove_leftovers;
 pub use invoke::is_preflight;
@@ -85,6 +87,8 @@ pub fn admin_routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(webhook_deliveries::send_test))
         .routes(routes!(webhook_deliveries::send_test_alias))
         .routes(routes!(webhook_deliveries::resend))
+        .routes(routes!(sql_requests::list, sql_requests::discard))
+        .routes(routes!(sql_requests::resend))
 }
 
 /// The routes of calls. Each function declares its callers.
@@ -111,6 +115,10 @@ pub use webhook_requests::{reach_webhook, send_webhook};
 pub use webhooks::{check_webhook_secret, check_webhook_url};
 
 /// The jobs of the outbox that this service does.
-pub fn outbox_jobs() -> [(&'static str, JobHandler); 2] {
-    [(events::CALL, events::call), (events::ASYNC_CALL, events::call)]
+pub fn outbox_jobs() -> [(&'static str, JobHandler); 3] {
+    [
+        (events::CALL, events::call),
+        (events::ASYNC_CALL, events::call),
+        (SQL_HTTP, sql_requests::send),
+    ]
 }

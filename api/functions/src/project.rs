@@ -20,6 +20,7 @@ use aerodb_api_core::project::{
     FileWrite, PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of,
     read_file, secret_name, thing_part, variable_part,
 };
+use aerodb_api_core::sql::check_rpc_name;
 use aerodb_api_http::error::{Code, Problem};
 
 /// The files of this service.
@@ -156,6 +157,7 @@ fn plan_function(
     wanted: FunctionFile,
     secrets: &mut ProjectSecrets,
 ) -> Result<PlannedFile, Problem> {
+    check_rpc_name(&context.view, name)?;
     let known = function_in(&context.view, name)?;
     let mut function = known.clone().unwrap_or_else(|| FunctionDocument {
         name: name.to_owned(),

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use serde_json::{Value, json};
 
+use super::sql_errors::{list_custom_headers, render_failure, with_rest_status};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::QuerySyntaxError;
 use aerodb_api_http::error::{Code, Problem};
@@ -77,12 +78,15 @@ pub(crate) enum RestFailure {
 }
 
 impl RestFailure {
-    /// This failure as `caller` may read it: one that policies bind does not learn what
-    /// collections and columns there are.
+    /// Adapts this failure to `caller`. A caller that is subject to policies does not learn which
+    /// collections and columns exist, and an anonymous one gets 401 for a missing privilege.
     pub(super) fn for_caller(self, caller: &Caller) -> Self {
         match self {
             Self::Refused(error) if caller.is_bound_by_policies() => {
                 Self::Refused(error.without_names())
+            }
+            Self::Problem(problem) => {
+                Self::Problem(with_rest_status(problem, caller.is_anonymous()))
             }
             other => other,
         }
@@ -110,10 +114,7 @@ impl RestFailure {
 
     /// The answer outside of the routes whose errors [`format_errors`] formats.
     pub(super) fn into_formatted(self) -> Response {
-        match self {
-            Self::Problem(problem) => problem.in_form(with_code).into_response(),
-            refused => refused.into_response(),
-        }
+        format_answer(self.into_response())
     }
 }
 
@@ -159,6 +160,9 @@ pub(super) async fn format_errors(request: Request, next: Next) -> Response {
 /// The same for an answer that does not come through the router.
 pub(super) fn format_answer(mut answer: Response) -> Response {
     if let Some(problem) = answer.extensions_mut().remove::<Problem>() {
+        let problem = with_rest_status(problem, false);
+        *answer.status_mut() = problem.status();
+        answer.headers_mut().extend(list_custom_headers(&problem));
         answer.extensions_mut().insert(problem.in_form(with_code));
     }
     answer
@@ -166,6 +170,9 @@ pub(super) fn format_answer(mut answer: Response) -> Response {
 
 /// The body of an error, as clients of this service read it.
 pub fn with_code(problem: &Problem) -> Value {
+    if let Some(failure) = problem.sql() {
+        return render_failure(failure);
+    }
     // Apps look for PostgreSQL's words in some messages.
     let known = match problem.code() {
         Code::UniqueViolation | Code::AlreadyExists => {

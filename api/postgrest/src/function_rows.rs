@@ -3,12 +3,15 @@
 //! Functions are a service of their own, and this is a layer around their route. It holds an answer
 //! in memory only if something is asked of its rows.
 
+use aerodb_engine::InCollection;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::order::SortOrder;
+use aerodb_engine::prepare::check_collection_name;
 use aerodb_engine::view::{CountMode, QueryError};
 use aerodb_engine::work::{WORK_STEPS_MAX, WorkMeter};
-use axum::extract::{Request, State};
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use http::uri::PathAndQuery;
@@ -24,6 +27,7 @@ use super::read::content_range;
 use super::request::{RequestPreferences, RowFormat, UrlQuery, check_headers};
 use super::row_formats::convert_rows;
 use super::rows::column_of;
+use super::sql_calls;
 use super::stored_queries::{self, StoredQuery};
 use aerodb_api_core::postgrest_query::{
     self, RowCondition, SelectItem, TableSchema, has_aggregates,
@@ -35,8 +39,6 @@ use aerodb_api_http::budget::{SMALL_RESPONSE_BYTES, mark_read_only, response_res
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response;
 
-/// The routes of functions whose answers are rows.
-const ROUTES: &str = "/rest/v1/rpc/";
 /// Bytes of an answer whose rows are selected.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
 /// Rows of such an answer.
@@ -66,19 +68,31 @@ pub(super) struct SelectedRows {
     pub(super) matched: usize,
 }
 
-/// Selects rows from the answer of a function, or answers a stored query.
+/// Calls a SQL function or a stored query, or else selects rows from the response of a function.
 pub(super) async fn select_rows(
     State(state): State<ApiState>,
+    name: Result<Path<String>, PathRejection>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    let Some(name) = request.uri().path().strip_prefix(ROUTES).map(str::to_owned) else {
-        return next.run(request).await;
-    };
+    let Ok(Path(name)) = name else { return next.run(request).await };
     let answering = async {
+        if sql_calls::is_defined(&state, &name) {
+            return sql_calls::call(&state, &name, request).await;
+        }
         // Functions answer also while nobody can say what queries there are.
         if let Some(stored) = StoredQuery::find(&state, &name).await.unwrap_or_default() {
             return stored_queries::call(&state, &name, &stored, request).await.map(mark_read_only);
+        }
+        // This node may have been lagging. Searching for a stored query made it catch up, unless
+        // none can have the name.
+        let is_sql = if check_collection_name(&name).is_ok() {
+            sql_calls::is_defined(&state, &name)
+        } else {
+            sql_calls::is_defined_now(&state, &name).await
+        };
+        if is_sql {
+            return sql_calls::call(&state, &name, request).await;
         }
         // A count needs the function's result, which it would not return to `HEAD`.
         if request.method() == Method::HEAD
@@ -98,20 +112,21 @@ pub(super) async fn select_rows(
     answering.await.unwrap_or_else(RestFailure::into_formatted)
 }
 
+/// The rows that a function writes are not counted, so `max-affected` cannot be enforced.
+pub(super) fn refuse_max_affected(preferences: RequestPreferences) -> Result<(), RestError> {
+    if preferences.affected_max.is_none() {
+        return Ok(());
+    }
+    Err(RestError::new(400, "PGRST128", "max-affected is not supported for this call")
+        .details("Nothing was executed")
+        .hint("set the limit on the individual updates and deletes inside the function"))
+}
+
 impl FunctionRowQuery {
     /// Takes from a request what concerns the rows. `None` if the answer stays as it is.
     pub(super) fn take(request: &mut Request) -> Result<Option<Self>, RestFailure> {
         let preferences = RequestPreferences::of(request.headers());
-        if preferences.affected_max.is_some() {
-            return Err(RestError::new(
-                400,
-                "PGRST128",
-                "max-affected is not supported for this call",
-            )
-            .details("Nothing was executed")
-            .hint("set the limit on the individual updates and deletes inside the function")
-            .into());
-        }
+        refuse_max_affected(preferences)?;
         let is_get = request.method() == Method::GET;
         // What cannot be read is for the function.
         let mut pairs = params::pairs(request.uri().query()).unwrap_or_default();
@@ -134,6 +149,15 @@ impl FunctionRowQuery {
         asked: UrlQuery,
         preferences: RequestPreferences,
     ) -> Result<Self, RestFailure> {
+        Self::of_typed(asked, preferences, &TableSchema::untyped())
+    }
+
+    /// Like [`Self::of`], for rows whose column types are known.
+    pub(super) fn of_typed(
+        asked: UrlQuery,
+        preferences: RequestPreferences,
+        types: &TableSchema,
+    ) -> Result<Self, RestFailure> {
         let UrlQuery { items, rows, .. } = asked;
         if items.iter().any(|item| matches!(item, SelectItem::Embedded(_))) {
             return Err(RestError::new(
@@ -144,16 +168,15 @@ impl FunctionRowQuery {
             .hint("a function's result cannot embed collections: query them separately")
             .into());
         }
-        let types = TableSchema::untyped();
-        check_aggregate_filters(&rows, &items, &types)?;
-        let order = rows.order.as_deref().map(|order| postgrest_query::order(order, &types));
+        check_aggregate_filters(&rows, &items, types)?;
+        let order = rows.order.as_deref().map(|order| postgrest_query::order(order, types));
         let order = order.transpose().map_err(|error| error.within("order"))?.unwrap_or_default();
         let invalid = |error: aerodb_engine::order::Error| {
             Problem::new(Code::InvalidOrder, error.to_string())
         };
         Ok(Self {
             items,
-            filter: query(&rows.conditions, None, &types, Vec::new())?.filter,
+            filter: query(&rows.conditions, None, types, Vec::new())?.filter,
             order: SortOrder::parse_for_groups(&order).map_err(invalid)?,
             limit: rows.limit.unwrap_or(usize::MAX),
             offset: rows.offset,
@@ -161,10 +184,22 @@ impl FunctionRowQuery {
         })
     }
 
+    /// Compares the values of `columns` as points in time.
+    pub(super) fn with_timestamps(self, columns: &[String]) -> Self {
+        Self {
+            filter: self.filter.comparing_date_times(columns),
+            order: self.order.comparing_date_times(columns),
+            ..self
+        }
+    }
+
+    /// Whether rows are copied without being parsed.
+    pub(super) fn is_unfiltered(&self) -> bool {
+        self.items == [SelectItem::Everything] && self.filter.is_none() && self.order.is_by_id()
+    }
+
     fn is_everything(&self) -> bool {
-        self.items == [SelectItem::Everything]
-            && self.filter.is_none()
-            && self.order.is_by_id()
+        self.is_unfiltered()
             && (self.limit, self.offset) == (usize::MAX, 0)
             && self.preferences.form == (RowFormat::Array { without_nulls: false })
             && self.preferences.count == CountMode::None

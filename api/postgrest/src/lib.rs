@@ -25,6 +25,8 @@ mod row_keys;
 mod row_writer;
 mod rows;
 mod rpc;
+mod sql_calls;
+mod sql_errors;
 mod stored_queries;
 mod table_description;
 mod transaction_rows;
@@ -64,8 +66,8 @@ pub fn with_layers(routes: Router<ApiState>) -> Router<ApiState> {
     routes.route_layer(from_fn(error::format_errors))
 }
 
-/// Lets clients select among the rows that functions return, and call stored queries like them;
-/// `routes` are those of functions.
+/// Adds SQL functions and stored queries to `routes`, the RPC routes of deployed functions, and lets
+/// clients filter the rows that all of them return.
 pub fn with_function_rows(state: &ApiState, routes: Router<ApiState>) -> Router<ApiState> {
     routes.route_layer(from_fn_with_state(state.clone(), function_rows::select_rows))
 }

@@ -67,7 +67,20 @@ fn definition(table: &proto::Collection, catalog: &Catalog) -> Value {
             columns.insert(name.clone(), column(property, types.has_integer_id(name)));
         }
     }
-    let mut notes = vec![(id.to_owned(), "This is a Primary Key.<pk/>".to_owned())];
+    let mut primary_key = vec![id.to_owned()];
+    let mut required = vec![Value::from(id)];
+    let others = schema["required"].as_array().into_iter().flatten();
+    required.extend(others.filter(|name| *name != id).cloned());
+    if let Some(sql) = table.sql_table.as_ref().filter(|sql| !sql.columns.is_empty()) {
+        let describe = |it: &proto::SqlColumn| (it.name.clone(), describe_sql_type(&it.sql_type));
+        columns = sql.columns.iter().map(describe).collect();
+        primary_key.clone_from(&sql.primary_key);
+        let is_required = |it: &&proto::SqlColumn| it.not_null || primary_key.contains(&it.name);
+        required =
+            sql.columns.iter().filter(is_required).map(|it| it.name.as_str().into()).collect();
+    }
+    let key_note = |name| (name, "This is a Primary Key.<pk/>".to_owned());
+    let mut notes: Vec<(String, String)> = primary_key.into_iter().map(key_note).collect();
     for index in &table.indexes {
         let (Some(field), Some(reference)) = (index.fields.first(), &index.reference) else {
             continue;
@@ -92,10 +105,35 @@ fn definition(table: &proto::Collection, catalog: &Catalog) -> Value {
         let before = known["description"].as_str().unwrap_or("Note:").to_owned();
         known["description"] = format!("{before}\n{note}").into();
     }
-    let mut required = vec![Value::from(id)];
-    let others = schema["required"].as_array().into_iter().flatten();
-    required.extend(others.filter(|name| *name != id).cloned());
     json!({ "type": "object", "required": required, "properties": columns })
+}
+
+/// A column with a declared SQL type, which is its `format` without modifiers.
+fn describe_sql_type(declared: &str) -> Value {
+    if let Some(element) = declared.strip_suffix("[]") {
+        let items = describe_sql_type(element);
+        let format = format!("{}[]", items["format"].as_str().unwrap_or(element));
+        return json!({ "type": "array", "format": format, "items": items });
+    }
+    let (name, modified) = declared.split_once('(').unwrap_or((declared, ""));
+    let name = format!("{name}{}", modified.split_once(')').map_or("", |(_, rest)| rest));
+    let (json_type, format) = match name.to_ascii_lowercase().as_str() {
+        "json" | "jsonb" => return json!({ "format": name }),
+        "vector" => return json!({ "type": "array", "format": "vector", "items": {} }),
+        "bool" | "boolean" => ("boolean", "boolean"),
+        "int2" | "smallint" => ("integer", "smallint"),
+        "int" | "int4" | "integer" => ("integer", "integer"),
+        "int8" | "bigint" => ("integer", "bigint"),
+        "decimal" | "numeric" => ("number", "numeric"),
+        "float4" | "real" => ("number", "real"),
+        "float" | "float8" | "double precision" => ("number", "double precision"),
+        "varchar" => ("string", "character varying"),
+        "time" => ("string", "time without time zone"),
+        "timestamp" => ("string", "timestamp without time zone"),
+        "timestamptz" => ("string", "timestamp with time zone"),
+        _ => ("string", name.as_str()),
+    };
+    json!({ "type": json_type, "format": format })
 }
 
 /// A column in the words of PostgreSQL. Without one type it is JSON.
@@ -123,6 +161,24 @@ fn column(property: &Value, is_integer_id: bool) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sql_columns_keep_their_declared_types() {
+        for (declared, json_type, format) in [
+            ("numeric(10,2)", "number", "numeric"),
+            ("int4", "integer", "integer"),
+            ("uuid", "string", "uuid"),
+            ("varchar(5)[]", "array", "character varying[]"),
+            ("timestamp(3) with time zone", "string", "timestamp with time zone"),
+            ("public.mood", "string", "public.mood"),
+        ] {
+            let described = describe_sql_type(declared);
+            assert_eq!(
+                (&described["type"], &described["format"]),
+                (&json!(json_type), &json!(format))
+            );
+        }
+    }
 
     #[test]
     fn columns_have_the_types_of_postgresql() {

@@ -4,17 +4,20 @@
 //! A node leases a job by moving its due time forward. If the node crashes, the job becomes due
 //! again, so jobs run at least once. The leader takes jobs immediately; other nodes take only
 //! overdue ones.
+//!
+//! HTTP requests from SQL have a queue and a worker of their own, because any user's write can
+//! create them and a backlog must not delay authentication emails.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_engine::StateView;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json;
 use aerodb_engine::order::SortOrder;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_engine::view::ListQuery;
+use aerodb_engine::{SQL_OUTBOX, StateView};
 use aerodb_proto::precondition::Kind as Condition;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -38,6 +41,9 @@ const OUTBOX: SystemCollection = SystemCollection {
     history_seconds: 0,
 };
 
+/// The kind of the jobs that SQL enqueues.
+pub const SQL_HTTP: &str = "sql_http";
+
 /// The duration of a lease, and the timeout of one attempt.
 const LEASE_MS: u64 = 60_000;
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(50);
@@ -45,6 +51,8 @@ const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(50);
 const LEFT_TO_LEADER_MS: u64 = 3_000;
 /// Maximum concurrent jobs per node, and the number fetched at a time.
 const RUNNING_MAX: usize = 8;
+/// The same for HTTP requests from SQL.
+const SQL_RUNNING_MAX: usize = 32;
 /// The delay after the first failure. It doubles with each further failure.
 const RETRY_MS_MIN: u64 = 2_000;
 const RETRY_MS_MAX: u64 = 3_600_000;
@@ -100,6 +108,11 @@ pub enum JobOutcome {
 /// Runs jobs of one kind.
 pub type JobHandler = fn(ApiState, OutboxJob) -> BoxFuture<'static, JobOutcome>;
 
+/// The collection that holds jobs of this kind.
+fn find_queue(kind: &str) -> &'static SystemCollection {
+    if kind == SQL_HTTP { &SQL_OUTBOX } else { &OUTBOX }
+}
+
 /// Adds a job to `write`.
 pub fn enqueue(
     write: SystemWrite,
@@ -130,7 +143,7 @@ pub fn enqueue_with_id(
         error: None,
         expires_at: None,
     };
-    Ok(write.insert(&OUTBOX, id, &job)?)
+    Ok(write.insert(find_queue(kind), id, &job)?)
 }
 
 /// Lists the jobs of this kind that have failed at least once, oldest first.
@@ -153,7 +166,7 @@ fn list_jobs_with_field(
     let filter =
         json::Value::Object(vec![("kind".to_owned(), text(kind)), (field.to_owned(), exists)]);
     let filter = Filter::parse(&filter).map_err(Problem::internal)?;
-    OUTBOX.list(view, &ListQuery { filter: Some(filter), ..ListQuery::of(LISTED_MAX) })
+    find_queue(kind).list(view, &ListQuery { filter: Some(filter), ..ListQuery::of(LISTED_MAX) })
 }
 
 /// Makes a failed job due now and resets its retry period.
@@ -173,28 +186,34 @@ pub fn retry_jobs(jobs: Vec<OutboxJob>, now_ms: u64) -> Result<SystemWrite, Prob
             expires_at: None,
             ..job
         };
-        write = write.put(&OUTBOX, &job.id, &job)?.when(unchanged);
+        write = write.put(find_queue(&job.kind), &job.id, &job)?.when(unchanged);
     }
     Ok(write)
 }
 
-/// Starts this node's outbox worker, which runs until shutdown.
+/// Deletes jobs without running them again.
+pub fn discard_jobs(jobs: &[OutboxJob]) -> Result<SystemWrite, Problem> {
+    let delete = |write: SystemWrite, job: &OutboxJob| write.delete(find_queue(&job.kind), &job.id);
+    Ok(jobs.iter().try_fold(SystemWrite::new(), delete)?)
+}
+
+/// Starts this node's outbox workers, which run until shutdown.
 pub fn start(state: ApiState, work: HashMap<&'static str, JobHandler>) {
-    tokio::spawn(async move {
-        let stopped = state.shutdown().clone();
-        let worker = OutboxWorker {
-            state,
-            work: Arc::new(work),
-            running: Arc::new(Semaphore::new(RUNNING_MAX)),
-        };
-        stopped.run_until_cancelled(worker.run()).await;
-    });
+    let work = Arc::new(work);
+    for (queue, running_max) in [(&OUTBOX, RUNNING_MAX), (&SQL_OUTBOX, SQL_RUNNING_MAX)] {
+        let (stopped, running) = (state.shutdown().clone(), Arc::new(Semaphore::new(running_max)));
+        let worker =
+            OutboxWorker { state: state.clone(), queue, work: work.clone(), running, running_max };
+        tokio::spawn(async move { stopped.run_until_cancelled(worker.run()).await });
+    }
 }
 
 struct OutboxWorker {
     state: ApiState,
+    queue: &'static SystemCollection,
     work: Arc<HashMap<&'static str, JobHandler>>,
     running: Arc<Semaphore>,
+    running_max: usize,
 }
 
 impl OutboxWorker {
@@ -222,7 +241,7 @@ impl OutboxWorker {
     /// A counter that changes with every write to the outbox.
     fn read_write_counter(&self) -> Option<u64> {
         let view = self.state.local().ok()?;
-        view.events_mark(&*view.system_collection(OUTBOX.name)?).ok()
+        view.events_mark(&*view.system_collection(self.queue.name)?).ok()
     }
 
     /// Starts the due jobs and returns the delay until the next check.
@@ -234,13 +253,14 @@ impl OutboxWorker {
         let view = self.state.local()?;
         let now_ms = self.state.now_ms();
         let patience = if self.state.handle().is_leader() { 0 } else { LEFT_TO_LEADER_MS };
-        for job in list_due_jobs(&view, now_ms.saturating_sub(patience))? {
+        let due_ms = now_ms.saturating_sub(patience);
+        for job in list_jobs(&view, self.queue, ("$lte", due_ms), self.running_max)? {
             let Ok(turn) = self.running.clone().acquire_owned().await else { break };
             let Some(work) = self.work.get(job.kind.as_str()).copied() else { continue };
             let (lease, attempts) = (self.state.now_ms() + LEASE_MS, job.attempts + 1);
             let taken = OutboxJob { due_ms: Some(lease), attempts, ..job };
             let unchanged = Condition::IfRevision(taken.revision);
-            let write = SystemWrite::new().put(&OUTBOX, &taken.id, &taken)?.when(unchanged);
+            let write = SystemWrite::new().put(self.queue, &taken.id, &taken)?.when(unchanged);
             // Another node may have leased it first.
             let Ok(outcome) = self.state.write_as_service(write, None).await else { continue };
             let taken = OutboxJob { revision: outcome.revision, ..taken };
@@ -250,7 +270,8 @@ impl OutboxWorker {
                 run_attempt(&state, work, taken).await;
             });
         }
-        let next = next_due_ms(&*self.state.local()?)?;
+        let next = list_jobs(&*self.state.local()?, self.queue, ("$gte", 0), 1)?;
+        let next = next.first().and_then(|job| job.due_ms);
         let wait_ms =
             next.map_or(u64::MAX, |next| (next + patience).saturating_sub(self.state.now_ms()));
         Ok(Duration::from_millis(wait_ms).clamp(Duration::from_millis(50), IDLE))
@@ -264,10 +285,10 @@ async fn run_attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
         Ok(Err(error)) => JobOutcome::Failed(error.to_string()),
         Err(_) => JobOutcome::Failed("the attempt timed out".to_owned()),
     };
-    let (now_ms, id) = (state.now_ms(), job.id.clone());
+    let (now_ms, id, queue) = (state.now_ms(), job.id.clone(), find_queue(&job.kind));
     let unchanged = Condition::IfRevision(job.revision);
     let write = match apply_outcome(job, result, now_ms) {
-        None => SystemWrite::new().delete(&OUTBOX, &id),
+        None => SystemWrite::new().delete(queue, &id),
         Some(job) => {
             let is_over = job.due_ms.is_none();
             tracing::warn!(
@@ -278,7 +299,7 @@ async fn run_attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
                 error = job.error,
                 "outbox job failed"
             );
-            SystemWrite::new().put(&OUTBOX, &id, &job)
+            SystemWrite::new().put(queue, &id, &job)
         }
     };
     let written = match write {
@@ -313,26 +334,18 @@ fn apply_outcome(job: OutboxJob, result: JobOutcome, now_ms: u64) -> Option<Outb
     })
 }
 
-/// Returns the jobs that are due at `now_ms`, earliest first.
-fn list_due_jobs(view: &StateView, now_ms: u64) -> Result<Vec<OutboxJob>, Problem> {
-    list_jobs(view, "$lte", now_ms, RUNNING_MAX)
-}
-
-fn next_due_ms(view: &StateView) -> Result<Option<u64>, Problem> {
-    Ok(list_jobs(view, "$gte", 0, 1)?.first().and_then(|job| job.due_ms))
-}
-
+/// Returns the jobs whose due time satisfies the comparison, earliest first.
 fn list_jobs(
     view: &StateView,
-    operator: &str,
-    due_ms: u64,
+    queue: &'static SystemCollection,
+    (operator, due_ms): (&str, u64),
     limit: usize,
 ) -> Result<Vec<OutboxJob>, Problem> {
     let due = json::Value::Object(vec![(operator.to_owned(), due_ms.into())]);
     let filter = Filter::parse(&json::Value::Object(vec![("due_ms".to_owned(), due)]))
         .map_err(Problem::internal)?;
     let order = SortOrder::parse("due_ms").map_err(Problem::internal)?;
-    OUTBOX.list(view, &ListQuery { filter: Some(filter), order, ..ListQuery::of(limit) })
+    queue.list(view, &ListQuery { filter: Some(filter), order, ..ListQuery::of(limit) })
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::TableSchema;
 use aerodb_api_core::request::body::BoundedBody;
 use aerodb_api_core::request::params::NoQuery;
+use aerodb_api_core::sql::check_rpc_name;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::{ListPage, ProblemResponses};
@@ -71,7 +72,7 @@ async fn list(State(state): State<ApiState>, _: NoQuery) -> Result<Response, Pro
 /// without required arguments can also be read like a collection.
 #[utoipa::path(
     put, path = "/admin/queries/{name}", tag = "admin", operation_id = "putQuery", request_body = NewStoredQuery,
-    params(("name" = String, Path, description = "The query name. It follows the rules for collection names and must not be used by a collection.")),
+    params(("name" = String, Path, description = "The query name. It follows the rules for collection names and must not be used by a collection or a SQL function.")),
     responses((status = 204, description = "The query was stored"), ProblemResponses)
 )]
 async fn put(
@@ -126,6 +127,7 @@ async fn check(
     check_collection_name(name)?;
     // This node may lag behind a new collection.
     SystemDocuments::fresh(state, &QUERIES).await?;
+    check_rpc_name(&*state.local()?, name)?;
     let catalog = state.catalog();
     if name == TRANSACTION || catalog.get(name).is_some() {
         return Err(Problem::parameter(

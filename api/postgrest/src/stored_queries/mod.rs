@@ -1,5 +1,5 @@
 //! Stored queries: `rpc("orders_of", { city: "Oslo" })`, and `from("open_orders")` where a call
-//! needs no arguments. Apps of Supabase have functions in SQL and views in their place.
+//! needs no arguments. They take the place of views.
 //!
 //! A query is kept as the URL that it stands for, and reads as its caller: policies bind it.
 
@@ -164,7 +164,7 @@ pub(super) async fn call(
 }
 
 /// Whether a parameter of a URL is an argument: it has the name of one, or is no condition on rows.
-fn is_argument(name: &str, value: &str, known: &BTreeSet<String>) -> bool {
+pub(super) fn is_argument(name: &str, value: &str, known: &BTreeSet<String>) -> bool {
     // That of embedded rows has their path before it.
     let last = name.rsplit('.').next().unwrap_or(name);
     let is_of_rows = OF_ROWS.contains(&last)
@@ -192,6 +192,13 @@ async fn arguments_in(
 
 fn not_callable(name: &str, given: &QueryArguments, known: &BTreeSet<String>) -> RestError {
     let given: Vec<&str> = given.keys().map(String::as_str).collect();
+    let known: Vec<&str> = known.iter().map(String::as_str).collect();
+    function_not_found(name, &given)
+        .hint(format!("Perhaps you meant to call the function public.{name}({})", known.join(", ")))
+}
+
+/// The error for a call whose arguments, named in `given`, fit no function.
+pub(super) fn function_not_found(name: &str, given: &[&str]) -> RestError {
     let (shown, searched) = match given.len() {
         0 => (" without parameters".to_owned(), " without parameters".to_owned()),
         1 => (format!("({})", given[0]), format!(" with parameter {}", given[0])),
@@ -200,7 +207,6 @@ fn not_callable(name: &str, given: &QueryArguments, known: &BTreeSet<String>) ->
             (format!("({given})"), format!(" with parameters {given}"))
         }
     };
-    let known: Vec<&str> = known.iter().map(String::as_str).collect();
     RestError::new(
         404,
         "PGRST202",
@@ -210,7 +216,6 @@ fn not_callable(name: &str, given: &QueryArguments, known: &BTreeSet<String>) ->
         "Searched for the function public.{name}{searched}, but no matches were found in the \
          schema cache."
     ))
-    .hint(format!("Perhaps you meant to call the function public.{name}({})", known.join(", ")))
 }
 
 impl RowReader<'_> {

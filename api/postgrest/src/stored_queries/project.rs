@@ -14,6 +14,7 @@ use aerodb_api_core::postgrest_query::TableSchema;
 use aerodb_api_core::project::{
     PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, read_file,
 };
+use aerodb_api_core::sql::check_rpc_name;
 use aerodb_api_http::error::Problem;
 
 /// The files of this service.
@@ -48,6 +49,7 @@ impl ProjectPart for QueriesProject {
         _: &mut ProjectSecrets,
     ) -> Result<PlannedFile, Problem> {
         check_collection_name(name)?;
+        check_rpc_name(&context.view, name)?;
         let NewStoredQuery { query, defaults } = read_file(wanted)?;
         let stored = StoredQuery { query, defaults: defaults.into_iter().collect() };
         if name == TRANSACTION || context.collections.contains_key(name) {

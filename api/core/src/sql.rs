@@ -1,0 +1,186 @@
+//! Runs SQL for a caller: on this node if it cannot write, and otherwise on the leader.
+
+use std::sync::Arc;
+
+use aerodb_engine::sql::SqlReadContext;
+use aerodb_engine::{StateView, levels};
+use aerodb_proto as proto;
+use serde_json::Value;
+
+use crate::audit::{AuditedReader, command_with_audit_entry};
+use crate::caller::Caller;
+use crate::state::{ApiState, Freshness, FreshnessMode};
+use aerodb_api_http::error::convert::refusal_problem;
+use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::headers::ReadRevision;
+
+/// The only schema whose functions `/rest/v1/rpc` calls.
+pub const EXPOSED_SCHEMA: &str = "public";
+
+/// A call or statements, and how to run them.
+pub struct SqlRequest {
+    /// What to run.
+    pub sql: proto::RunSql,
+    /// Whether it may write.
+    pub mode: SqlMode,
+    /// The consistency of SQL that cannot write. Historical reads are not supported.
+    pub freshness: Freshness,
+    /// The idempotency key of SQL that can write.
+    pub idempotency: Option<proto::IdempotencyKey>,
+    /// Whether writes fire no triggers. Only operators may request this.
+    pub skips_triggers: bool,
+    /// The action, target and detail of an audit entry that is committed with the writes.
+    pub audit: Option<(&'static str, String, Value)>,
+}
+
+/// Whether a request accepts SQL that can write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SqlMode {
+    /// The call graph determines where the SQL runs.
+    Inferred,
+    /// SQL that can write is refused with `25006` before it runs.
+    ReadOnly,
+}
+
+/// The results of SQL that succeeded.
+pub struct SqlOutcome {
+    /// One result for a call, or one for each statement.
+    pub results: proto::SqlResults,
+    /// The revision that was read or written.
+    pub at: ReadRevision,
+    /// Whether the leader ran the SQL, so that it may have changed data.
+    pub is_write: bool,
+}
+
+impl SqlRequest {
+    /// A request that may write and otherwise reads linearizably.
+    pub fn new(sql: proto::RunSql) -> Self {
+        Self {
+            sql,
+            mode: SqlMode::Inferred,
+            freshness: Freshness { mode: FreshnessMode::Linearizable, as_of: None },
+            idempotency: None,
+            skips_triggers: false,
+            audit: None,
+        }
+    }
+}
+
+/// Runs SQL as one transaction with the rights of `caller`.
+///
+/// # Errors
+/// `sql_error` if the SQL fails; the member `index` is the position of a failed statement.
+pub async fn run_sql(
+    state: &ApiState,
+    caller: &Caller,
+    mut request: SqlRequest,
+) -> Result<SqlOutcome, Problem> {
+    if request.freshness.as_of.is_some() {
+        let message = "SQL reads only current data; remove the header";
+        return Err(Problem::header("Aerodb-As-Of", message));
+    }
+    if let Some(call) = &request.sql.call {
+        caller.meter().count_rpc(&call.name)?;
+        // The leader resolves the call again, so a write need not wait for a current view.
+        if request.mode == SqlMode::Inferred
+            && matches!(state.local()?.sql_schema().can_write(&request.sql), Ok(true))
+        {
+            return submit_to_leader(state, caller, request).await;
+        }
+    }
+    let (view, age) = state.read(caller, request.freshness.consistency()).await?;
+    levels::check(view.feature_level(), proto::FEATURE_LEVEL_8, "SQL")
+        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
+    let at = ReadRevision {
+        revision: view.revision(),
+        age: request.freshness.shows_age().then_some(age),
+    };
+    let (sql, budgets) = (Arc::new(std::mem::take(&mut request.sql)), state.front().budgets());
+    while let Some(results) = run_on_view(state, caller, &view, &sql).await? {
+        let bytes = results.results.iter().map(|result| result.json.len()).sum();
+        // A large result is computed again if it has to wait for a build slot.
+        if let Some(results) = budgets.admit_read(results, bytes).await? {
+            budgets.reserve_response(bytes).await?;
+            return Ok(SqlOutcome { results, at, is_write: false });
+        }
+    }
+    if request.mode == SqlMode::ReadOnly {
+        return Err(refuse_write(&sql));
+    }
+    submit_to_leader(state, caller, SqlRequest { sql: Arc::unwrap_or_clone(sql), ..request }).await
+}
+
+/// Runs the SQL on a query thread. Returns `None` without running it if it can write.
+async fn run_on_view(
+    state: &ApiState,
+    caller: &Caller,
+    view: &Arc<StateView>,
+    sql: &Arc<proto::RunSql>,
+) -> Result<Option<proto::SqlResults>, Problem> {
+    let (who, now_ms, revision) = (caller.who(view)?, state.now_ms(), view.revision());
+    let (view, sql) = (view.clone(), sql.clone());
+    let run = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
+        // Inferring this parses the statements, so it belongs on the query thread too. SQL that
+        // does not parse is run, which reports the error with the position of its statement.
+        if view.sql_schema().can_write(&sql) == Ok(true) {
+            return Ok(None);
+        }
+        let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
+        view.run_sql(&sql, &context).map(Some)
+    };
+    let Some(outcome) = state.blocking_of(Some(caller), run).await? else { return Ok(None) };
+    for reader in outcome.audited.iter().filter_map(|read| AuditedReader::of(caller, read)) {
+        reader.note_sql(state);
+    }
+    outcome.result.map(Some).map_err(|refusal| refusal_problem(refusal, revision))
+}
+
+async fn submit_to_leader(
+    state: &ApiState,
+    caller: &Caller,
+    request: SqlRequest,
+) -> Result<SqlOutcome, Problem> {
+    state.acquire_write()?;
+    let SqlRequest { sql, idempotency, skips_triggers, audit, .. } = request;
+    let op = Some(proto::command::Op::RunSql(sql));
+    let mut command = proto::Command { idempotency, skips_triggers, op, ..Default::default() };
+    if let Some((action, target, detail)) = audit {
+        command = command_with_audit_entry(command, caller, action, &target, detail)?;
+    }
+    let outcome = state.submit(caller, command).await?;
+    match outcome.result {
+        Some(proto::outcome::Result::Sql(results)) => {
+            Ok(SqlOutcome { results, at: ReadRevision::revision(outcome.revision), is_write: true })
+        }
+        other => Err(Problem::internal(format!("unexpected result for SQL: {other:?}"))),
+    }
+}
+
+fn refuse_write(sql: &proto::RunSql) -> Problem {
+    let (message, hint) = match &sql.call {
+        Some(call) => (
+            format!("cannot execute function {} in a read-only transaction", call.name),
+            "The function can write. Call it with POST.",
+        ),
+        None => (
+            "cannot execute a statement that can write in a read-only transaction".to_owned(),
+            "Remove the writes, or send the request without read_only.",
+        ),
+    };
+    let sqlstate = "25006".to_owned();
+    proto::SqlFailure { sqlstate, message, hint: hint.to_owned(), ..Default::default() }.into()
+}
+
+/// Refuses `name` for a new stored query or function if `rpc(name)` calls a SQL function.
+///
+/// # Errors
+/// If a SQL function has the name.
+pub fn check_rpc_name(view: &StateView, name: &str) -> Result<(), Problem> {
+    if view.sql_schema().has_function(EXPOSED_SCHEMA, name) {
+        let message = format!(
+            "the SQL function {EXPOSED_SCHEMA}.{name} has this name; drop it or choose another name"
+        );
+        return Err(Problem::parameter("name", message));
+    }
+    Ok(())
+}

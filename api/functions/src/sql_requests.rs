@@ -1,0 +1,287 @@
+//! HTTP requests that SQL has queued with `net.http_post` or a database webhook. They are sent
+//! after their transaction has committed, at least once.
+//!
+//! URLs, headers and bodies often contain secrets, and receivers repeat them. Errors therefore name
+//! only the host and the status.
+
+use std::time::Duration;
+
+use aerodb_raft::ReadConsistency;
+use axum::body::Body;
+use axum::extract::{Path, Request, State};
+use axum::response::{IntoResponse, Response};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use http::{HeaderName, HeaderValue, StatusCode, header};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use tokio::time::timeout;
+use utoipa::ToSchema;
+
+use super::node::FunctionHost;
+use aerodb_api_core::audit::{redact_url, with_audit_entry};
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::outbox::{self, JobOutcome, OutboxJob, SQL_HTTP};
+use aerodb_api_core::request::params::NoQuery;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::outgoing::{OutgoingClient, OutgoingError};
+use aerodb_api_http::response::serialized;
+use aerodb_api_http::response::shapes::ProblemResponses;
+
+/// Headers that describe the connection. The client sets them itself.
+const CONNECTION_HEADERS: [HeaderName; 5] = [
+    header::CONNECTION,
+    header::CONTENT_LENGTH,
+    header::EXPECT,
+    header::TRANSFER_ENCODING,
+    header::UPGRADE,
+];
+/// Failed requests that one write discards.
+const DISCARDED_PER_WRITE_MAX: usize = 100;
+
+/// The data of a job, as the engine stores it.
+#[derive(Deserialize)]
+struct QueuedRequest {
+    method: String,
+    url: String,
+    parameters: Option<Map<String, Value>>,
+    headers: Option<Map<String, Value>>,
+    #[serde(default)]
+    body: Value,
+    timeout_ms: u64,
+}
+
+impl QueuedRequest {
+    /// `id` is the same for every attempt, so that the receiver can detect duplicates.
+    fn build(&self, id: &str) -> Result<Request, &'static str> {
+        let mut url = self.url.split('#').next().unwrap_or_default().to_owned();
+        for (name, value) in list_members(self.parameters.as_ref()) {
+            url.push(if url.contains('?') { '&' } else { '?' });
+            url.push_str(&format!("{}={}", percent_encode(name), percent_encode(&value)));
+        }
+        let body = if self.body.is_null() { Body::empty() } else { self.body.to_string().into() };
+        let request = Request::builder().method(self.method.as_str()).uri(url);
+        let request = request.header(header::USER_AGENT, "AeroDB").header("webhook-id", id);
+        let mut request = request.body(body).map_err(|_| "the URL is invalid")?;
+        let headers = request.headers_mut();
+        if !self.body.is_null() {
+            headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        }
+        for (name, value) in list_members(self.headers.as_ref()) {
+            let name = HeaderName::try_from(name).map_err(|_| "a header name is invalid")?;
+            let value = HeaderValue::try_from(value).map_err(|_| "a header value is invalid")?;
+            if !CONNECTION_HEADERS.contains(&name) {
+                headers.insert(name, value);
+            }
+        }
+        Ok(request)
+    }
+}
+
+/// The members that are not null, with their values as strings.
+fn list_members(object: Option<&Map<String, Value>>) -> impl Iterator<Item = (&str, String)> {
+    object.into_iter().flatten().filter_map(|(name, value)| match value {
+        Value::Null => None,
+        Value::String(text) => Some((name.as_str(), text.clone())),
+        other => Some((name.as_str(), other.to_string())),
+    })
+}
+
+fn percent_encode(text: &str) -> String {
+    let mut encoded = String::with_capacity(text.len());
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
+            encoded.push(byte.into());
+        } else {
+            encoded.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    encoded
+}
+
+/// Sends the request of a job.
+pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOutcome> {
+    async move {
+        match FunctionHost::of(&state).serving() {
+            Ok(serving) => send_with(&serving.outgoing, &job.id, job.data).await,
+            Err(problem) => JobOutcome::Failed(problem.detail().to_owned()),
+        }
+    }
+    .boxed()
+}
+
+async fn send_with(outgoing: &OutgoingClient, id: &str, data: Value) -> JobOutcome {
+    let Ok(queued) = serde_json::from_value::<QueuedRequest>(data) else {
+        return JobOutcome::Hopeless("the parameters and headers must be JSON objects".to_owned());
+    };
+    let request = match queued.build(id) {
+        Ok(request) => request,
+        Err(error) => return JobOutcome::Hopeless(error.to_owned()),
+    };
+    match timeout(Duration::from_millis(queued.timeout_ms), outgoing.send(request)).await {
+        Ok(Ok(response)) => judge_status(response.status()),
+        Ok(Err(error @ (OutgoingError::Url | OutgoingError::Private(_)))) => {
+            JobOutcome::Hopeless(error.to_string())
+        }
+        Ok(Err(error)) => JobOutcome::Failed(error.to_string()),
+        Err(_) => JobOutcome::Failed(format!(
+            "the receiver did not respond within {} ms",
+            queued.timeout_ms
+        )),
+    }
+}
+
+fn judge_status(status: StatusCode) -> JobOutcome {
+    let error = format!("the receiver returned {status}");
+    match status.as_u16() {
+        200..300 => JobOutcome::Done,
+        300..400 => JobOutcome::Hopeless(format!("{error}; redirects are not followed")),
+        408 | 425 | 429 | 500.. => JobOutcome::Failed(error),
+        _ => JobOutcome::Hopeless(error),
+    }
+}
+
+/// An HTTP request from SQL that has failed at least once.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct FailedSqlRequest {
+    /// The value of its `webhook-id` header.
+    id: String,
+    method: String,
+    /// The scheme and host of its URL.
+    origin: String,
+    attempts: u32,
+    /// The error from the last attempt.
+    error: Option<String>,
+    created_at: String,
+    /// The time of the next retry, or null if none is scheduled.
+    next_at: Option<String>,
+}
+
+/// A list of failed HTTP requests from SQL.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct FailedSqlRequests {
+    items: Vec<FailedSqlRequest>,
+}
+
+/// The number of failed requests that were discarded.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct DiscardedSqlRequests {
+    discarded: usize,
+}
+
+async fn read_failures(state: &ApiState, caller: &Caller) -> Result<Vec<OutboxJob>, Problem> {
+    let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
+    state.fetching(move || Ok(outbox::failed(&view, SQL_HTTP))).await?
+}
+
+/// Lists up to 1,000 failed requests of `net.http_post` and database webhooks, without their paths,
+/// headers and bodies. They are retried for two days and then retained for a week.
+#[utoipa::path(
+    get, path = "/admin/sql/failures", tag = "admin", operation_id = "listFailedSqlRequests",
+    responses((status = 200, body = FailedSqlRequests), ProblemResponses)
+)]
+pub(crate) async fn list(
+    State(state): State<ApiState>,
+    caller: Caller,
+    _: NoQuery,
+) -> Result<Response, Problem> {
+    let items = read_failures(&state, &caller).await?.into_iter().map(|job| FailedSqlRequest {
+        method: job.data["method"].as_str().unwrap_or_default().to_owned(),
+        origin: redact_url(job.data["url"].as_str().unwrap_or_default()),
+        attempts: job.attempts,
+        error: job.error,
+        created_at: aerodb_engine::rfc3339(job.created_ms),
+        next_at: job.due_ms.map(aerodb_engine::rfc3339),
+        id: job.id,
+    });
+    serialized(StatusCode::OK, &FailedSqlRequests { items: items.collect() })
+}
+
+/// Discards the failed requests that `GET /admin/sql/failures` lists. Repeat the call until
+/// `discarded` is 0.
+#[utoipa::path(
+    delete, path = "/admin/sql/failures", tag = "admin", operation_id = "discardFailedSqlRequests",
+    responses((status = 200, body = DiscardedSqlRequests), ProblemResponses)
+)]
+pub(crate) async fn discard(
+    State(state): State<ApiState>,
+    caller: Caller,
+    _: NoQuery,
+) -> Result<Response, Problem> {
+    let jobs = read_failures(&state, &caller).await?;
+    for batch in jobs.chunks(DISCARDED_PER_WRITE_MAX) {
+        let (write, detail) = (outbox::discard_jobs(batch)?, json!({ "requests": batch.len() }));
+        let write = with_audit_entry(write, &caller, "sql_requests_discarded", "", detail)?;
+        state.write_as_service(write, Some(&caller)).await?;
+    }
+    serialized(StatusCode::OK, &DiscardedSqlRequests { discarded: jobs.len() })
+}
+
+/// Retries a failed request immediately.
+#[utoipa::path(
+    post, path = "/admin/sql/failures/{id}/resend", tag = "admin", operation_id = "resendFailedSqlRequest",
+    params(("id" = String, Path, description = "The ID of the failed request")),
+    responses((status = 202, description = "The retry was scheduled"), ProblemResponses)
+)]
+pub(crate) async fn resend(
+    State(state): State<ApiState>,
+    caller: Caller,
+    Path(id): Path<String>,
+    _: NoQuery,
+) -> Result<Response, Problem> {
+    let job = read_failures(&state, &caller).await?.into_iter().find(|job| job.id == id);
+    let job = job.ok_or_else(|| Problem::new(Code::NotFound, "no failed request has this ID"))?;
+    state.write_as_service(outbox::retry_job(job, state.now_ms())?, Some(&caller)).await?;
+    Ok(StatusCode::ACCEPTED.into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    fn queue(url: &str) -> Value {
+        json!({
+            "method": "POST", "url": url, "parameters": { "q": "a&b", "n": 1 },
+            "headers": { "Authorization": "Bearer sesame", "Content-Length": "1" },
+            "body": { "id": 7 }, "timeout_ms": 30_000,
+        })
+    }
+
+    #[test]
+    fn queued_requests_get_their_parameters_and_headers() {
+        let queued: QueuedRequest =
+            serde_json::from_value(queue("http://a.test/?x=1#top")).unwrap();
+        let request = queued.build("job-1").unwrap();
+        assert_eq!(request.uri(), "http://a.test/?x=1&n=1&q=a%26b");
+        let headers = request.headers();
+        assert_eq!(headers["authorization"], "Bearer sesame");
+        assert_eq!(headers["webhook-id"], "job-1");
+        assert!(!headers.contains_key("content-length"));
+    }
+
+    #[tokio::test]
+    async fn private_addresses_and_redirects_fail_permanently_without_secrets() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/sesame", listener.local_addr().unwrap());
+        let refused = send_with(&OutgoingClient::new(&[]), "1", queue(&url)).await;
+        assert!(matches!(&refused, JobOutcome::Hopeless(why) if why.contains("private_networks")));
+        assert!(listener.accept().now_or_never().is_none());
+
+        let head =
+            format!("HTTP/1.1 307 Moved\r\nlocation: {url}\r\ncontent-length: 6\r\n\r\nsesame");
+        let receiver = tokio::spawn(async move {
+            let (mut connection, _) = listener.accept().await.unwrap();
+            let _ = connection.read(&mut [0; 1_000]).await;
+            connection.write_all(head.as_bytes()).await.unwrap();
+            std::future::pending::<()>().await;
+        });
+        let opened = OutgoingClient::new(&["127.0.0.0/8".parse().unwrap()]);
+        let error = "the receiver returned 307 Temporary Redirect; redirects are not followed";
+        assert_eq!(send_with(&opened, "1", queue(&url)).await, JobOutcome::Hopeless(error.into()));
+        receiver.abort();
+    }
+}

@@ -1,0 +1,131 @@
+//! `/rest/v1/rpc/{name}` for SQL functions.
+//!
+//! `arguments` chooses the overload, `settings` describes the request to the function, and
+//! `results` applies the query string to what it returns.
+
+mod arguments;
+mod results;
+mod settings;
+
+use aerodb_engine::StateView;
+use aerodb_proto as proto;
+use axum::extract::Request;
+use axum::response::Response;
+use bytes::Bytes;
+use http::Method;
+use http::request::Parts;
+
+use self::arguments::CallArguments;
+use self::results::ResultQuery;
+use crate::error::{RestError, RestFailure};
+use crate::function_rows::refuse_max_affected;
+use crate::request::{RequestPreferences, UrlQuery, freshness};
+use aerodb_api_core::caller::{Caller, RouteAccess};
+use aerodb_api_core::request::authenticate::authorize_request;
+use aerodb_api_core::request::body::read_body;
+use aerodb_api_core::request::{as_of, idempotency};
+use aerodb_api_core::sql::{EXPOSED_SCHEMA, SqlMode, SqlRequest, run_sql};
+use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
+use aerodb_api_http::budget::mark_read_only;
+
+/// The maximum size of a request body.
+const ARGUMENTS_BYTES_MAX: usize = 1 << 20;
+
+/// Whether this node knows a SQL function that `rpc(name)` refers to.
+pub(super) fn is_defined(state: &ApiState, name: &str) -> bool {
+    state.catalog().sql().has_function(EXPOSED_SCHEMA, name)
+}
+
+/// Like [`is_defined`], once this node has caught up with the leader.
+pub(super) async fn is_defined_now(state: &ApiState, name: &str) -> bool {
+    let current = Freshness { mode: FreshnessMode::Linearizable, as_of: None };
+    state.fresh(current.consistency()).await.is_ok() && is_defined(state, name)
+}
+
+/// Responds to `rpc(name, arguments)`.
+pub(super) async fn call(
+    state: &ApiState,
+    name: &str,
+    request: Request,
+) -> Result<Response, RestFailure> {
+    let (mut parts, body) = request.into_parts();
+    let (_permit, caller) =
+        authorize_request(state, &parts.headers, &parts.extensions, RouteAccess::OPEN).await?;
+    if ![Method::GET, Method::HEAD, Method::POST].contains(&parts.method) {
+        let message = format!("Cannot use the {} method on RPC", parts.method);
+        return Err(RestError::new(405, "PGRST101", message).into());
+    }
+    caller.meter().count_rpc(name)?;
+    as_of::resolve_header(state, &mut parts.headers).await?;
+    let body = read_body(state, &parts.headers, body, ARGUMENTS_BYTES_MAX).await?;
+    let call = SqlCall { state, caller: &caller, name, parts: &parts, body: &body.bytes };
+    call.respond().await.map_err(|failure| failure.for_caller(&caller))
+}
+
+/// One request to call a function.
+struct SqlCall<'a> {
+    state: &'a ApiState,
+    caller: &'a Caller,
+    name: &'a str,
+    parts: &'a Parts,
+    body: &'a Bytes,
+}
+
+/// A call whose overload and query string have been validated.
+struct PlannedCall {
+    arguments: Bytes,
+    can_write: bool,
+    query: ResultQuery,
+}
+
+impl SqlCall<'_> {
+    async fn respond(&self) -> Result<Response, RestFailure> {
+        let Self { state, caller, name, parts, body } = *self;
+        let (given, mut freshness) =
+            (CallArguments::read(parts, body)?, freshness(&parts.headers)?);
+        let is_post = parts.method == Method::POST;
+        // A write is ordered by the leader, so it is planned without waiting for a current view.
+        let early = if is_post { self.plan(&*state.local()?, &given).ok() } else { None };
+        let planned = match early.filter(|planned| planned.can_write) {
+            Some(planned) => planned,
+            None => {
+                let current = Freshness { as_of: None, ..freshness };
+                let (view, _) = state.read(caller, current.consistency()).await?;
+                freshness.mode = FreshnessMode::Session { min_revision: view.revision() };
+                self.plan(&view, &given)?
+            }
+        };
+        planned.query.check_embedding(state, caller).await?;
+        let (schema, name) = (EXPOSED_SCHEMA.to_owned(), name.to_owned());
+        let settings = settings::describe_request(parts, &name);
+        let sql = proto::RunSql {
+            call: Some(proto::SqlCall { schema, name, arguments: planned.arguments }),
+            settings: settings.into_iter().collect(),
+            expects_one_row: planned.can_write && planned.query.expects_one_row(),
+            ..Default::default()
+        };
+        let request = SqlRequest {
+            mode: if is_post { SqlMode::Inferred } else { SqlMode::ReadOnly },
+            freshness,
+            idempotency: idempotency::with_query(parts, body)?,
+            ..SqlRequest::new(sql)
+        };
+        let outcome = run_sql(state, caller, request).await?;
+        if outcome.is_write {
+            planned.query.respond(state, caller, outcome).await.map_err(RestFailure::after_write)
+        } else {
+            planned.query.respond(state, caller, outcome).await.map(mark_read_only)
+        }
+    }
+
+    fn plan(&self, view: &StateView, given: &CallArguments) -> Result<PlannedCall, RestFailure> {
+        let (schema, headers) = (view.sql_schema(), &self.parts.headers);
+        let asked = UrlQuery::of_request(given.row_parameters.clone(), headers)?;
+        let preferences = RequestPreferences::of(headers);
+        refuse_max_affected(preferences)?;
+        let (function, arguments) = given.choose_overload(schema.catalog(), self.name)?;
+        let can_write = schema.catalog().can_call_write(function);
+        let query = ResultQuery::plan(view, function, asked, preferences, can_write)?;
+        Ok(PlannedCall { arguments, can_write, query })
+    }
+}

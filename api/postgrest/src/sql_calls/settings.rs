@@ -1,0 +1,61 @@
+//! What `current_setting` tells a function about its request. The engine adds
+//! `request.jwt.claims`.
+
+use http::HeaderMap;
+use http::request::Parts;
+use serde_json::{Map, Value};
+
+use aerodb_api_core::caller::secret;
+
+/// Headers that carry credentials.
+const CREDENTIAL_HEADERS: [&str; 5] =
+    ["apikey", "authorization", "cookie", "proxy-authorization", "x-api-key"];
+/// The start of every secret key that a cluster generates, and of every JWT.
+const CREDENTIAL_PREFIXES: [&str; 4] = ["aerodb_service_", "aerodb_scoped_", "aerodb_call_", "eyJ"];
+
+/// The names and values of the settings.
+pub(super) fn describe_request(parts: &Parts, function: &str) -> [(String, String); 3] {
+    [
+        ("request.headers", describe_headers(&parts.headers).to_string()),
+        ("request.method", parts.method.to_string()),
+        ("request.path", format!("/rpc/{function}")),
+    ]
+    .map(|(name, value)| (name.to_owned(), value))
+}
+
+/// The headers without credentials. A developer's function could otherwise store the key of an
+/// owner who calls it.
+fn describe_headers(headers: &HeaderMap) -> Value {
+    let api_key = headers.get("apikey").and_then(|value| value.to_str().ok());
+    let secrets = [secret(headers).unwrap_or_default(), api_key].into_iter().flatten();
+    let secrets: Vec<&str> =
+        secrets.filter(|secret| !secret.is_empty()).chain(CREDENTIAL_PREFIXES).collect();
+    let mut described = Map::new();
+    for name in headers.keys().filter(|name| !CREDENTIAL_HEADERS.contains(&name.as_str())) {
+        let values = headers.get_all(name).iter();
+        let values: Vec<_> = values.map(|it| String::from_utf8_lossy(it.as_bytes())).collect();
+        let value = values.join(", ");
+        if !secrets.iter().any(|secret| value.contains(secret)) {
+            described.insert(name.as_str().to_owned(), value.into());
+        }
+    }
+    Value::Object(described)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn functions_see_no_credentials_in_any_header() {
+        let request = http::Request::builder()
+            .header("Authorization", "Bearer configured-key")
+            .header("Cookie", "session=1")
+            .header("X-Copy", "key=configured-key")
+            .header("Referer", "https://app.example/?token=eyJhbGci")
+            .header("X-Tenant", "a")
+            .header("X-Tenant", "b");
+        let described = describe_headers(request.headers_ref().unwrap());
+        assert_eq!(described, serde_json::json!({ "x-tenant": "a, b" }));
+    }
+}

@@ -12,7 +12,18 @@ pub(crate) async fn start_server<F>(handle: impl Fn(MockConnection) -> F + Send 
 where
     F: Future<Output = Result<()>> + Send + 'static,
 {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    start_server_at("127.0.0.1", handle).await
+}
+
+/// Like [`start_server`], on the loopback address `ip`.
+pub(crate) async fn start_server_at<F>(
+    ip: &str,
+    handle: impl Fn(MockConnection) -> F + Send + 'static,
+) -> String
+where
+    F: Future<Output = Result<()>> + Send + 'static,
+{
+    let listener = TcpListener::bind((ip, 0)).await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {

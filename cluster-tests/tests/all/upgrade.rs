@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use cluster_tests::workload::{BackgroundLoad, Options as Work};
-use cluster_tests::{Cluster, NodeId, Options, binary, skip_test};
+use cluster_tests::{Cluster, NodeId, Options, SQL_FEATURE_LEVEL, binary, skip_test};
 use reqwest::Method;
 use serde_json::json;
 use tokio::process::Command;
@@ -20,6 +20,9 @@ const SOON: Duration = Duration::from_secs(30);
 
 /// Writes between two steps: enough that each mix of versions decides, replicates and applies.
 const WRITES: usize = 200;
+
+const SQL_DEFINITION: &str =
+    "create function count_times() returns bigint language sql as 'select count(*) from times'";
 
 const FAILURES: [&str; 8] = [
     "connect",
@@ -142,6 +145,17 @@ async fn wait_for_order_of_moments(cluster: &Cluster) {
     cluster.wait_until(SOON, "times in the order of their moments", is_in_order).await.unwrap();
 }
 
+/// Node 1 runs the current binary, and must refuse SQL that older nodes could not store.
+async fn check_sql_is_refused(cluster: &Cluster) {
+    let level = cluster.status(1).await.unwrap()["feature_level"].as_u64();
+    if level < Some(SQL_FEATURE_LEVEL) {
+        for sql in [SQL_DEFINITION, "create table early (id int)", "delete from times"] {
+            let response = cluster.client(1).run_sql(sql).await.unwrap();
+            assert_eq!(response.code(), Some("upgrade_unfinished"), "{sql}: {response}");
+        }
+    }
+}
+
 async fn upgrade_from(released: &Path) {
     let today = binary().unwrap();
     let cluster = Cluster::start_binary(released, 3, Options::unproxied()).await.unwrap();
@@ -155,6 +169,7 @@ async fn upgrade_from(released: &Path) {
     upgrade.replace(1, &today).await;
     // Whatever it writes to the log, two older nodes apply.
     upgrade.lead(1).await;
+    check_sql_is_refused(&upgrade.cluster).await;
     upgrade.replace(2, &today).await;
     // A majority is of today now, and the upgrade can still be taken back.
     upgrade.replace(2, released).await;
@@ -163,6 +178,9 @@ async fn upgrade_from(released: &Path) {
     upgrade.is_finished().await;
     upgrade.lead(3).await;
     wait_for_order_of_moments(&upgrade.cluster).await;
+    upgrade.cluster.define_sql(SQL_DEFINITION).await.unwrap();
+    let count = upgrade.cluster.client(2).call_rpc("count_times", &json!({})).await.unwrap();
+    assert_eq!(count.body, 2, "{count}");
 
     let RollingUpgradeTest { cluster, load } = upgrade;
     let report = load.stop().await;

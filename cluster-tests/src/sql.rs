@@ -1,0 +1,45 @@
+//! Defining and calling SQL functions in tests and benchmarks.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use crate::{Cluster, TestAnswer, TestClient};
+
+/// The feature level that SQL definitions require.
+pub const SQL_FEATURE_LEVEL: u64 = 8;
+const FEATURE_LEVEL_WITHIN: Duration = Duration::from_secs(30);
+
+impl TestClient {
+    /// Sends a script to `POST /admin/sql`.
+    pub async fn run_sql(&self, sql: &str) -> Result<TestAnswer> {
+        self.post("/admin/sql", &json!({ "sql": sql })).await
+    }
+
+    /// Runs a script that must succeed, and returns the rows of its first statement.
+    pub async fn query_rows(&self, sql: &str) -> Result<Value> {
+        let mut response = self.run_sql(sql).await?.ok().with_context(|| sql.to_owned())?;
+        Ok(response.body["results"][0]["rows"].take())
+    }
+
+    /// Calls a function as `rpc()` of supabase-js does.
+    pub async fn call_rpc(&self, function: &str, arguments: &Value) -> Result<TestAnswer> {
+        self.post(&format!("/rest/v1/rpc/{function}"), arguments).await
+    }
+}
+
+impl Cluster {
+    /// Waits until every node accepts SQL, then runs a script that must succeed.
+    pub async fn define_sql(&self, sql: &str) -> Result<()> {
+        let accepts_sql = || async {
+            for id in self.ids() {
+                let level = self.status(id).await?["feature_level"].as_u64();
+                ensure!(level >= Some(SQL_FEATURE_LEVEL), "node {id} is at level {level:?}");
+            }
+            Ok(())
+        };
+        self.wait_until(FEATURE_LEVEL_WITHIN, "the feature level of SQL", accepts_sql).await?;
+        self.client(1).query_rows(sql).await.map(drop)
+    }
+}

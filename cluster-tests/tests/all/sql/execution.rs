@@ -1,0 +1,161 @@
+//! Where SQL runs, its limits, and what is refused when it is defined.
+
+use anyhow::{Context, Result, bail, ensure};
+use cluster_tests::{Cluster, Options, TestClient};
+use serde_json::json;
+
+use super::{SOON, TestAccount, assert_checks_pass, expect_result, expect_rows, expect_sqlstate};
+
+/// Failing calls in a row by which one user must have used up their share of the leader's time.
+const CALLS_BEFORE_THROTTLING_MAX: usize = 500;
+
+const SCHEMA: &str = "
+    create table marks (id uuid primary key default gen_random_uuid(), label text,
+                        made_at timestamptz default now(), luck float8 default random());
+    create function add_mark(name text) returns uuid language sql
+    as 'insert into marks (label) values (name) returning id';
+    create function count_marks(name text) returns bigint language sql
+    as 'select count(*) from marks where label = name';
+    create function descend(depth int) returns int language plpgsql
+    as $$ begin return descend(depth + 1); end $$;";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sql_runs_within_limits_and_on_the_right_node() {
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
+    cluster.define_sql(SCHEMA).await.unwrap();
+    let leader_id = cluster.wait_leader(SOON).await.unwrap().id;
+    let (leader, follower) = (cluster.client(leader_id), cluster.client(leader_id % 3 + 1));
+    assert_checks_pass(&[
+        ("followers run reading functions", check_reading_functions(&leader, &follower).await),
+        ("unsupported syntax is refused", check_refusals(&follower).await),
+        ("limits cannot be caught", check_limits(&follower).await),
+        ("each caller has a share", check_shares(&follower).await),
+        ("the log carries effects", check_replicas_agree(&cluster).await),
+    ]);
+    cluster.check_alive().unwrap();
+}
+
+async fn check_reading_functions(leader: &TestClient, follower: &TestClient) -> Result<()> {
+    for count in 1..=20 {
+        leader.call_rpc("add_mark", &json!({ "name": "fresh" })).await?.ok()?;
+        expect_result(follower, "count_marks", json!({ "name": "fresh" }), json!(count)).await?;
+    }
+    // The loop fits the limits of reads, but not those of writes. Only the call graph tells the two
+    // functions apart.
+    let script = "
+        create function count_up() returns int language plpgsql volatile as $$
+        declare total int := 0;
+        begin for i in 1..300000 loop total := total + 1; end loop; return total; end $$;
+        create function count_up_and_mark() returns int language plpgsql as $$
+        begin if count_up() < 0 then perform add_mark('never'); end if; return 0; end $$;";
+    leader.query_rows(script).await?;
+    expect_result(follower, "count_up", json!({}), json!(300_000)).await?;
+    expect_sqlstate(&follower.call_rpc("count_up_and_mark", &json!({})).await?, "54000")?;
+    expect_sqlstate(&follower.get("/rest/v1/rpc/add_mark?name=by-get").await?, "25006")?;
+    expect_result(follower, "count_marks", json!({ "name": "by-get" }), json!(0)).await
+}
+
+async fn check_refusals(client: &TestClient) -> Result<()> {
+    let header = "create function refused() returns trigger language plpgsql as $$";
+    // The definitions start on line 2 of the script.
+    for (definition, line, columns) in [
+        (format!("{header}\nbegin\n  execute 'select 1';\nend $$"), 4, 3..=11),
+        (format!("{header}\ndeclare\n  c cursor for select 1;\nbegin end $$"), 4, 3..=12),
+        (
+            "create trigger refused after insert on marks\n\
+             for each statement execute function moddatetime()"
+                .to_owned(),
+            3,
+            1..=20,
+        ),
+    ] {
+        let script = format!("create sequence refused_numbers;\n{definition};");
+        let response = client.run_sql(&script).await?.expect_status(400)?;
+        let error = &response.body["sql"];
+        ensure!(response.code() == Some("sql_error"), "{definition}: {response}");
+        ensure!(error["sqlstate"] == "0A000", "{definition}: {response}");
+        let column = error["column"].as_u64().unwrap_or(0);
+        let is_located = error["statement"] == 2 && error["line"] == line;
+        ensure!(
+            is_located && columns.contains(&column),
+            "{definition}: wrong position: {response}"
+        );
+        let has_alternative = error["hint"].as_str().is_some_and(|hint| !hint.is_empty());
+        ensure!(has_alternative, "{definition}: no alternative: {response}");
+    }
+    let definitions = client.get("/admin/sql/definitions").await?.ok()?.body.to_string();
+    ensure!(definitions.contains("add_mark") && !definitions.contains("refused"), "{definitions}");
+    Ok(())
+}
+
+async fn check_limits(client: &TestClient) -> Result<()> {
+    let define = async |statement: &str| {
+        let function = format!(
+            "create or replace function exceed() returns text language plpgsql as $$
+             begin
+               perform add_mark('exceeded');
+               begin {statement}; exception when others then return 'caught'; end;
+               return 'finished';
+             end $$"
+        );
+        client.query_rows(&function).await
+    };
+    define("null").await?;
+    let trigger = "
+        create table fuses (id text primary key);
+        create function blow_fuse() returns trigger language plpgsql
+        as $$ begin perform exceed(); return new; end $$;
+        create trigger blow_fuse after insert on fuses for each row execute function blow_fuse();";
+    client.query_rows(trigger).await?;
+    for (statement, sqlstate) in [
+        ("loop null; end loop", "54000"),
+        ("perform descend(0)", "54001"),
+        ("perform repeat('x', 100000000)", "53200"),
+        ("insert into marks (label) select 'exceeded' from generate_series(1, 5000)", "54000"),
+    ] {
+        define(statement).await?;
+        for (path, body) in
+            [("/rest/v1/rpc/exceed", json!({})), ("/rest/v1/fuses", json!({ "id": "a" }))]
+        {
+            // Earlier failures may have used up the caller's share.
+            let send = || async {
+                let response = client.post(path, &body).await?;
+                ensure!(response.status != 429, "{response}");
+                Ok(response)
+            };
+            let response = cluster_tests::wait_until(SOON, "an unthrottled call", send).await?;
+            expect_sqlstate(&response, sqlstate).with_context(|| format!("{path}: {statement}"))?;
+        }
+    }
+    let written = "select count_marks('exceeded'), (select count(*) from fuses)";
+    expect_rows(client, written, json!([[0, 0]])).await
+}
+
+async fn check_shares(service: &TestClient) -> Result<()> {
+    let function = "create function spin() returns void language plpgsql
+        as $$ begin perform add_mark('spin'); loop null; end loop; end $$";
+    service.query_rows(function).await?;
+    let greedy = TestAccount::sign_up(service, "greedy").await?;
+    let modest = TestAccount::sign_up(service, "modest").await?;
+    for _ in 0..CALLS_BEFORE_THROTTLING_MAX {
+        let response = greedy.client.call_rpc("spin", &json!({})).await?;
+        if response.status == 429 {
+            ensure!(response.header("retry-after").is_some(), "no Retry-After: {response}");
+            modest.client.call_rpc("add_mark", &json!({ "name": "modest" })).await?.ok()?;
+            return expect_result(service, "count_marks", json!({ "name": "spin" }), json!(0))
+                .await;
+        }
+        expect_sqlstate(&response, "54000")?;
+    }
+    bail!("{CALLS_BEFORE_THROTTLING_MAX} infinite loops in a row were not throttled")
+}
+
+/// The marks have random and time-dependent columns, which would differ if each node ran the SQL.
+async fn check_replicas_agree(cluster: &Cluster) -> Result<()> {
+    let distinct = "select count(distinct id), count(distinct luck), count(made_at)
+                    from marks where label = 'fresh'";
+    expect_rows(&cluster.client(1), distinct, json!([[20, 20, 20]])).await?;
+    let state = cluster.wait_converged(SOON).await?;
+    ensure!(state.digest.is_some(), "the nodes report no digest");
+    Ok(())
+}

@@ -1,0 +1,86 @@
+//! SQL functions and triggers, observed through HTTP. Related checks share a cluster.
+
+mod execution;
+mod outbound;
+mod persistence;
+mod privileges;
+mod seats;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{TestAnswer, TestClient};
+use serde_json::{Value, json};
+
+const SOON: Duration = Duration::from_secs(30);
+const PASSWORD: &str = "a long password 7";
+
+/// A signed-in user or operator.
+struct TestAccount {
+    id: String,
+    token: String,
+    client: TestClient,
+}
+
+impl TestAccount {
+    async fn sign_up(service: &TestClient, name: &str) -> Result<Self> {
+        let user = json!({ "email": format!("{name}@example.com"), "password": PASSWORD });
+        let session = service.with_token(None).post("/auth/v1/signup", &user).await?.ok()?;
+        Self::from_session(service, &session.body)
+    }
+
+    async fn create_operator(service: &TestClient, role: &str) -> Result<Self> {
+        let user = json!({
+            "email": format!("{role}@example.com"), "password": PASSWORD, "email_confirm": true,
+            "role": "admin", "operator_role": role,
+        });
+        service.post("/auth/v1/admin/users", &user).await?.ok()?;
+        let anonymous = service.with_token(None);
+        let session = anonymous.post("/auth/v1/token?grant_type=password", &user).await?.ok()?;
+        Self::from_session(service, &session.body)
+    }
+
+    fn from_session(service: &TestClient, session: &Value) -> Result<Self> {
+        let read = |value: &Value| {
+            value.as_str().map(str::to_owned).with_context(|| format!("no session in {session}"))
+        };
+        let (id, token) = (read(&session["user"]["id"])?, read(&session["access_token"])?);
+        Ok(Self { id, client: service.with_token(Some(&token)), token })
+    }
+}
+
+/// Fails the test with every failed check, so that one failure does not hide the others.
+#[track_caller]
+fn assert_checks_pass(checks: &[(&str, Result<()>)]) {
+    let failures: Vec<String> = checks
+        .iter()
+        .filter_map(|(name, result)| Some(format!("{name}: {:#}", result.as_ref().err()?)))
+        .collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+}
+
+/// Checks that a `/rest/v1` request failed with `sqlstate`.
+fn expect_sqlstate(response: &TestAnswer, sqlstate: &str) -> Result<()> {
+    ensure!(response.code() == Some(sqlstate), "expected {sqlstate}, got {response}");
+    Ok(())
+}
+
+async fn expect_rows(client: &TestClient, query: &str, expected: Value) -> Result<()> {
+    let rows = client.query_rows(query).await?;
+    ensure!(rows == expected, "{query}: expected {expected}, got {rows}");
+    Ok(())
+}
+
+async fn expect_result(
+    client: &TestClient,
+    function: &str,
+    arguments: Value,
+    expected: Value,
+) -> Result<()> {
+    let response = client.call_rpc(function, &arguments).await?;
+    ensure!(
+        response.status.is_success() && response.body == expected,
+        "{function}({arguments}): expected {expected}, got {response}"
+    );
+    Ok(())
+}

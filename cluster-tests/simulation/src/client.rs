@@ -5,6 +5,7 @@ mod append;
 mod command;
 mod indexes;
 mod queries;
+mod seats;
 mod unique;
 
 use std::collections::BTreeMap;
@@ -144,6 +145,7 @@ impl SimClient {
             SimWorkload::Unique => self.contend_for_values().await,
             SimWorkload::Indexes => self.index().await,
             SimWorkload::Queries => self.query().await,
+            SimWorkload::Sql => self.book_seats().await,
         }
     }
 
@@ -389,7 +391,24 @@ impl SimClient {
             body_digest: digest.into(),
             ..Default::default()
         });
-        let command = command(&op, key);
+        let (end, sent) = self.send_command(&command(&op, key), attempts).await;
+        self.took_note(&op, &end);
+        self.world.history.lock().writes.push(ObservedWrite {
+            op,
+            key: kind,
+            again: sent > 1,
+            floor,
+            end: end.clone(),
+        });
+        end
+    }
+
+    /// Sends a command to random nodes until one responds. Also returns the number of attempts.
+    async fn send_command(
+        &mut self,
+        command: &proto::Command,
+        attempts: u32,
+    ) -> (ObservedWriteEnd, u32) {
         let (mut end, mut sent) = (ObservedWriteEnd::Nothing, 0);
         while sent < attempts {
             sent += 1;
@@ -409,15 +428,7 @@ impl SimClient {
             let pause = self.rng.random_range(1..200);
             sleep(Duration::from_millis(pause)).await;
         }
-        self.took_note(&op, &end);
-        self.world.history.lock().writes.push(ObservedWrite {
-            op,
-            key: kind,
-            again: sent > 1,
-            floor,
-            end: end.clone(),
-        });
-        end
+        (end, sent)
     }
 
     /// Sends a write once, to one node.

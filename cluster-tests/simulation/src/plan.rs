@@ -48,13 +48,16 @@ pub enum SimWorkload {
     Indexes,
     /// Queries, now and as of before, through indexes and without.
     Queries,
+    /// SQL functions and triggers sell seats. It runs only on request, because adding it to the
+    /// draw would change the workload of existing seeds.
+    Sql,
 }
 
 impl SimWorkload {
     /// Where it works, if that is nowhere else.
     fn collection(self) -> Option<&'static str> {
         match self {
-            Self::Documents | Self::Queries => None,
+            Self::Documents | Self::Queries | Self::Sql => None,
             Self::Append => Some(APPEND),
             Self::Unique => Some(UNIQUE),
             Self::Indexes => Some(INDEXED),
@@ -68,7 +71,7 @@ impl SimWorkload {
             index,
         };
         match self {
-            Self::Documents => Vec::new(),
+            Self::Documents | Self::Sql => Vec::new(),
             Self::Append => {
                 let empty = || {
                     SimStepAction::Insert(OracleFields::from([(

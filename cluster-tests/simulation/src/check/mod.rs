@@ -13,6 +13,7 @@ pub mod model;
 pub mod observed_history;
 pub mod oracle;
 mod records;
+pub mod seats;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,6 +120,9 @@ pub struct SimCoverage {
     pub indexes_ready: u64,
     pub indexes_failed: u64,
     pub indexes_verified: u64,
+    pub seats_by_call: u64,
+    pub seats_by_insert: u64,
+    pub sold_out: u64,
 }
 
 /// Committed entry at an index.

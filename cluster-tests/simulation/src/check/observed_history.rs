@@ -8,6 +8,7 @@ use aerodb_proto as proto;
 use super::append::ObservedTransaction as Appended;
 use super::model::SimOperation;
 use super::model::query::OracleQuery;
+use super::seats::ObservedBooking;
 use crate::call::SimRefusalReason;
 
 /// How a write ended for its client.
@@ -146,4 +147,6 @@ pub struct ObservedHistory {
     pub denials: Vec<ObservedRefusal>,
     /// Appends to lists, and reads of them.
     pub appended: Vec<Appended>,
+    /// The requests of the `sql` workload.
+    pub bookings: Vec<ObservedBooking>,
 }

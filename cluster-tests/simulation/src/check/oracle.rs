@@ -9,7 +9,6 @@ use aerodb_proto as proto;
 use proto::effect::Kind;
 use proto::outcome::Result as Told;
 
-use super::append;
 use super::canon::CommittedHistory;
 use super::model::catalog::OracleCatalogChange as Catalog;
 use super::model::{
@@ -20,6 +19,7 @@ use super::observed_history::{
     ObservedFeedPage, ObservedHistory, ObservedKeyUse, ObservedRead, ObservedReadSubject,
     ObservedRefusal, ObservedWrite, ObservedWriteEnd,
 };
+use super::{append, seats};
 use crate::call::SimRefusalReason;
 use crate::clocks::{self, EXPIRING};
 
@@ -45,6 +45,7 @@ pub fn judge(
     let mut judge =
         OracleJudge { model: OracleModel::default(), names: BTreeMap::new(), forgets, said };
     judge.said.wrong.extend(append::judge(&history.appended));
+    judge.said.wrong.extend(seats::find_violation(canon, &history.bookings));
     judge.replay(canon, history);
     if canon.forgotten > 0 {
         // They are remembered for a day, and a run lasts some minutes.
@@ -78,8 +79,13 @@ struct OracleJudge<'a> {
 struct LoggedEffects {
     catalog: Vec<Catalog>,
     written: Vec<(String, String, Option<OracleDocument>)>,
-    /// It wrote system collections.
+    /// It wrote collections that the model ignores.
     system: bool,
+}
+
+/// The model ignores system collections, and those that [`seats`] checks.
+fn is_unmodeled(collection: &str) -> bool {
+    collection.starts_with('_') || seats::COLLECTIONS.contains(&collection)
 }
 
 impl OracleJudge<'_> {
@@ -180,7 +186,7 @@ impl OracleJudge<'_> {
             match &effect.kind {
                 Some(Kind::CreateCollection(collection)) => {
                     self.names.insert(collection.id, collection.name.clone());
-                    if collection.name.starts_with('_') {
+                    if is_unmodeled(&collection.name) {
                         system = true;
                         continue;
                     }
@@ -189,6 +195,10 @@ impl OracleJudge<'_> {
                 Some(Kind::ChangeCollection(change)) => {
                     let now = change.collection.clone().unwrap_or_default();
                     let name = self.names.get(&now.id).cloned().unwrap_or_default();
+                    if is_unmodeled(&name) {
+                        system = true;
+                        continue;
+                    }
                     catalog.push(self.model.catalog.change_to(&name, &now, effects.revision)?);
                 }
                 // The first service key is a document of the system's.
@@ -198,7 +208,7 @@ impl OracleJudge<'_> {
                 Some(
                     Kind::PutDoc(proto::PutDoc { collection_id, .. })
                     | Kind::DeleteDoc(proto::DeleteDoc { collection_id, .. }),
-                ) if self.names.get(collection_id).is_some_and(|name| name.starts_with('_')) => {
+                ) if self.names.get(collection_id).is_some_and(|name| is_unmodeled(name)) => {
                     system = true;
                 }
                 Some(Kind::PutDoc(put)) => {

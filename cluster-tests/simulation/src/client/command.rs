@@ -50,7 +50,7 @@ pub(super) fn command(
         SimOperation::Transact { steps, read_revision } => Wire::Transaction(proto::Transaction {
             operations: steps.iter().map(operation).collect(),
             read_revision: *read_revision,
-            is_one_statement: false,
+            ..Default::default()
         }),
         SimOperation::CreateIndex { collection, index } => Wire::CreateIndex(proto::CreateIndex {
             collection: collection.clone(),
@@ -60,6 +60,14 @@ pub(super) fn command(
             Wire::DropIndex(proto::DropIndex { collection: collection.clone(), name: name.clone() })
         }
     };
+    wrap_operation(wire, idempotency)
+}
+
+/// The command in which the service key asks for `wire`.
+pub(super) fn wrap_operation(
+    wire: Wire,
+    idempotency: Option<proto::IdempotencyKey>,
+) -> proto::Command {
     let caller = Some(proto::Caller {
         key_id: aerodb_engine::view::api_key_id(SERVICE_KEY),
         ..Default::default()

@@ -75,11 +75,12 @@ fn a_range_of_seeds_holds() {
 /// Each workload, and what it must go through to be worth anything.
 #[test]
 fn each_workload_holds() {
-    let workloads: [(&str, &[(&str, u64)]); 4] = [
+    let workloads: [(&str, &[(&str, u64)]); 5] = [
         ("append", &[("appends", 100), ("conflicts", 3)]),
         ("unique", &[("unique_refused", 50)]),
         ("indexes", &[("indexes_ready", 10), ("by_index", 3), ("indexes_verified", 250)]),
         ("queries", &[("queries", 100), ("by_index", 25)]),
+        ("sql", &[("seats_by_call", 10), ("seats_by_insert", 10), ("sold_out", 10)]),
     ];
     for (workload, places) in workloads {
         let summary = run(1_041, 6, &[&format!("--workload={workload}")]);

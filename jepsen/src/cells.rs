@@ -66,6 +66,7 @@ pub const SETS: &[CellSet] = &[
             "model:corrupt:30",
             "set:corrupt-false-tail:20",
             "set:replace:25",
+            "seats:kill-leader:20",
         ],
     },
     CellSet {
@@ -102,6 +103,10 @@ pub const SETS: &[CellSet] = &[
             "bank:partition",
             "bank:kill",
             "bank:power",
+            "seats:none",
+            "seats:partition",
+            "seats:kill",
+            "seats:power",
             "counter:none",
             "counter:partition",
             "counter:link",

@@ -15,6 +15,7 @@ pub mod linearizable;
 pub mod logs;
 pub mod paging;
 pub mod replay;
+pub mod seats;
 pub mod session;
 pub mod set;
 

@@ -185,6 +185,9 @@ impl JepsenClient {
             JepsenOperation::Delete { collection, id, .. } => {
                 self.with(Method::DELETE, self.url(node, &["api", collection, id])?)
             }
+            JepsenOperation::Rpc { function, arguments, .. } => self
+                .with(Method::POST, self.url(node, &["rest", "v1", "rpc", function])?)
+                .json(arguments),
             JepsenOperation::Get { collection, id, read } => {
                 fresh(self.with(Method::GET, self.url(node, &["api", collection, id])?), *read)
             }
@@ -303,6 +306,7 @@ fn understood(
 ) -> Result<(Value, Option<String>), SpoiledAnswer> {
     let answer = match op {
         JepsenOperation::Delete { .. } => Value::Null,
+        JepsenOperation::Rpc { .. } => json!({ "result": serde_json::from_slice::<Value>(body)? }),
         JepsenOperation::Changes { .. } => changes(body)?,
         JepsenOperation::Insert { many, .. } => match (many, serde_json::from_slice(body)?) {
             (true, Value::Object(mut answer)) => json!({ "documents": answer.remove("items") }),

@@ -66,6 +66,18 @@ pub enum JepsenOperation {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         key: Option<String>,
     },
+    /// `POST /rest/v1/rpc/{function}`: calls a SQL function.
+    Rpc {
+        /// The function's name.
+        function: String,
+        /// Its named arguments.
+        arguments: Value,
+        /// Whether the function can write.
+        writes: bool,
+        /// `Idempotency-Key`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        key: Option<String>,
+    },
     /// `GET /api/{collection}/{id}`.
     Get {
         /// Where.
@@ -210,6 +222,7 @@ impl JepsenOperation {
             JepsenOperation::Put { .. } => "put",
             JepsenOperation::Patch { .. } => "patch",
             JepsenOperation::Delete { .. } => "delete",
+            JepsenOperation::Rpc { .. } => "rpc",
             JepsenOperation::Get { .. } => "get",
             JepsenOperation::List { .. } => "list",
             JepsenOperation::History { .. } => "history",
@@ -226,10 +239,11 @@ impl JepsenOperation {
                 | JepsenOperation::Put { .. }
                 | JepsenOperation::Patch { .. }
                 | JepsenOperation::Delete { .. }
+                | JepsenOperation::Rpc { writes: true, .. }
         )
     }
 
-    /// Where.
+    /// The collection; empty for a function call.
     pub fn collection(&self) -> &str {
         match self {
             JepsenOperation::Insert { collection, .. }
@@ -241,6 +255,7 @@ impl JepsenOperation {
             | JepsenOperation::History { collection, .. }
             | JepsenOperation::Changes { collection, .. }
             | JepsenOperation::Follow { collection, .. } => collection,
+            JepsenOperation::Rpc { .. } => "",
         }
     }
 
@@ -260,7 +275,8 @@ impl JepsenOperation {
             JepsenOperation::Insert { key, .. }
             | JepsenOperation::Put { key, .. }
             | JepsenOperation::Patch { key, .. }
-            | JepsenOperation::Delete { key, .. } => key.as_deref(),
+            | JepsenOperation::Delete { key, .. }
+            | JepsenOperation::Rpc { key, .. } => key.as_deref(),
             _ => None,
         }
     }
@@ -272,7 +288,8 @@ impl JepsenOperation {
             JepsenOperation::Insert { key, .. }
             | JepsenOperation::Put { key, .. }
             | JepsenOperation::Patch { key, .. }
-            | JepsenOperation::Delete { key, .. } => {
+            | JepsenOperation::Delete { key, .. }
+            | JepsenOperation::Rpc { key, .. } => {
                 *key = Some(new);
             }
             _ => {}

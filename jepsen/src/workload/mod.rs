@@ -19,6 +19,7 @@ mod keys;
 mod model;
 mod paging;
 mod register;
+mod seats;
 mod session;
 mod set;
 mod worker;
@@ -85,6 +86,11 @@ pub const ALL: &[NamedWorkload] = &[
         name: "bank",
         about: "transfers by conditional writes, double entries by batches; the totals never move",
         make: || Arc::new(bank::BankWorkload),
+    },
+    NamedWorkload {
+        name: "seats",
+        about: "SQL functions and triggers sell seats; each seat is sold once, and no call takes effect twice",
+        make: || Arc::new(seats::SeatWorkload),
     },
     NamedWorkload {
         name: "session",

@@ -33,6 +33,7 @@ mod relations;
 mod rows;
 mod search;
 mod services;
+mod sql;
 mod table;
 mod throughput;
 mod words;
@@ -68,6 +69,8 @@ enum CompareCommand {
     Files(files::FileComparisonArgs),
     /// Measure the overhead of each service over the layer below it
     Services(services::ServiceComparisonArgs),
+    /// Measure the cost of a SQL trigger, and compare a function on one hot row with PostgreSQL
+    Sql(sql::SqlBenchmarkArgs),
     /// Compare the cost of message fan-out with plain socket writes
     Messages(messages::MessageCostArgs),
     /// Measure small-request latency while another user runs expensive requests
@@ -114,6 +117,7 @@ fn main() -> Result<()> {
         CompareCommand::Failover(args) => runtime.block_on(failover::run(&args, &mut report)),
         CompareCommand::Files(args) => runtime.block_on(files::run(&args, &mut report)),
         CompareCommand::Services(args) => runtime.block_on(services::run(&args, &mut report)),
+        CompareCommand::Sql(args) => runtime.block_on(sql::run(&args, &mut report)),
         CompareCommand::Messages(args) => runtime.block_on(messages::run(&args, &mut report)),
         CompareCommand::Neighbours(args) => runtime.block_on(neighbours::run(&args, &mut report)),
         CompareCommand::Abuse(args) => runtime.block_on(abuse::run(&args, &mut report)),

@@ -11,6 +11,7 @@ use tokio::net::TcpListener;
 use super::AbuseArgs;
 use super::memory_cap::MemoryCap;
 use super::scenarios::Abuse;
+use super::sql_functions::{SQL_ABUSES, define_functions};
 use crate::product::{Aerodb, READY_WITHIN};
 
 /// A small component: `/echo` returns its body, `/flood` writes without an end.
@@ -50,6 +51,9 @@ impl AbusedCluster {
         }
         if args.abuse.is_empty() || args.abuse.contains(&Abuse::EmbeddedNames) {
             create_comments(&client).await?;
+        }
+        if args.abuse.is_empty() || args.abuse.iter().any(|abuse| SQL_ABUSES.contains(abuse)) {
+            define_functions(&aerodb.cluster).await?;
         }
         let (_, abuser) = sign_up(&client, "abuser").await?;
         let (_, writer) = sign_up(&client, "writer").await?;

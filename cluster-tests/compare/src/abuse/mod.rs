@@ -4,6 +4,7 @@
 mod fixture;
 mod memory_cap;
 mod scenarios;
+mod sql_functions;
 mod traffic;
 
 use std::path::PathBuf;
@@ -107,7 +108,8 @@ async fn run_scenarios(
         };
         check(exited == 0, format!("{exited} nodes exited"));
         check(peak_bytes <= NODE_BYTES_MAX, format!("peak RSS of {} MiB", peak_bytes >> 20));
-        check(loaded.failed == 0, format!("{} writes failed", loaded.failed));
+        let failed = traffic::describe_statuses(&loaded.failed);
+        check(loaded.failed.is_empty(), format!("failed writes: {failed}"));
         let p99_max = P99_MS_MAX.max(RATIO_MAX * unloaded.p99_ms);
         check(loaded.p99_ms < p99_max, format!("write p99 of {:.0} ms", loaded.p99_ms));
         table.row(vec![
@@ -118,11 +120,11 @@ async fn run_scenarios(
             (peak_bytes >> 20).to_string(),
             format!("{:.1}", loaded.p99_ms),
             format!("{:.1}", unloaded.p99_ms),
-            loaded.failed.to_string(),
+            failed,
         ]);
         // A damaged or busy cluster would fail the next scenario too.
         let is_usable =
-            exited == 0 && loaded.failed == 0 && cluster.wait_until_idle().await.is_ok();
+            exited == 0 && loaded.failed.is_empty() && cluster.wait_until_idle().await.is_ok();
         running = is_usable.then_some((cluster, unloaded));
     }
     Ok(())

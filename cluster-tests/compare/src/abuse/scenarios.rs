@@ -22,7 +22,7 @@ pub(super) enum Abuse {
     DenseRows,
     /// An invalid document of 11 levels against a recursive `oneOf` schema
     RecursiveSchema,
-    /// A valid document whose validation exceeds the leader's work limit
+    /// A valid document whose validation takes most of the leader's work limit
     ExpensiveWrites,
     /// A regex that takes seconds for one document
     Regex,
@@ -36,6 +36,16 @@ pub(super) enum Abuse {
     Authorize,
     /// Empty files with 40 KB of metadata each, beyond the bucket's or the user's quota
     FileMetadata,
+    /// An infinite loop in a SQL function that writes
+    SqlLoop,
+    /// Unbounded recursion in a SQL function that writes
+    SqlRecursion,
+    /// A cross join of a billion rows in a SQL function that writes
+    SqlCrossJoin,
+    /// An infinite loop and a cross join in SQL functions that only read
+    SqlReads,
+    /// Inserts whose trigger is slow, but stays within the limits
+    SqlTrigger,
 }
 
 /// One abuse against one route.
@@ -72,6 +82,7 @@ impl Abuse {
             headers: "content-type: application/json\r\n".to_owned(),
             body: body.into_bytes(),
         };
+        let call = |line| at("rest", line, "{}".to_owned());
         let blanks = |bytes| " ".repeat(bytes);
         let rows = || format!("[{}{{}}]", "{},".repeat(2 * MB));
         let rows_in = |member: &str| format!(r#"{{"{member}":{}}}"#, rows());
@@ -101,6 +112,8 @@ impl Abuse {
             Self::EmbeddedRows => vec![
                 at("rest", "GET /rest/v1/albums?select=photos(*)", String::new()),
                 at("rest", "GET /rest/v1/likes?select=photos(*)", String::new()),
+                // Just below what one response may take on a node of 1 GiB.
+                at("rest", "GET /rest/v1/albums?select=photos(*)&photos.id=lt.21", String::new()),
                 Scenario {
                     headers: "accept: text/csv\r\n".to_owned(),
                     ..at("rest", "GET /rest/v1/albums?select=id,photos(*)", String::new())
@@ -172,6 +185,16 @@ impl Abuse {
             Self::Authorize => {
                 vec![at("auth", "GET /auth/v1/authorize?provider=github", String::new())]
             }
+            Self::SqlLoop => vec![call("POST /rest/v1/rpc/write_loop")],
+            Self::SqlRecursion => vec![call("POST /rest/v1/rpc/write_recursion")],
+            Self::SqlCrossJoin => vec![call("POST /rest/v1/rpc/write_cross_join")],
+            Self::SqlReads => {
+                vec![call("POST /rest/v1/rpc/read_loop"), call("POST /rest/v1/rpc/read_cross_join")]
+            }
+            Self::SqlTrigger => vec![
+                at("api", "POST /api/costly_rows", "{}".to_owned()),
+                at("rest", "POST /rest/v1/costly_rows", "{}".to_owned()),
+            ],
             Self::FileMetadata => {
                 let metadata = STANDARD.encode(json!({ "note": "x".repeat(40_000) }).to_string());
                 let upload = |line| {

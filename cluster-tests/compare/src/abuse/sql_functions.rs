@@ -1,0 +1,57 @@
+//! The SQL functions and triggers that abusers call.
+
+use anyhow::{Result, ensure};
+use cluster_tests::{Cluster, wait_until};
+use serde_json::json;
+
+use super::scenarios::Abuse;
+use crate::product::READY_WITHIN;
+
+/// The abuses that need these definitions.
+pub(super) const SQL_ABUSES: [Abuse; 5] =
+    [Abuse::SqlLoop, Abuse::SqlRecursion, Abuse::SqlCrossJoin, Abuse::SqlReads, Abuse::SqlTrigger];
+
+const SCHEMA: &str = "
+    create table numbers (id uuid primary key default gen_random_uuid(), n int);
+    create table traces (id uuid primary key default gen_random_uuid(), n bigint);
+    create table costly_rows (id uuid primary key default gen_random_uuid(), n bigint);
+    create function read_loop() returns bigint language plpgsql as $$
+    declare total bigint := 0;
+    begin loop total := total + 1; end loop; end $$;
+    create function read_cross_join() returns bigint language sql
+    as 'select count(*) from numbers a, numbers b, numbers c where a.n + b.n > c.n';
+    create function write_loop() returns void language plpgsql as $$
+    begin insert into traces (n) values (0); perform read_loop(); end $$;
+    create function write_recursion(depth int default 0) returns void language plpgsql as $$
+    begin insert into traces (n) values (depth); perform write_recursion(depth + 1); end $$;
+    create function write_cross_join() returns void language sql
+    as 'insert into traces (n) values (read_cross_join())';
+    create function sum_up() returns trigger language plpgsql as $$
+    begin
+      new.n := 0;
+      for i in 1..15000 loop new.n := new.n + i; end loop;
+      return new;
+    end $$;
+    create trigger sum_up before insert on costly_rows for each row execute function sum_up();
+    insert into numbers (n) select g from generate_series(1, 1000) g;";
+
+/// Defines the functions, and checks that each reaches the limit that its scenario is about.
+pub(super) async fn define_functions(cluster: &Cluster) -> Result<()> {
+    cluster.define_sql(SCHEMA).await?;
+    let (client, body) = (cluster.client(1), json!({}));
+    for (path, sqlstate) in [
+        ("costly_rows", None),
+        ("rpc/write_loop", Some("54000")),
+        ("rpc/write_recursion", Some("54001")),
+        ("rpc/write_cross_join", Some("54000")),
+    ] {
+        let send = || async {
+            let response = client.post(&format!("/rest/v1/{path}"), &body).await?;
+            ensure!(response.status != 429, "{response}");
+            Ok(response)
+        };
+        let response = wait_until(READY_WITHIN, "an unthrottled call", send).await?;
+        ensure!(response.code() == sqlstate, "{path}: expected {sqlstate:?}, got {response}");
+    }
+    Ok(())
+}

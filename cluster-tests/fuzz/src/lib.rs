@@ -17,6 +17,7 @@ mod naive;
 mod path;
 mod postgrest;
 mod realtime;
+mod sql_definitions;
 mod update;
 mod value;
 mod webauthn;
@@ -25,7 +26,7 @@ mod webauthn;
 pub type FuzzTarget = fn(&[u8]);
 
 /// All targets, by name.
-pub const TARGETS: [(&str, FuzzTarget); 12] = [
+pub const TARGETS: [(&str, FuzzTarget); 15] = [
     ("bson", dumps::run_bson),
     ("command", command::run),
     ("filter", filter::run),
@@ -36,6 +37,9 @@ pub const TARGETS: [(&str, FuzzTarget); 12] = [
     ("pg_dump", dumps::run_postgres),
     ("postgrest", postgrest::run),
     ("realtime", realtime::run),
+    ("sql_ddl", sql_definitions::run),
+    ("sql_interpreter", aerodb_sql::fuzzing::fuzz_interpreter),
+    ("sql_parser", aerodb_sql::fuzzing::fuzz_parser),
     ("update", update::run),
     ("webauthn", webauthn::run),
 ];

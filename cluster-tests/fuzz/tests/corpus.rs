@@ -73,6 +73,21 @@ fn realtime() {
 }
 
 #[test]
+fn sql_ddl() {
+    check("sql_ddl");
+}
+
+#[test]
+fn sql_interpreter() {
+    check("sql_interpreter");
+}
+
+#[test]
+fn sql_parser() {
+    check("sql_parser");
+}
+
+#[test]
 fn update() {
     check("update");
 }

@@ -39,10 +39,13 @@ pub(super) fn check(
         return Ok(());
     }
     for schema in schemas.binding() {
-        let parsing = meter.spend(estimate_parse_steps(&document.fields));
-        parsing.map_err(|exceeded| DecideError::from(exceeded).of_document(&document.id))?;
+        let rule = (to.id, schemas.version, schema.definition.created_revision);
+        let validate = || {
+            meter.spend(estimate_parse_steps(&document.fields))?;
+            schema.violations(&document.fields, meter)
+        };
         let new = schemas.next.as_ref().is_some_and(|next| Arc::ptr_eq(next, schema));
-        let refusal = match schema.violations(&document.fields, meter) {
+        let refusal = match meter.memoize(|| document.fields.to_vec(), &rule, validate) {
             Ok(violations) if violations.is_empty() => continue,
             Ok(violations) => {
                 let which = if new { "the pending schema" } else { "the schema" };

@@ -1,122 +1,230 @@
-//! Limits each caller's share of the leader's work, so that repeating an expensive write does not
-//! keep other writes waiting.
+//! Keeps the expensive work of callers that policies bind out of the decide task.
 //!
-//! Each user has a token bucket that holds the steps of one command. A command may spend what is
-//! in the bucket plus a small free amount, so ordinary writes succeed even when it is empty.
+//! Such a caller's command gets a small part of the work limit. If that runs out, the command has
+//! no effect and is *rehearsed*: another thread decides it against the applied state with the whole
+//! limit, and throws the decision away. What remains is a memo of its schema verdicts, patches,
+//! filter verdicts and compiled patterns, with which the decide task decides it again cheaply.
+//!
+//! A memo only saves work. Its keys are exact inputs, so it cannot change a decision. The proposer
+//! in `raft` chooses the grants, runs the rehearsals and paces the callers.
 
-use std::collections::HashMap;
+use std::sync::Arc;
 
-use aerodb_proto::Refusal;
+use aerodb_proto::{self as proto, Command, Refusal};
 
+use super::{CommandNumber, CommandVerdict, Decider, caller, refusal};
 use crate::credential::Principal;
+use crate::engine::Engine;
+use crate::error::Error;
+use crate::work::{WorkMemo, WorkMeter};
 
-/// The time in which an empty bucket fills. The work limit is about a second.
-const REFILL_MS: u64 = 4_000;
-/// The fraction of the work limit that each command may spend for free: about a millisecond.
-const FREE_FRACTION: u64 = 1_000;
-/// A command that exceeds the whole work limit is charged this many times its cost.
-const EXCESS_PENALTY: u64 = 10;
+/// The fractions of the work limit for [`WorkGrant::Minimal`], [`WorkGrant::Small`] and
+/// [`WorkGrant::Large`].
+const MINIMAL_FRACTION: u64 = 1_000;
+const SMALL_FRACTION: u64 = 100;
+const LARGE_FRACTION: u64 = 20;
+/// The work that a rehearsal could not save may grow by this fraction until it is repeated.
+const GROWTH_FRACTION: u64 = 4;
+/// When a caller whose command was denied should retry.
+const RETRY_AFTER_MS: u64 = 1_000;
+/// The refusals of a rehearsal that are final. They claim nothing about the data, so they need no
+/// consistent view of it, and reaching them again would be expensive.
+const FINAL_CODES: [&str; 2] = ["query_too_expensive", "prepared_too_early"];
 
-/// Each millisecond that a command really takes costs this many of the refill time.
-const TIME_FACTOR: u64 = 8;
-/// A command that takes less time is charged only for its steps.
-const FREE_TIME_MS: u64 = 2;
-/// The longest time until a bucket is full again.
-const WAIT_MS_MAX: u64 = 60_000;
-
-/// The buckets that are not full.
-pub(super) struct WorkShares {
-    steps_max: u64,
-    /// By user ID, the time at which the bucket is full again. Anonymous callers share the empty
-    /// ID. An entry lasts at most a few times longer than the work that caused it, which bounds
-    /// their number.
-    full_at_ms: HashMap<String, u64>,
-    /// The caller of the last command, and what its steps cost; `None` if it has no bucket.
-    last_caller: String,
-    last_cost_ms: Option<u64>,
+/// What the decide task may spend on a command of a caller that policies bind.
+pub enum WorkGrant {
+    /// About 1 ms.
+    Minimal,
+    /// About 10 ms.
+    Small,
+    /// About 50 ms.
+    Large,
+    /// As [`WorkGrant::Small`], plus the work that the rehearsal could not save.
+    Rehearsed(Rehearsal),
+    /// Nothing: the command is refused with `rate_limited`, unless it was decided before.
+    Denied,
 }
 
-/// The steps that one command may spend.
-#[derive(Clone, Copy)]
-pub(super) struct WorkAllowance<'a> {
-    caller: &'a str,
-    pub(super) steps: u64,
+/// The result of [`Decider::decide_within`].
+pub struct SharedVerdict {
+    /// `None` if the grant ran out. The command has then had no effect and needs a rehearsal.
+    pub verdict: Option<CommandVerdict>,
+    /// As [`Decider::find_share_holder`].
+    pub holder: Option<String>,
+}
+
+/// What was learned by deciding a command away from the decide task.
+#[derive(Clone, Default)]
+pub struct Rehearsal {
+    memo: Option<Arc<WorkMemo>>,
+    /// The steps that the command takes even with the memo.
+    steps: u64,
+    refusal: Option<Refusal>,
+}
+
+impl Rehearsal {
+    /// Rehearses `command`, which can take as long as the work limit allows.
+    pub fn run(engine: &Arc<Engine>, command: &Command, now_ms: u64) -> Self {
+        let memo = Arc::new(WorkMemo::default());
+        let mut rehearsal = Self::run_once(engine, command, now_ms, &memo, 0);
+        if !memo.is_empty() && rehearsal.as_ref().is_ok_and(|first| first.refusal.is_none()) {
+            // Inputs that depend on the time or on randomness are never found again. A second run
+            // with other values shows how much the memo really saves.
+            rehearsal = Self::run_once(engine, command, now_ms, &memo, 1);
+        }
+        // Entries are applied meanwhile, so an error need not mean damage. If it does, the decide
+        // task meets it too.
+        rehearsal.unwrap_or_default()
+    }
+
+    /// The steps that the decide task will spend.
+    #[cfg(test)]
+    pub(super) fn remaining_steps(&self) -> u64 {
+        if self.refusal.is_some() { 0 } else { self.steps }
+    }
+
+    fn run_once(
+        engine: &Arc<Engine>,
+        command: &Command,
+        now_ms: u64,
+        memo: &Arc<WorkMemo>,
+        shift: u8,
+    ) -> Result<Self, Error> {
+        let mut decider = Decider::begin(engine.clone(), 0)?;
+        let (steps, memo) = (engine.limits().command_steps_max, Some(memo.clone()));
+        decider.shares.next = Some(WorkAllowance { steps, memo: memo.clone(), refusal: None });
+        // No value that derives from this secret leaves the rehearsal.
+        decider.set_secret([shift; 32]);
+        let shift = u64::from(shift);
+        decider.revision += shift;
+        let now_ms = decider.times.command_time_ms(now_ms, decider.feature_level()) + shift;
+        let refusal = match decider.decide(None, command, now_ms)? {
+            CommandVerdict::Read { outcome, .. } => match outcome.result {
+                Some(proto::outcome::Result::Refusal(refusal)) => Some(refusal),
+                _ => None,
+            },
+            _ => None,
+        };
+        let spent = decider.shares.spent;
+        let refusal = refusal.filter(|it| spent > steps || FINAL_CODES.contains(&&*it.code));
+        Ok(Self { memo, steps: spent.min(steps), refusal })
+    }
+}
+
+/// The budget of one command.
+pub(super) struct WorkAllowance {
+    steps: u64,
+    memo: Option<Arc<WorkMemo>>,
+    /// The command is refused without being evaluated.
+    pub(super) refusal: Option<Refusal>,
+}
+
+impl WorkAllowance {
+    fn of_steps(steps: u64) -> Self {
+        Self { steps, memo: None, refusal: None }
+    }
+
+    fn of_grant(grant: WorkGrant, steps_max: u64) -> Self {
+        match grant {
+            WorkGrant::Minimal => Self::of_steps(steps_max / MINIMAL_FRACTION),
+            WorkGrant::Small => Self::of_steps(steps_max / SMALL_FRACTION),
+            WorkGrant::Large => Self::of_steps(steps_max / LARGE_FRACTION),
+            WorkGrant::Rehearsed(Rehearsal { memo, steps, refusal }) => {
+                let slack = steps / GROWTH_FRACTION + steps_max / SMALL_FRACTION;
+                Self { steps: steps.saturating_add(slack).min(steps_max), memo, refusal }
+            }
+            WorkGrant::Denied => {
+                let detail = "the leader has no time left for this caller's expensive writes: \
+                              retry later, or send fewer of them at once";
+                let denial =
+                    Refusal { retry_after_ms: RETRY_AFTER_MS, ..refusal("rate_limited", detail) };
+                Self { refusal: Some(denial), ..Self::of_steps(0) }
+            }
+        }
+    }
+
+    pub(super) fn create_meter(&self) -> WorkMeter<'_> {
+        WorkMeter::with_limit(self.steps).with_memo(self.memo.as_deref())
+    }
+}
+
+/// Carries a grant into [`Decider::decide`], and what was spent back out of it.
+pub(super) struct WorkShares {
+    steps_max: u64,
+    /// The budget of the next command, if its caller has a share. Otherwise it is the work limit.
+    next: Option<WorkAllowance>,
+    holder: Option<String>,
+    spent: u64,
+    is_cut_short: bool,
 }
 
 impl WorkShares {
     /// `steps_max` is the work limit of one command.
     pub(super) fn new(steps_max: u64) -> Self {
-        Self {
-            steps_max,
-            full_at_ms: HashMap::new(),
-            last_caller: String::new(),
-            last_cost_ms: None,
-        }
+        Self { steps_max, next: None, holder: None, spent: 0, is_cut_short: false }
     }
 
-    /// The allowance of `who`'s next command; `None` if the caller's share is not limited.
-    pub(super) fn allowance<'a>(
+    /// The budget of the command that `who` has sent.
+    pub(super) fn begin(&mut self, who: Option<&Principal>, feature_level: u32) -> WorkAllowance {
+        self.holder = name_holder(who, feature_level);
+        let granted = self.next.take().filter(|_| self.holder.is_some());
+        granted.unwrap_or_else(|| WorkAllowance::of_steps(self.steps_max))
+    }
+
+    /// Notes what the command has spent. True if its grant ran out: it must then be discarded.
+    pub(super) fn finish(&mut self, allowance: &WorkAllowance, spent: u64) -> bool {
+        self.spent = spent;
+        self.is_cut_short = spent > allowance.steps && allowance.steps < self.steps_max;
+        self.is_cut_short
+    }
+}
+
+fn name_holder(who: Option<&Principal>, feature_level: u32) -> Option<String> {
+    // Older members do not know the error code of a denied command.
+    let who = who.filter(|_| feature_level >= proto::FEATURE_LEVEL_8)?;
+    who.is_bound_by_policies().then(|| match who {
+        Principal::User(user) => user.id.clone(),
+        _ => String::new(),
+    })
+}
+
+impl Decider {
+    /// The `seq` after which the state has the effects of all commands decided so far.
+    pub fn decided_seq(&self) -> u64 {
+        self.seq + u64::from(!self.building.effects.is_empty())
+    }
+
+    /// Whose share `command` uses: a user's ID, or the empty string that all anonymous callers
+    /// have. `None` if policies do not bind its caller.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn find_share_holder(
         &self,
-        who: &'a Principal,
+        command: &Command,
         now_ms: u64,
-    ) -> Option<WorkAllowance<'a>> {
-        let caller = match who {
-            _ if !who.is_bound_by_policies() => return None,
-            Principal::User(user) => user.id.as_str(),
-            _ => "",
-        };
-        let filled_ms = REFILL_MS.saturating_sub(self.wait_ms(caller, now_ms));
-        let tokens = self.steps_max.saturating_mul(filled_ms) / REFILL_MS;
-        let steps = (tokens + self.steps_max / FREE_FRACTION).min(self.steps_max);
-        Some(WorkAllowance { caller, steps })
+    ) -> Result<Option<String>, Error> {
+        let who = caller::check(&self.overlay, command, now_ms)?.ok().flatten();
+        Ok(name_holder(who.as_ref(), self.feature_level()))
     }
 
-    /// Charges a command that counted `spent` steps. Returns its refusal if it ran out of an
-    /// allowance that was below the work limit, because a retry can then succeed.
-    pub(super) fn charge(
+    /// Like [`Decider::decide`], within `grant` if the caller has a share.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn decide_within(
         &mut self,
-        allowance: WorkAllowance<'_>,
-        spent: u64,
+        number: Option<CommandNumber>,
+        command: &Command,
         now_ms: u64,
-    ) -> Option<Refusal> {
-        let WorkAllowance { caller, steps } = allowance;
-        let (is_exceeded, is_reduced) = (spent > steps, steps < self.steps_max);
-        let charged = spent.min(steps).saturating_sub(self.steps_max / FREE_FRACTION);
-        let penalty = if is_exceeded && !is_reduced { EXCESS_PENALTY } else { 1 };
-        let cost_ms = (charged * REFILL_MS).div_ceil(self.steps_max) * penalty;
-        caller.clone_into(&mut self.last_caller);
-        self.last_cost_ms = Some(cost_ms);
-        self.charge_last_caller(cost_ms, now_ms);
-        (is_exceeded && is_reduced).then(|| Refusal {
-            code: "rate_limited".to_owned(),
-            detail: "this caller's recent writes have used its share of the leader's time for \
-                     policies, updates and schema validation: retry later, or write less data"
-                .to_owned(),
-            retry_after_ms: self.wait_ms(caller, now_ms),
-            ..Refusal::default()
-        })
-    }
-
-    /// Charges the last command for taking `time_ms`, if that costs more than its steps did.
-    pub(super) fn charge_time(&mut self, time_ms: u64, now_ms: u64) {
-        if let Some(paid_ms) = self.last_cost_ms.take()
-            && time_ms >= FREE_TIME_MS
-        {
-            let cost_ms = time_ms.saturating_mul(TIME_FACTOR).saturating_sub(paid_ms);
-            self.charge_last_caller(cost_ms, now_ms);
-        }
-    }
-
-    fn charge_last_caller(&mut self, cost_ms: u64, now_ms: u64) {
-        if cost_ms > 0 {
-            let wait_ms = self.wait_ms(&self.last_caller, now_ms).saturating_add(cost_ms);
-            self.full_at_ms.retain(|_, full_at_ms| *full_at_ms > now_ms);
-            self.full_at_ms.insert(self.last_caller.clone(), now_ms + wait_ms.min(WAIT_MS_MAX));
-        }
-    }
-
-    /// The time until the caller's bucket is full.
-    fn wait_ms(&self, caller: &str, now_ms: u64) -> u64 {
-        self.full_at_ms.get(caller).map_or(0, |full_at_ms| full_at_ms.saturating_sub(now_ms))
+        grant: WorkGrant,
+    ) -> Result<SharedVerdict, Error> {
+        let steps_max = self.shares.steps_max;
+        let next = Some(WorkAllowance::of_grant(grant, steps_max));
+        self.shares = WorkShares { next, ..WorkShares::new(steps_max) };
+        let verdict = self.decide(number, command, now_ms);
+        let used = std::mem::replace(&mut self.shares, WorkShares::new(steps_max));
+        let verdict = Some(verdict?).filter(|_| !used.is_cut_short);
+        Ok(SharedVerdict { verdict, holder: used.holder })
     }
 }

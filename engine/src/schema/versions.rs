@@ -8,13 +8,15 @@ use bytes::Bytes;
 use super::{Schema, integer_references};
 use crate::catalog::Catalog;
 use crate::file_fields::{FileField, file_fields};
-use crate::work::{WORK_STEPS_MAX, WorkMeter};
+use crate::work::{WORK_STEPS_MAX, WorkMeter, WorkNeed, offload};
 
-/// The steps that prevalidation may spend on any request: about 2 ms. It runs on a runtime thread
-/// and outside of the caller's share, so expensive validation is left to the leader.
+/// The steps that prevalidation may spend on any request: about 2 ms. Expensive validation is left
+/// to the leader.
 const PREVALIDATION_BASE_STEPS: u64 = 1_000_000;
 /// The further steps that it may spend for each byte of the documents.
 const PREVALIDATION_BYTE_STEPS: u64 = 16;
+/// Documents up to this size in total are validated on the request's own thread.
+const INLINE_BYTES_MAX: usize = 16 << 10;
 
 /// The schemas of a collection.
 #[derive(Clone, Debug, Default)]
@@ -81,16 +83,19 @@ impl Catalog {
         let Some(schemas) = schemas else { return (0, Vec::new()) };
         let bytes: usize = documents.iter().map(|document| document.fields.len()).sum();
         let steps = PREVALIDATION_BASE_STEPS + bytes as u64 * PREVALIDATION_BYTE_STEPS;
-        let meter = WorkMeter::with_limit(steps.min(WORK_STEPS_MAX));
-        let fits = |document: &NewDocument| {
-            schemas.binding().all(|schema| schema.is_satisfied_by(&document.fields, &meter))
+        let list_unfit = || -> Vec<u32> {
+            let meter = WorkMeter::with_limit(steps.min(WORK_STEPS_MAX));
+            let fits = |document: &NewDocument| {
+                schemas.binding().all(|schema| schema.is_satisfied_by(&document.fields, &meter))
+            };
+            let unfit = documents.iter().zip(0..).filter(|(document, _)| !fits(document));
+            unfit.map(|(_, index)| index).collect()
         };
-        let unfit = documents
-            .iter()
-            .zip(0..)
-            .filter(|(document, _)| !fits(document))
-            .map(|(_, place)| place);
-        (schemas.version, unfit.collect())
+        let is_inline = bytes <= INLINE_BYTES_MAX || schemas.binding().next().is_none();
+        let unfit =
+            if is_inline { Some(list_unfit()) } else { offload(WorkNeed::Optional, list_unfit) };
+        // Without a verdict, the leader validates all documents.
+        unfit.map_or((0, Vec::new()), |unfit| (schemas.version, unfit))
     }
 
     /// In what a document does not fit the schemas that every write must fit.
@@ -108,12 +113,19 @@ impl Catalog {
         let warning = schema.filter(|schema| schema.definition.validation() == Validation::Warn);
         let Some(schema) = warning else { return Vec::new() };
         let bytes: usize = bodies.iter().map(Bytes::len).sum();
-        let meter =
-            WorkMeter::with_limit(PREVALIDATION_BASE_STEPS + bytes as u64 * WARNING_BYTE_STEPS);
-        bodies
-            .iter()
-            .filter_map(|body| schema.first_violation_within(body, &meter).unwrap_or_default())
-            .collect()
+        let list = || -> Vec<Violation> {
+            let steps = PREVALIDATION_BASE_STEPS + bytes as u64 * WARNING_BYTE_STEPS;
+            let meter = WorkMeter::with_limit(steps);
+            bodies
+                .iter()
+                .filter_map(|body| schema.first_violation_within(body, &meter).unwrap_or_default())
+                .collect()
+        };
+        if bytes <= INLINE_BYTES_MAX {
+            list()
+        } else {
+            offload(WorkNeed::Optional, list).unwrap_or_default()
+        }
     }
 }
 

@@ -3,7 +3,9 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use aerodb_engine::decide::{CommandNumber, CommandVerdict, Decider};
+use aerodb_engine::decide::{
+    CommandNumber, CommandVerdict, Decider, Rehearsal, SharedVerdict, WorkGrant,
+};
 use aerodb_engine::{Error, planted};
 use aerodb_proto::{NumberRange, Outcome};
 use openraft::errors::{ClientWriteError, ForwardReason};
@@ -15,9 +17,11 @@ use tokio::time::Instant;
 
 use super::batch_delay::BatchDelay;
 use super::bulk_queue::{BulkQueue, bulk_weight};
+use super::caller_queue::{CallerQueue, CallerTurn, CommandCost, HeldCommand};
 use super::pipeline_depth::PipelineDepth;
 use super::{
-    IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl, at, refusals,
+    AttemptId, IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl, at,
+    refusals,
 };
 use crate::leadership::Leadership;
 use crate::types::{CommittedLeaderId, EntryResult, Proposal, TypeConfig};
@@ -57,6 +61,7 @@ pub(super) struct Epoch<'a> {
     /// Commands to be decided before those of the intake.
     waiting: &'a mut VecDeque<PendingCommand>,
     seen: &'a mut SeenAttempts,
+    callers: CallerQueue,
     /// Commands in the entry under construction.
     building: Vec<(PendingCommand, Outcome)>,
     /// The weight of the bulk commands among them.
@@ -93,6 +98,7 @@ impl<'a> Epoch<'a> {
             decider,
             waiting,
             seen,
+            callers: CallerQueue::default(),
             building: Vec::new(),
             building_bulk: 0,
             in_flight: VecDeque::new(),
@@ -137,6 +143,9 @@ impl<'a> Epoch<'a> {
                     Some(task) => self.waiting.push_back(task),
                     None => self.end = Some(EpochEnd::TermOver),
                 },
+                () = self.callers.wait_for_turn(self.applied_seq), if takes => {
+                    self.take_turn().await?;
+                }
                 changed = leadership.changed() => if changed.is_err() {
                     // Replication has ended here: it says nothing any more, also of what was handed
                     // over.
@@ -182,9 +191,7 @@ impl<'a> Epoch<'a> {
         while self.takes() {
             let next = self.waiting.pop_front().or_else(|| tasks.try_recv(self.bulk_in_flight()));
             let Some(task) = next else { break };
-            let full = self.decider.has_work()
-                && self.decider.building_bytes() + task.bytes > self.parts.entry_bytes_max;
-            if full {
+            if self.is_full_for(&task) {
                 self.hand_over().await;
                 self.waiting.push_front(task);
             } else if let Some(again) = self.decide(task)? {
@@ -201,20 +208,48 @@ impl<'a> Epoch<'a> {
         Ok(())
     }
 
-    /// Decides one command; gives it back when the entry under construction must be handed over
-    /// first.
+    fn is_full_for(&self, task: &PendingCommand) -> bool {
+        self.decider.has_work()
+            && self.decider.building_bytes() + task.bytes > self.parts.entry_bytes_max
+    }
+
+    /// Decides one held command or starts its rehearsal. All other commands that wait come next.
+    async fn take_turn(&mut self) -> Result<(), Error> {
+        match self.callers.take_turn(self.applied_seq) {
+            None => {}
+            Some(CallerTurn::Rehearse(command, result)) => {
+                let (engine, now_ms) = (self.parts.engine.clone(), self.parts.clock.now_ms());
+                // Sending fails if the epoch has ended meanwhile.
+                let rehearse = move || drop(result.send(Rehearsal::run(&engine, &command, now_ms)));
+                self.parts.spawner.low_priority("rehearsal", Box::new(rehearse));
+            }
+            Some(CallerTurn::Decide(mut held, grant)) => {
+                if self.is_full_for(&held.task) {
+                    self.hand_over().await;
+                }
+                held.task.taken = Instant::now();
+                match self.evaluate(&held.task, grant)?.verdict {
+                    Some(verdict) => {
+                        if let Some(again) = self.conclude(held.task, verdict) {
+                            self.waiting.push_front(again);
+                        }
+                    }
+                    None => self.callers.defer(*held, self.decider.decided_seq()),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Decides or holds one command; gives it back when the entry under construction must be handed
+    /// over first.
     fn decide(&mut self, task: PendingCommand) -> Result<Option<PendingCommand>, Error> {
         let place = task.attempt_id;
         if task.term != self.decider.term() {
             task.reply.send(ProposeResult::NotTaken { overloaded: false });
             return Ok(None);
         }
-        let number = (place.session != 0).then_some(CommandNumber {
-            session: place.session,
-            number: place.number,
-            first_attempt: place.attempt <= 1,
-        });
-        if number.is_some() {
+        if place.session != 0 {
             self.decider.acknowledge(place.session, &task.acknowledged)?;
             let certain = self.decider.next_seq();
             self.acknowledged
@@ -226,10 +261,57 @@ impl<'a> Epoch<'a> {
             }
             *seen = place.attempt;
         }
+        let Some(task) = self.callers.replace_attempt(task) else { return Ok(None) };
+        // Identifying the caller twice is worth it only if its command may have to wait.
+        let holder = if self.callers.has_debts() {
+            self.decider.find_share_holder(&task.command, self.parts.clock.now_ms())?
+        } else {
+            None
+        };
+        let admitted = match holder {
+            Some(caller) => self.callers.admit(task, caller),
+            None => Some((task, self.callers.choose_grant(None))),
+        };
+        let Some((task, grant)) = admitted else { return Ok(None) };
+        let SharedVerdict { verdict, holder } = self.evaluate(&task, grant)?;
+        let Some(verdict) = verdict else {
+            let held = HeldCommand::new(task, holder.unwrap_or_default());
+            self.callers.defer(held, self.decider.decided_seq());
+            return Ok(None);
+        };
+        Ok(self.conclude(task, verdict))
+    }
+
+    /// Decides a command within `grant`, and charges its caller.
+    fn evaluate(
+        &mut self,
+        task: &PendingCommand,
+        grant: WorkGrant,
+    ) -> Result<SharedVerdict, Error> {
+        let AttemptId { session, number, attempt } = task.attempt_id;
+        let number = (session != 0).then_some(CommandNumber {
+            session,
+            number,
+            first_attempt: attempt <= 1,
+        });
+        let is_rehearsed = matches!(grant, WorkGrant::Rehearsed(_));
+        let (began, bytes_before) = (Instant::now(), self.decider.building_bytes());
         let now_ms = self.parts.clock.now_ms();
-        let began = Instant::now();
-        let verdict = self.decider.decide(number, &task.command, now_ms)?;
-        self.decider.charge_time(began.elapsed(), now_ms);
+        let decided = self.decider.decide_within(number, &task.command, now_ms, grant)?;
+        if task.command.caller.is_some() {
+            let effect_bytes = self.decider.building_bytes() - bytes_before;
+            let cost = CommandCost { time: began.elapsed(), effect_bytes, is_rehearsed };
+            self.callers.charge(decided.holder.as_deref(), cost, self.decider.decided_seq());
+        }
+        Ok(decided)
+    }
+
+    /// Acts on `verdict`. Gives the command back if the entry under construction is full.
+    fn conclude(
+        &mut self,
+        task: PendingCommand,
+        verdict: CommandVerdict,
+    ) -> Option<PendingCommand> {
         match verdict {
             CommandVerdict::Proposed(outcome) => {
                 refusals::log(&task.command, &outcome);
@@ -242,9 +324,9 @@ impl<'a> Epoch<'a> {
             }
             CommandVerdict::Stale => task.reply.send(ProposeResult::Stale),
             CommandVerdict::SessionGone => task.reply.send(ProposeResult::SessionGone),
-            CommandVerdict::EntryFull => return Ok(Some(task)),
+            CommandVerdict::EntryFull => return Some(task),
         }
-        Ok(None)
+        None
     }
 
     /// Forgets the attempts of numbers whose acknowledgement is applied.
@@ -399,6 +481,7 @@ impl<'a> Epoch<'a> {
         let building = std::mem::take(&mut self.building);
         self.take_again(building);
         self.again.extend(self.answers.drain(..).map(|(_, task, _)| task));
+        self.again.extend(self.callers.take_all());
         for task in self.again.drain(..).rev() {
             self.waiting.push_front(task);
         }

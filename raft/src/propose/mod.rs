@@ -12,6 +12,7 @@
 
 mod batch_delay;
 mod bulk_queue;
+mod caller_queue;
 mod epoch;
 mod intake;
 mod pipeline_depth;
@@ -32,6 +33,7 @@ use crate::fence::Fence;
 use crate::leadership::Leadership;
 use crate::metrics::Metrics;
 use crate::read::read_index::{LeaderReads, ReadPoint};
+use crate::runtime::spawn::Spawner;
 use crate::time::clock::Clock;
 use epoch::{Epoch, EpochEnd};
 use intake::{IntakeQueue, IntakeSender, intake};
@@ -45,9 +47,12 @@ pub(crate) struct ProposerContext {
     pub(crate) raft: Raft,
     pub(crate) engine: Arc<Engine>,
     pub(crate) clock: Arc<dyn Clock>,
+    /// Draws the secret of each epoch, from which SQL's random values derive.
+    pub(crate) random: crate::runtime::Random,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) applied: watch::Receiver<AppliedPosition>,
     pub(crate) reads: LeaderReads,
+    pub(crate) spawner: Arc<dyn Spawner>,
     pub(crate) fence: Fence,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) entry_bytes_max: usize,
@@ -170,7 +175,10 @@ impl ProposerLoop {
             PipelineDepth::new(self.parts.entries_in_flight_min, self.parts.entries_in_flight_max);
         self.tasks.bulk.forget_round_trips();
         loop {
-            let decider = Decider::begin(self.parts.engine.clone(), term)?;
+            let mut decider = Decider::begin(self.parts.engine.clone(), term)?;
+            let mut secret = [0; 32];
+            (self.parts.random)(&mut secret);
+            decider.set_secret(secret);
             self.tasks.reset_queue_age();
             let mut epoch =
                 Epoch::new(&mut self.parts, &mut self.depth, decider, &mut waiting, &mut seen);

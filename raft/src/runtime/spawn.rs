@@ -10,6 +10,9 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+/// The nice value of low-priority threads.
+const NICENESS: i32 = 10;
+
 /// Starts work away from the asynchronous threads. Call it within a Tokio runtime.
 pub trait Spawner: Send + Sync + 'static {
     /// Runs blocking work off the asynchronous threads.
@@ -17,6 +20,11 @@ pub trait Spawner: Send + Sync + 'static {
 
     /// Runs a future to its end on a thread of its own, where it may block.
     fn dedicated(&self, name: &'static str, work: BoxFuture<'static, ()>);
+
+    /// Runs blocking work on a thread of its own that yields the CPU to all others.
+    fn low_priority(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) {
+        self.dedicated(name, Box::pin(async move { work() }));
+    }
 
     /// Runs a future, and with it every task that it starts, where consensus runs: beside the work
     /// for clients.
@@ -72,6 +80,15 @@ impl Spawner for ThreadSpawner {
         let mut threads = self.dedicated.lock();
         threads.retain(|thread| !thread.is_finished());
         threads.push(thread);
+    }
+
+    fn low_priority(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) {
+        let lowered = async move {
+            // This affects only the new thread. If it fails, the work runs at normal priority.
+            let _ = rustix::process::setpriority_process(None, NICENESS);
+            work();
+        };
+        self.dedicated(name, Box::pin(lowered));
     }
 
     /// # Panics

@@ -20,6 +20,8 @@ use aerodb_api_http::route::begin_stage;
 const COUNTED_BYTES_MIN: usize = 16 << 10;
 /// Larger bodies can take milliseconds to parse, so they are isolated from other requests.
 const ISOLATED_BYTES_MIN: usize = 128 << 10;
+/// So are smaller bodies with more values.
+const ISOLATED_VALUES_MIN: usize = 16 << 10;
 /// Approximate memory of a parsed JSON value or member name.
 const PARSED_VALUE_BYTES: usize = 32;
 
@@ -80,9 +82,11 @@ pub async fn read_body(
         if bytes.len() > ISOLATED_BYTES_MIN {
             isolate_handler().await;
         }
-        BodyReservation::current()
-            .reserve_parsed(count_values(&bytes) * PARSED_VALUE_BYTES)
-            .await?;
+        let values = count_values(&bytes);
+        if values > ISOLATED_VALUES_MIN {
+            isolate_handler().await;
+        }
+        BodyReservation::current().reserve_parsed(values * PARSED_VALUE_BYTES).await?;
     }
     Ok(BufferedBody { bytes })
 }

@@ -543,6 +543,8 @@ impl ApiState {
         command: proto::Command,
     ) -> Result<proto::Outcome, Problem> {
         caller.meter().count_command(command.op.as_ref())?;
+        let skips_triggers = command.skips_triggers || caller.skips_triggers;
+        let command = proto::Command { skips_triggers, ..command };
         let caller = Some(caller.identity());
         self.submit_command(proto::Command { caller, snapshot_first: true, ..command }).await
     }
@@ -554,7 +556,8 @@ impl ApiState {
         write: SystemWrite,
         caller: Option<&Caller>,
     ) -> Result<proto::Outcome, Problem> {
-        let command = write.command(caller.map(Caller::identity));
+        let mut command = write.command(caller.map(Caller::identity));
+        command.skips_triggers = caller.is_some_and(|caller| caller.skips_triggers);
         self.submit_command(proto::Command { snapshot_first: caller.is_some(), ..command }).await
     }
 
@@ -562,6 +565,7 @@ impl ApiState {
         let request_id = panics::request_id().unwrap_or_default();
         let stage = begin_stage(RequestStage::Write);
         let command = proto::Command { request_id, traceparent: stage.traceparent(), ..command };
+        budget::note_write();
         let writing =
             self.0.handle.write_with_stages(command, self.live_limits().request_time_max());
         let (mut outcome, stages) = panics::of_cluster(writing).await?;

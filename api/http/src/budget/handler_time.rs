@@ -1,8 +1,9 @@
 //! Limits each caller's share of the threads that serve all requests.
 //!
-//! A handler that computes without yielding, for example to compile a pattern, delays every other
-//! request on its thread. Such time is measured and charged to the caller, whose next requests then
-//! wait. Service keys are exempt.
+//! A handler that computes without yielding delays every other request on its thread. Work that is
+//! known to be expensive runs elsewhere (`expensive_work`, `isolate_handler`). As a backstop, any
+//! other time is measured and charged to the caller, whose next requests then wait. Service keys
+//! are exempt.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};

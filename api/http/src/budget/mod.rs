@@ -8,6 +8,7 @@
 
 mod backlog;
 mod build_slots;
+mod expensive_work;
 mod handler_time;
 mod memory;
 mod metrics;
@@ -36,6 +37,7 @@ use crate::error::Problem;
 pub use backlog::{BACKLOG_RETRY, BacklogBudget, BacklogHold, BacklogItem, SocketBacklog};
 use build_slots::{BuildSlot, BuildSlots};
 pub use build_slots::{LARGE_RESPONSE_BYTES, has_build_slot};
+use expensive_work::CallerTurns;
 use handler_time::{FREE_POLL_TIME, HandlerTimes};
 pub use memory::{BudgetCaller, MemoryBudget, Reservation};
 use metrics::BudgetMetrics;
@@ -70,6 +72,7 @@ pub struct MemoryBudgets {
     pub sockets: Arc<BacklogBudget>,
     build_slots: BuildSlots,
     handler_times: HandlerTimes,
+    turns: Arc<CallerTurns>,
 }
 
 impl MemoryBudgets {
@@ -81,6 +84,7 @@ impl MemoryBudgets {
         download_bytes_max: usize,
     ) -> Result<Self, prometheus::Error> {
         let [bodies, responses, downloads, sockets] = BudgetMetrics::register(registry)?;
+        aerodb_engine::work::install_runner(expensive_work::run_for_request);
         let slots = download_bytes_max / DOWNLOAD_BYTES_PER_SLOT;
         Ok(Self {
             bodies: MemoryBudget::new("request bodies", body_bytes_max, SMALL_BODY_BYTES, bodies),
@@ -89,6 +93,7 @@ impl MemoryBudgets {
             sockets: BacklogBudget::new(response_bytes_max, sockets),
             build_slots: BuildSlots::new(slots.clamp(BUILD_SLOTS_MIN, BUILD_SLOTS_MAX)),
             handler_times: HandlerTimes::default(),
+            turns: Arc::default(),
         })
     }
 }
@@ -114,6 +119,10 @@ pub struct RequestAccount {
     read_bytes: usize,
     build_slot: Option<BuildSlot>,
     is_isolated: bool,
+    turns: Option<Arc<CallerTurns>>,
+    /// An expensive computation did not get its turn.
+    is_work_refused: bool,
+    has_written: bool,
 }
 
 impl Default for RequestAccount {
@@ -126,6 +135,9 @@ impl Default for RequestAccount {
             read_bytes: 0,
             build_slot: None,
             is_isolated: false,
+            turns: None,
+            is_work_refused: false,
+            has_written: false,
         }
     }
 }
@@ -139,7 +151,8 @@ impl RequestAccount {
         request: &mut Request,
         body_bytes_max: impl FnOnce() -> usize,
     ) -> Self {
-        let mut account = Self { caller: BudgetCaller::at(address), ..Self::default() };
+        let (caller, turns) = (BudgetCaller::at(address), Some(budgets.turns.clone()));
+        let mut account = Self { caller, turns, ..Self::default() };
         if !request.body().is_end_stream() {
             let reservation = budgets.bodies.open(account.caller.clone());
             account.body = request_body::meter(request, reservation, body_bytes_max());
@@ -147,9 +160,11 @@ impl RequestAccount {
         account
     }
 
-    /// Why the body could not be read, if the budget is the reason.
-    pub fn body_failure(&self) -> Option<Problem> {
-        self.body.failure()
+    /// Why the request has failed, if a budget is the reason.
+    pub fn failure(&self) -> Option<Problem> {
+        // A 429 would tell the client to repeat its write.
+        let is_refused = self.is_work_refused && !self.has_written;
+        self.body.failure().or_else(|| is_refused.then(expensive_work::describe_refusal))
     }
 
     /// Counts the body of `response` until the client has read it.
@@ -185,6 +200,12 @@ pub fn charge_to(caller: BudgetCaller) {
         account.body.assign(&caller);
         account.caller = caller;
     });
+}
+
+/// Notes that the current request has submitted a write.
+pub fn note_write() {
+    // Background work has no account.
+    let _ = REQUEST_ACCOUNT.try_with(|account| account.borrow_mut().has_written = true);
 }
 
 /// Whose shares the current request uses.
@@ -241,7 +262,8 @@ pub fn poll_handler<F: Future>(
         let began = Instant::now();
         let polled = handler.poll(context);
         let time = began.elapsed();
-        if time > FREE_POLL_TIME {
+        let is_isolated = || REQUEST_ACCOUNT.try_with(|account| account.borrow().is_isolated);
+        if time > FREE_POLL_TIME && !is_isolated().unwrap_or(false) {
             budgets.handler_times.charge(&current_caller(), time);
         }
         polled

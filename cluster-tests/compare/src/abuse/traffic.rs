@@ -25,7 +25,8 @@ const LEADER_WITHIN: Duration = Duration::from_secs(30);
 
 pub(super) struct WriteLatency {
     pub(super) p99_ms: f64,
-    pub(super) failed: usize,
+    /// The writes without a 2xx response, by status.
+    pub(super) failed: BTreeMap<u16, u64>,
 }
 
 /// Writes at a steady pace for `time`, to all nodes in turn, without waiting for responses.
@@ -46,14 +47,27 @@ pub(super) async fn measure_writes(
         writes.spawn(async move {
             let began = Instant::now();
             let response = client.post("/rest/v1/writes", &json!({ "n": 1 })).await;
-            (began.elapsed(), response.is_ok_and(|response| response.status.is_success()))
+            (began.elapsed(), response.map_or(0, |response| response.status.as_u16()))
         });
     }
     let mut writes = writes.join_all().await;
     ensure!(!writes.is_empty(), "no write was sent in {time:?}");
     writes.sort();
     let p99_ms = writes[(writes.len() - 1) * 99 / 100].0.as_secs_f64() * 1e3;
-    Ok(WriteLatency { p99_ms, failed: writes.iter().filter(|(_, is_done)| !is_done).count() })
+    let mut failed = BTreeMap::new();
+    for (_, status) in writes.iter().filter(|(_, status)| !(200..300).contains(status)) {
+        *failed.entry(*status).or_default() += 1;
+    }
+    Ok(WriteLatency { p99_ms, failed })
+}
+
+/// Lists how often each status occurred; 0 stands for a connection that failed.
+pub(super) fn describe_statuses(statuses: &BTreeMap<u16, u64>) -> String {
+    let counts = statuses.iter().map(|(status, count)| match status {
+        0 => format!("{count} × reset"),
+        status => format!("{count} × {status}"),
+    });
+    if statuses.is_empty() { "none".to_owned() } else { counts.collect::<Vec<_>>().join(" + ") }
 }
 
 /// How often the abusers got each status; 0 stands for a connection that failed.
@@ -69,12 +83,7 @@ impl Abusers {
     /// Closes the connections, and describes the responses that they got.
     pub(super) async fn stop(mut self) -> String {
         self.connections.shutdown().await;
-        let statuses = self.statuses.lock().unwrap_or_else(PoisonError::into_inner);
-        let counts = statuses.iter().map(|(status, count)| match status {
-            0 => format!("{count} × reset"),
-            status => format!("{count} × {status}"),
-        });
-        if statuses.is_empty() { "none".to_owned() } else { counts.collect::<Vec<_>>().join(" + ") }
+        describe_statuses(&self.statuses.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Whatever a caller can make the leader evaluate stops at the command's work budget.
 
 use super::*;
-use crate::testing::{patch, user_caller};
+use crate::testing::{patch, transact, user_caller};
 
 /// A regular expression whose DFA has more states than any cache holds.
 const PATTERN: &str = r#"{"text":{"$regex":"a[ab]{200}c"}}"#;
@@ -96,50 +96,6 @@ fn large_documents_expire_in_several_revisions() {
 }
 
 #[test]
-fn a_caller_cannot_repeat_expensive_writes() {
-    let script = format!(
-        r#"
-        user ann authenticated
-        user bob authenticated
-        policy c {{"name":"p","operation":"all","using":{{}}}}
-        index c {{"name":"i","fields":["n"],"filter":{PATTERN}}}
-        append
-        apply
-        "#
-    );
-    // A thousandth of the limit is free, and must cover the policy of a cheap write.
-    let mut leader =
-        check_with(Limits { command_steps_max: 50_000_000, ..Limits::default() }, &script);
-    let put_long_text = || put_text(100_000);
-    let by = |user: &str, command| proto::Command { caller: Some(user_caller(user)), ..command };
-    check_refused(&mut leader, &by("ann", put_long_text()), "query_too_expensive");
-    let CommandVerdict::Read { outcome, .. } = leader.decide(&by("ann", put_long_text())) else {
-        panic!("the write was accepted");
-    };
-    let Some(proto::outcome::Result::Refusal(refusal)) = outcome.result else {
-        panic!("the write was not refused");
-    };
-    assert_eq!(refusal.code, "rate_limited");
-    assert!((39_000..=40_000).contains(&refusal.retry_after_ms), "{refusal:?}");
-
-    // Cheap writes, other users and the service key are not affected.
-    let cheap = show(&leader.decide(&by("ann", put("c", "cheap", r#"{"n":1}"#))));
-    assert!(cheap.starts_with("changed"), "{cheap}");
-    for command in [by("bob", put_long_text()), put_long_text(), put_long_text()] {
-        assert!(show(&leader.decide(&command)).starts_with("query_too_expensive"));
-    }
-
-    // A command that takes long is charged although it counted few steps.
-    leader.clock_ms += refusal.retry_after_ms;
-    leader.decide(&by("ann", put("c", "slow", r#"{"n":2}"#)));
-    leader.decider.charge_time(std::time::Duration::from_secs(1), leader.clock_ms);
-    assert!(show(&leader.decide(&by("ann", put_long_text()))).starts_with("rate_limited"));
-
-    leader.clock_ms += 8_000;
-    assert!(show(&leader.decide(&by("ann", put_long_text()))).starts_with("query_too_expensive"));
-}
-
-#[test]
 fn compiling_the_patterns_of_a_bulk_write_is_charged() {
     let mut leader = leader_after("");
     let pattern = format!("(?i){}", r"[\x{20000}-\x{10FFFF}]".repeat(8));
@@ -161,4 +117,107 @@ fn parsing_is_charged_by_the_number_of_values() {
 
     let mut leader = leader_after(r#"schema c {"type":"object"}"#);
     check_refused(&mut leader, &put("c", "dense", &dense), "query_too_expensive");
+}
+
+/// A leader whose small grant is 500,000 steps, and whose collection `c` has the policy `using`.
+fn shared_leader(using: &str, script: &str) -> TestLeader {
+    let policy = format!(r#"policy c {{"name":"p","operation":"all","using":{using}}}"#);
+    let limits = Limits { command_steps_max: 50_000_000, ..Limits::default() };
+    check_with(limits, &format!("user ann authenticated\n{policy}\n{script}\nappend\napply"))
+}
+
+fn by_ann(command: proto::Command) -> proto::Command {
+    proto::Command { caller: Some(user_caller("ann")), ..command }
+}
+
+/// The verdict, or "cut short".
+fn decide_within(leader: &mut TestLeader, command: &proto::Command, grant: WorkGrant) -> String {
+    // Neither the time nor the revision is that of a rehearsal.
+    leader.clock_ms += 7;
+    leader.decide(&put("c", "other", &format!(r#"{{"at":{}}}"#, leader.clock_ms)));
+    let decided = leader.decider.decide_within(None, command, leader.clock_ms, grant).unwrap();
+    decided.verdict.as_ref().map_or_else(|| "cut short".to_owned(), show)
+}
+
+fn rehearse(leader: &mut TestLeader, command: &proto::Command) -> Rehearsal {
+    leader.append();
+    leader.apply();
+    Rehearsal::run(leader.node.engine(), command, leader.clock_ms)
+}
+
+/// Checks that `command` needs a rehearsal, after which it takes at most the small grant.
+#[track_caller]
+fn check_rehearsed(leader: &mut TestLeader, command: proto::Command, expected: &str) {
+    let command = by_ann(command);
+    assert_eq!(decide_within(leader, &command, WorkGrant::Small), "cut short");
+    let rehearsal = rehearse(leader, &command);
+    assert!(rehearsal.remaining_steps() < 500_000, "{}", rehearsal.remaining_steps());
+    let shown = decide_within(leader, &command, WorkGrant::Rehearsed(rehearsal));
+    assert!(shown.starts_with(expected), "{shown}");
+}
+
+fn values(count: usize, value: u32) -> String {
+    serde_json::json!({ "n": vec![value; count] }).to_string()
+}
+
+#[test]
+fn a_rehearsal_saves_schema_verdicts() {
+    let branches: Vec<String> = (0..500).map(|n| format!(r#"{{"minimum":{}}}"#, 500 - n)).collect();
+    let schema =
+        format!(r#"{{"properties":{{"n":{{"items":{{"anyOf":[{}]}}}}}}}}"#, branches.join(","));
+    let mut leader = shared_leader("{}", &format!("schema c {schema}"));
+    check_rehearsed(&mut leader, put("c", "a", &values(500, 1)), "changed");
+    let invalid = serde_json::json!({ "n": [0], "others": vec![0; 30_000] }).to_string();
+    check_rehearsed(&mut leader, put("c", "b", &invalid), "schema_violation");
+    check_rehearsed(&mut leader, put("c", "c", &values(50_000, 1)), "query_too_expensive");
+}
+
+#[test]
+fn a_rehearsal_saves_patches_policies_and_patterns() {
+    let tests = vec![r#"{"n":{"$gt":0}}"#; 10].join(",");
+    let mut leader = shared_leader(&format!(r#"{{"$nor":[{tests}]}}"#), "");
+    check_rehearsed(&mut leader, put("c", "a", &values(20_000, 0)), "changed");
+    check_rehearsed(
+        &mut leader,
+        put("c", "b", &values(100_000, 0).replace("0]", "1]")),
+        "forbidden",
+    );
+    let increment = r#"{"patch":{"$inc":{"m":1}},"op":"patch","collection":"c","id":"a"}"#;
+    let twice = transact(&format!(r#"{{"operations":[{increment},{increment}]}}"#));
+    check_rehearsed(&mut leader, twice, "changed");
+
+    let mut leader = shared_leader("{}", r#"insert c {"id":"a","text":"a"}"#);
+    let bulk = leader.bulk("c", r#"{"text":{"$regex":"(?i)[\\s\\S]"}}"#, None);
+    check_rehearsed(&mut leader, bulk, "changed");
+}
+
+#[test]
+fn a_rehearsal_does_not_apply_to_a_document_that_has_changed() {
+    let mut leader = shared_leader("{}", "");
+    leader.decide(&put("c", "a", &values(50_000, 0)));
+    let increment = by_ann(patch("c", "a", r#"{"$inc":{"m":1}}"#));
+    let stale = rehearse(&mut leader, &increment);
+    leader.decide(&patch("c", "a", r#"{"m":10}"#));
+    assert_eq!(decide_within(&mut leader, &increment, WorkGrant::Rehearsed(stale)), "cut short");
+    check_rehearsed(&mut leader, increment, "changed");
+    let document = leader.decider.overlay.catalog().get("c").map(|it| it.id).unwrap();
+    let document = leader.decider.overlay.document(document, "a").unwrap().unwrap();
+    assert_eq!(serde_json::from_slice::<serde_json::Value>(&document.body).unwrap()["m"], 11);
+}
+
+#[test]
+fn a_denial_applies_neither_to_keys_nor_to_a_command_that_was_decided() {
+    let (mut leader, command) = (shared_leader("{}", ""), put("c", "a", "{}"));
+    assert!(decide_within(&mut leader, &command, WorkGrant::Denied).starts_with("changed"));
+    let command = by_ann(command);
+    assert!(decide_within(&mut leader, &command, WorkGrant::Denied).starts_with("rate_limited"));
+
+    let open = Op::OpenSession(proto::OpenSession { node_id: 1 });
+    let opened = leader.submit(&proto::Command { op: Some(open), ..Default::default() });
+    let Some(proto::outcome::Result::Session(opened)) = opened.result else { panic!("no session") };
+    let first = CommandNumber { session: opened.session, number: 1, first_attempt: true };
+    assert!(show(&leader.decide_as(first, &command)).starts_with("changed"));
+    let again = Some(CommandNumber { first_attempt: false, ..first });
+    let decided = leader.decider.decide_within(again, &command, leader.clock_ms, WorkGrant::Denied);
+    assert!(outcome(decided.unwrap().verdict.unwrap()).changed);
 }

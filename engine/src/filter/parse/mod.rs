@@ -121,6 +121,8 @@ struct FilterParser<'s> {
     regexes: usize,
     /// The estimated steps of compiling the patterns so far.
     compile_steps: usize,
+    /// The steps that compiling them has taken, including their automata.
+    compiled_steps: usize,
     /// The filter was accepted earlier, so `compile_steps` is not limited.
     is_stored: bool,
     /// Is charged for compiling patterns.

@@ -11,6 +11,10 @@ use crate::filter::{
     ValueSet,
 };
 use crate::json::{JsonType, Value};
+use crate::work::{WorkExceeded, WorkNeed, offload};
+
+/// The steps of compiling a filter's patterns on the request's own thread: about 2 ms.
+const INLINE_COMPILE_STEPS_MAX: usize = 1_000_000;
 
 /// Operators at the top of a filter or between fields.
 const LOGICAL_OPERATORS: [&str; 4] = ["$and", "$or", "$nor", "$not"];
@@ -249,23 +253,41 @@ impl FilterParser<'_> {
                            case is ignored";
             return Err(self.error(FilterErrorKind::TooLarge, message));
         }
-        self.charge(steps)?;
-        let regex =
-            FilterRegex::compile_parsed(&parsed).map_err(|error| self.invalid_regex(&error))?;
-        self.charge(regex.automaton_steps())?;
+        let Some(meter) = self.meter else { return self.compile(&parsed, steps) };
+        let compile = || {
+            meter.spend(steps)?;
+            let regex = self.compile(&parsed, steps);
+            meter.spend(regex.as_ref().map_or(0, FilterRegex::automaton_steps))?;
+            Ok::<_, WorkExceeded>(regex)
+        };
+        match meter.memoize(|| pattern.as_bytes().to_vec(), &(), compile) {
+            Ok(regex) => regex,
+            Err(WorkExceeded) => {
+                Err(self.error(FilterErrorKind::TooLarge, "the filter exceeds the work limit"))
+            }
+        }
+    }
+
+    /// Compiles a pattern that is estimated at `steps`.
+    fn compile(&mut self, parsed: &ParsedPattern<'_>, steps: usize) -> FilterResult<FilterRegex> {
+        let compile = || FilterRegex::compile_parsed(parsed);
+        self.compiled_steps += steps;
+        // Stored filters and policies must compile, whichever request needs them first.
+        let is_of_request = !self.is_stored && self.scope.is_none();
+        let regex = if is_of_request && self.compiled_steps > INLINE_COMPILE_STEPS_MAX {
+            let message = "too many expensive patterns are being compiled: retry later";
+            offload(WorkNeed::Required, compile)
+                .ok_or_else(|| self.error(FilterErrorKind::TooLarge, message))?
+        } else {
+            compile()
+        };
+        let regex = regex.map_err(|error| self.invalid_regex(&error))?;
+        self.compiled_steps += regex.automaton_steps();
         Ok(regex)
     }
 
     fn invalid_regex(&self, reason: &str) -> Error {
         self.invalid(format!("invalid regular expression: {reason}"))
-    }
-
-    /// Counts `steps` against the meter, if there is one.
-    fn charge(&self, steps: usize) -> FilterResult<()> {
-        if self.meter.is_some_and(|meter| meter.spend(steps).is_err()) {
-            return Err(self.error(FilterErrorKind::TooLarge, "the filter exceeds the work limit"));
-        }
-        Ok(())
     }
 
     pub(super) fn not_an_operator(&self, name: &str, place: &str) -> Error {

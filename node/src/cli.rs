@@ -13,7 +13,7 @@ use crate::shared::output::{self, CommandOutput, OutputFormat};
 use crate::shared::{os, version};
 use crate::tools::commands::{
     admin, api_key, audit, bulk, cert, cluster, collection, dashboard, explain, function, index,
-    logs as node_logs, policy, project, query, rate_limit, snapshot, transaction, types,
+    logs as node_logs, policy, project, query, rate_limit, snapshot, sql, transaction, types,
 };
 use crate::tools::{backup, bench, export, import, migration};
 
@@ -111,7 +111,9 @@ enum AerodbCommand {
     Delete(bulk::DeleteCommand),
     /// Write several documents atomically
     Transaction(transaction::TransactionCommand),
-    /// Generate type definitions from collection schemas
+    /// Run SQL statements, and define tables, functions and triggers
+    Sql(sql::SqlCommand),
+    /// Generate type definitions from collection schemas and SQL definitions
     #[command(subcommand)]
     Types(types::TypesCommand),
     /// Manage admin accounts and rotate keys
@@ -237,6 +239,7 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         AerodbCommand::Update(command) => on_one_core(bulk::update(command, output)),
         AerodbCommand::Delete(command) => on_one_core(bulk::delete(command, output)),
         AerodbCommand::Transaction(command) => on_one_core(transaction::run(command, output)),
+        AerodbCommand::Sql(command) => on_one_core(sql::run(command, output)),
         AerodbCommand::Types(command) => on_one_core(types::run(command, output)),
         AerodbCommand::Admin(command) => on_one_core(admin::run(command, output)),
         AerodbCommand::ApiKey(command) => on_one_core(api_key::run(command, output)),

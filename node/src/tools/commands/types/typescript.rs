@@ -3,15 +3,15 @@
 
 use serde_json::{Map, Value};
 
+use super::sql_definitions::SqlDefinitions;
+
 /// Schemas within schemas are written out this deep; below that a value is `Json`.
 const DEPTH_MAX: usize = 16;
 const HEAD: &str = "export type Json = string | number | boolean | null | { [key: string]: Json | undefined } | Json[]\n\n\
                     export type Database = {\n  public: {\n    Tables: {\n";
-const END: &str = "    }\n    Views: { [_ in never]: never }\n    Functions: { [_ in never]: never }\n    \
-                   Enums: { [_ in never]: never }\n    CompositeTypes: { [_ in never]: never }\n  }\n}\n";
 
 /// The whole module.
-pub(super) fn database(collections: &[Value]) -> String {
+pub(super) fn database(collections: &[Value], sql: &SqlDefinitions) -> String {
     let has_integer_ids = |name: &Value| {
         collections
             .iter()
@@ -31,7 +31,9 @@ pub(super) fn database(collections: &[Value]) -> String {
             references.filter_map(|reference| reference["field"].as_str()).collect();
         numbers.extend(has_integer_ids(&collection["name"]).then_some("id"));
         for form in [RowTypeKind::Row, RowTypeKind::Insert, RowTypeKind::Update] {
-            let columns = columns(&collection["schema"], id_name(collection), &numbers, form);
+            let columns = sql.render_columns(name, form).unwrap_or_else(|| {
+                columns(&collection["schema"], id_name(collection), &numbers, form)
+            });
             text.push_str(&format!("        {}: {columns}\n", form.name()));
         }
         text.push_str(&format!(
@@ -39,12 +41,16 @@ pub(super) fn database(collections: &[Value]) -> String {
             relationships(collection, collections)
         ));
     }
-    text + END
+    let (functions, enums) = (sql.render_functions(), sql.render_enums());
+    format!(
+        "{text}    }}\n    Views: {{ [_ in never]: never }}\n    Functions: {functions}\n    \
+         Enums: {enums}\n    CompositeTypes: {{ [_ in never]: never }}\n  }}\n}}\n"
+    )
 }
 
 /// Purpose of a row type.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum RowTypeKind {
+pub(super) enum RowTypeKind {
     /// Result of a query.
     Row,
     /// Argument of an insert: the id is optional.
@@ -176,7 +182,7 @@ fn literal(value: &Value) -> String {
 }
 
 /// A name, in quotes where TypeScript needs them.
-fn key(name: &str) -> String {
+pub(super) fn key(name: &str) -> String {
     let is_plain = !name.starts_with(|first: char| first.is_ascii_digit())
         && name.chars().all(|character| character.is_ascii_alphanumeric() || character == '_');
     if is_plain && !name.is_empty() { name.to_owned() } else { Value::from(name).to_string() }
@@ -256,7 +262,7 @@ mod tests {
             json!({"name": "to-dos", "references": [{"field": "author_id", "collection": "users"}],
                 "schema": {"properties": {"author_id": {"type": "string"}}}}),
         ];
-        let text = database(&collections);
+        let text = database(&collections, &SqlDefinitions(Value::Null));
         assert!(text.contains("Row: { id: string; author_id: number | null }"), "{text}");
         assert!(text.contains("Insert: { user_id?: number; [column: string]: any }"), "{text}");
         let profile = r#"columns: ["user_id"]; isOneToOne: true; referencedRelation: "users""#;

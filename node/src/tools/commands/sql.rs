@@ -1,0 +1,145 @@
+//! `aerodb sql`: runs statements from an argument, a file, standard input or a prompt.
+
+mod input;
+mod render;
+mod statement_end;
+
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde_json::json;
+use serde_json::value::RawValue;
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+use self::render::{ScriptResponse, render_error, render_result};
+use self::statement_end::{InputState, scan_input};
+use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, Error};
+use crate::shared::exit::UserError;
+use crate::shared::output::{self, CommandOutput};
+
+/// The statements to run.
+#[derive(Debug, Args)]
+#[command(after_help = r#"Examples:
+  aerodb sql "select count(*) from orders"
+  aerodb sql --file migration.sql --dry-run
+
+Without SQL or --file, statements are read from standard input. On a terminal, end each with a
+semicolon; \r discards the current input and \q quits."#)]
+pub(crate) struct SqlCommand {
+    /// Statements to run, separated by semicolons
+    #[arg(value_name = "SQL", conflicts_with = "file")]
+    sql: Option<String>,
+    /// File that contains the statements, or - for standard input
+    #[arg(long, short, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Check the statements without changing anything
+    #[arg(long)]
+    dry_run: bool,
+    /// Refuse statements that can write
+    #[arg(long)]
+    read_only: bool,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// Runs the statements and prints their results.
+pub(crate) async fn run(command: SqlCommand, output: CommandOutput) -> anyhow::Result<()> {
+    let script = match (&command.sql, &command.file) {
+        (Some(sql), _) => Some(sql.clone()),
+        (None, Some(file)) => Some(input::read_script(file)?),
+        (None, None) if std::io::stdin().is_terminal() => None,
+        (None, None) => Some(input::read_script(Path::new("-"))?),
+    };
+    let client = command.connect.query_client(None)?;
+    let runner = ScriptRunner { command: &command, client, output };
+    match script {
+        Some(script) => runner.run_script(&script).await,
+        None => runner.run_interactively().await,
+    }
+}
+
+struct ScriptRunner<'a> {
+    command: &'a SqlCommand,
+    client: ClusterClient,
+    output: CommandOutput,
+}
+
+impl ScriptRunner<'_> {
+    async fn run_script(&self, script: &str) -> anyhow::Result<()> {
+        let (SqlCommand { dry_run, read_only, .. }, output) = (self.command, self.output);
+        // A script can have several transactions, so only one that changes nothing is repeatable.
+        let request = if *dry_run || *read_only {
+            ApiRequest::read_with_body("/admin/sql")
+        } else {
+            ApiRequest::post("/admin/sql")
+        };
+        let body = json!({ "sql": script, "dry_run": dry_run, "read_only": read_only });
+        let response = self.client.send(&request.json(&body)?).await;
+        let response = response.map_err(|error| self.explain_error(error, script))?;
+        if output.is_json() {
+            // Not parsed, so that `numeric` values keep all their digits.
+            return Ok(output.json(&response.json::<Box<RawValue>>()?)?);
+        }
+        let ScriptResponse { results, notices } = response.json()?;
+        for notice in notices {
+            output.note(format!("{}:  {}", notice.level.to_uppercase(), notice.message));
+        }
+        for result in &results {
+            output.line(render_result(result))?;
+        }
+        if *dry_run {
+            output.hint("Dry run: nothing was changed.");
+        }
+        Ok(())
+    }
+
+    fn explain_error(&self, error: Error, script: &str) -> anyhow::Error {
+        match error.problem().filter(|_| !self.output.is_json()) {
+            Some(problem) if problem.code() == "route_not_found" => {
+                let error = UserError::failed("the cluster does not support SQL");
+                error.remedy("upgrade all of its nodes").into()
+            }
+            Some(problem) if problem.body["sql"].is_object() => {
+                UserError::failed(render_error(problem, script)).into()
+            }
+            _ => error.into(),
+        }
+    }
+
+    async fn run_interactively(&self) -> anyhow::Result<()> {
+        self.output.hint(r"End each statement with a semicolon. \r discards the input, \q quits.");
+        // Read asynchronously, so that the client notices when a node closes an idle connection.
+        let mut lines = BufReader::new(tokio::io::stdin()).lines();
+        let mut script = String::new();
+        loop {
+            let state = scan_input(&script);
+            if state == InputState::Complete
+                && let Err(error) = self.run_script(&script).await
+            {
+                if output::is_closed_pipe(&error) {
+                    return Err(error);
+                }
+                self.output.note(format!("error: {error:#}"));
+            }
+            if matches!(state, InputState::Complete | InputState::Empty) {
+                script.clear();
+            }
+            self.output.prompt(state.prompt())?;
+            let Some(line) = lines.next_line().await? else { break };
+            match line.trim() {
+                r"\q" => break,
+                "quit" | "exit" if script.is_empty() => break,
+                r"\r" => script.clear(),
+                command if command.starts_with('\\') && state != InputState::InQuotes => {
+                    self.output.note(format!(r"error: unknown command {command}; use \r or \q"));
+                }
+                _ => script.push_str(&format!("{line}\n")),
+            }
+        }
+        if !script.is_empty() {
+            self.output.note("The unfinished input was not run.");
+        }
+        Ok(())
+    }
+}

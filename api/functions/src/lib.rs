@@ -56,13 +56,14 @@ mod webhook_deliveries;
 mod webhook_requests;
 mod webhooks;
 
+use aerodb_engine::decide::SQL_HTTP_JOB;
 use axum::Router;
 use axum::middleware::from_fn;
 use axum::routing::{any, get};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use aerodb_api_core::outbox::{JobHandler, SQL_HTTP};
+use aerodb_api_core::outbox::JobHandler;
 use aerodb_api_core::state::ApiState;
 pub use drafts::remove_leftovers;
 pub use invoke::is_preflight;
@@ -119,6 +120,6 @@ pub fn outbox_jobs() -> [(&'static str, JobHandler); 3] {
     [
         (events::CALL, events::call),
         (events::ASYNC_CALL, events::call),
-        (SQL_HTTP, sql_requests::send),
+        (SQL_HTTP_JOB, sql_requests::send),
     ]
 }

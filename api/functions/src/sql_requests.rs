@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use aerodb_engine::decide::SQL_HTTP_JOB;
 use aerodb_raft::ReadConsistency;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
@@ -21,7 +22,7 @@ use utoipa::ToSchema;
 use super::node::FunctionHost;
 use aerodb_api_core::audit::{redact_url, with_audit_entry};
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::outbox::{self, JobOutcome, OutboxJob, SQL_HTTP};
+use aerodb_api_core::outbox::{self, JobOutcome, OutboxJob};
 use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -172,7 +173,7 @@ pub(crate) struct DiscardedSqlRequests {
 
 async fn read_failures(state: &ApiState, caller: &Caller) -> Result<Vec<OutboxJob>, Problem> {
     let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
-    state.fetching(move || Ok(outbox::failed(&view, SQL_HTTP))).await?
+    state.fetching(move || Ok(outbox::failed(&view, SQL_HTTP_JOB))).await?
 }
 
 /// Lists up to 1,000 failed requests of `net.http_post` and database webhooks, without their paths,

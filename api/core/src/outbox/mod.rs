@@ -12,12 +12,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_engine::StateView;
+use aerodb_engine::decide::{SQL_HTTP_JOB, SQL_OUTBOX};
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json;
 use aerodb_engine::order::SortOrder;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_engine::view::ListQuery;
-use aerodb_engine::{SQL_OUTBOX, StateView};
 use aerodb_proto::precondition::Kind as Condition;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -40,9 +41,6 @@ const OUTBOX: SystemCollection = SystemCollection {
     ],
     history_seconds: 0,
 };
-
-/// The kind of the jobs that SQL enqueues.
-pub const SQL_HTTP: &str = "sql_http";
 
 /// The duration of a lease, and the timeout of one attempt.
 const LEASE_MS: u64 = 60_000;
@@ -110,7 +108,7 @@ pub type JobHandler = fn(ApiState, OutboxJob) -> BoxFuture<'static, JobOutcome>;
 
 /// The collection that holds jobs of this kind.
 fn find_queue(kind: &str) -> &'static SystemCollection {
-    if kind == SQL_HTTP { &SQL_OUTBOX } else { &OUTBOX }
+    if kind == SQL_HTTP_JOB { &SQL_OUTBOX } else { &OUTBOX }
 }
 
 /// Adds a job to `write`.

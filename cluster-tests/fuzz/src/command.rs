@@ -118,6 +118,8 @@ fn command(bytes: &[u8]) {
     // Without an authorized caller, a command is refused before anything in it is looked at.
     command.caller = Some(caller());
     let mut decider = Decider::begin(NODE.engine.clone(), TERM).unwrap();
+    // SQL that draws random values is refused without a secret.
+    decider.set_secret([7; 32]);
     let Ok(verdict) = decider.decide(None, &command, NOW_MS) else { return };
     let closed = decider.close();
     assert_eq!(

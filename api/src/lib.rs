@@ -54,7 +54,7 @@ pub use aerodb_wasm::{
 pub use openapi::openapi;
 pub use program_version::{ProgramBuild, ProgramVersion};
 pub use router::service;
-pub use routes::admin::collection_files;
+pub use routes::admin::{SqlBackupScripts, collection_files};
 pub use service::ApiService;
 pub use starting::starting;
 pub use switch_service::{SwitchService, serve};

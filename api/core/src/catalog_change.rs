@@ -24,8 +24,8 @@ pub struct CatalogChangeSet {
     pub documents: SystemWrite,
 }
 
-/// Applies `set` for `caller`, who must be an owner, with a single audit entry. The outcome
-/// contains the revision and whether anything changed.
+/// Applies `set` for `caller` with a single audit entry. The caller must be a developer, or an
+/// owner if `set` writes documents. The outcome contains the revision and whether anything changed.
 ///
 /// # Errors
 /// If any change is rejected, none is applied, and the error's `index` identifies it. Documents are

@@ -55,6 +55,14 @@ pub(crate) struct CollectionDescription {
     /// Indexes and references that are being built.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     builds: Vec<BuildProgress>,
+    /// Whether `CREATE TABLE` created the collection. If so, only SQL can change its columns and
+    /// the indexes, references and policies that SQL defined. Absent if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    defined_in_sql: bool,
+    /// The names of the collection's SQL triggers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    sql_triggers: Vec<String>,
 }
 
 /// The build progress of an index, including an index that backs a reference.
@@ -163,6 +171,8 @@ impl CollectionDescription {
                 .map(|defaults| raw(&defaults.json))
                 .transpose()?,
             builds: Vec::new(),
+            defined_in_sql: collection.sql_table.as_ref().is_some_and(|it| !it.columns.is_empty()),
+            sql_triggers: Vec::new(),
         })
     }
 
@@ -181,8 +191,18 @@ impl CollectionDescription {
             progress: build.part,
         };
         let builds = view.builds_of(collection)?.into_iter().map(build).collect();
-        Ok(Self { builds, ..Self::of(collection, &progress)? })
+        let sql_triggers = list_sql_triggers(view, collection);
+        Ok(Self { builds, sql_triggers, ..Self::of(collection, &progress)? })
     }
+}
+
+fn list_sql_triggers(view: &StateView, collection: &proto::Collection) -> Vec<String> {
+    if collection.sql_table.as_ref().is_none_or(|table| table.triggers.is_empty()) {
+        return Vec::new();
+    }
+    let schema = view.sql_schema();
+    let triggers = schema.table(collection.id).map(|found| schema.catalog().triggers(&found.table));
+    triggers.into_iter().flatten().map(|trigger| trigger.name().to_owned()).collect()
 }
 
 fn rfc3339(unix_ms: u64) -> String {

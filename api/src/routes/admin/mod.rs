@@ -1,5 +1,5 @@
-//! `/admin`: collections, their settings and their indexes, the whole setup as files, and the
-//! digest of this node's state.
+//! `/admin`: collections, their settings and their indexes, SQL, project files, and the digest of
+//! this node's state.
 
 mod definition;
 mod description;
@@ -15,6 +15,7 @@ mod references;
 mod revision;
 mod settings;
 mod settle;
+mod sql;
 mod trusted_fields;
 
 use aerodb_engine::view::CollectionStats;
@@ -29,6 +30,7 @@ pub use project::collection_files;
 use proto::command::Op;
 use proto::outcome;
 use serde::{Deserialize, Serialize};
+pub use sql::restore::SqlBackupScripts;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -62,6 +64,9 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(rate_limits::list))
         .routes(routes!(rate_limits::put, rate_limits::delete))
         .routes(routes!(project::read, project::push))
+        .routes(routes!(sql::run))
+        .routes(routes!(sql::listing::list))
+        .routes(routes!(sql::restore::restore))
         .routes(routes!(digest))
 }
 

@@ -263,6 +263,7 @@ pub(super) async fn change(
     if settings.quota_bytes.is_some_and(|bytes| bytes != 0) {
         super::check_known(&state, proto::FEATURE_LEVEL_8, "A size quota").await?;
     }
+    super::sql::guard::check_settings(&state, &caller, &settings).await?;
     // An earlier failure is not reported to a request that changes something else.
     let asked = settings.schema.is_some() || settings.validation.is_some();
     let relates = settings.references.is_some();
@@ -406,7 +407,7 @@ fn settings(
 }
 
 /// Documents that were there do not fit.
-fn failed(next: &proto::Schema, name: &str) -> Problem {
+pub(super) fn failed(next: &proto::Schema, name: &str) -> Problem {
     let detail = format!(
         "the schema was not applied because {} documents in {name:?} violate it; fix them and set \
          the schema again",

@@ -1,0 +1,269 @@
+//! Turns planned definitions into one atomic catalog change. Indexes, references, policies and
+//! settings that SQL did not define are left as they are.
+
+use std::collections::BTreeSet;
+
+use aerodb_ddl::{CollectionChange, DefinitionPlan, StoredCatalog};
+use aerodb_engine::StateView;
+use aerodb_engine::credential::USERS;
+use aerodb_engine::prepare::SystemWrite;
+use aerodb_proto as proto;
+use aerodb_raft::ReadConsistency;
+use proto::catalog_change::Change;
+use serde_json::{Value, json};
+
+use super::super::project::collections::CollectionDefinition;
+use super::super::project::policies;
+use super::builds::StartedBuilds;
+use super::errors::{OBJECT, sql_problem};
+use super::{native, run_planner, stored};
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
+use aerodb_api_core::project::ProjectPart;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_functions::FunctionsProject;
+use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_postgrest::QueriesProject;
+
+/// The collection whose policies `storage.objects` has.
+pub(in crate::routes::admin) const OBJECTS: &str = "_objects";
+/// How often definitions are planned while other requests change the catalog.
+const ATTEMPTS_MAX: usize = 8;
+
+/// Definitions that have been committed.
+pub(super) struct AppliedDefinitions {
+    pub(super) revision: u64,
+    pub(super) notices: Vec<proto::SqlNotice>,
+    pub(super) builds: StartedBuilds,
+}
+
+/// Plans definitions on the current catalog and commits them with an audit entry.
+pub(super) async fn apply(
+    state: &ApiState,
+    caller: &Caller,
+    plan: impl Fn(&StoredCatalog) -> Result<DefinitionPlan, Problem> + Clone + Send + 'static,
+    (action, detail): (&str, Value),
+) -> Result<AppliedDefinitions, Problem> {
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
+        let (revision, planning, plan) = (view.revision(), state.clone(), plan.clone());
+        let (changes, notices) = run_planner(state, caller, move || {
+            let catalog = stored::read_catalog(&view);
+            let plan = plan(&catalog)?;
+            check_plan(&planning, &view, &catalog, &plan)?;
+            Ok((list_changes(&planning, &view, &plan)?, plan.notices))
+        })
+        .await?;
+        let builds = StartedBuilds::of(&changes);
+        let applied = AppliedDefinitions { revision, notices, builds };
+        if changes.is_empty() {
+            return Ok(applied);
+        }
+        let names: Vec<Option<String>> = changes.iter().map(name_collection).collect();
+        let mut documents = SystemWrite::new();
+        if changes.iter().any(references_users) {
+            documents = documents.create(&USERS)?;
+        }
+        let set = CatalogChangeSet { changes, documents };
+        match change_catalog(state, caller, None, set, (action, "sql", detail.clone())).await {
+            Ok(outcome) => return Ok(AppliedDefinitions { revision: outcome.revision, ..applied }),
+            Err(problem) if problem.code() == Code::Conflict && attempts < ATTEMPTS_MAX => {}
+            Err(problem) => {
+                let index = problem.member("index").and_then(Value::as_u64);
+                let name = index.and_then(|index| names.get(usize::try_from(index).ok()?)?.clone());
+                // The index is that of a change, not of a statement.
+                return Err(problem.with("index", Value::Null).with(OBJECT, name));
+            }
+        }
+    }
+}
+
+/// Checks what the planner cannot: the limits of native definitions, and RPC names.
+pub(super) fn check_plan(
+    state: &ApiState,
+    view: &StateView,
+    catalog: &StoredCatalog,
+    plan: &DefinitionPlan,
+) -> Result<(), Problem> {
+    for change in &plan.collections {
+        let Some(after) = &change.after else { continue };
+        native::add_table(json!({}), after)
+            .and_then(|file| CollectionDefinition::read(&change.name, file, state))
+            .and_then(|_| policies::read(&after.policies.clone().into(), state))
+            .map_err(|problem| attribute(problem, &change.name))?;
+    }
+    if plan.definitions.is_none() {
+        return Ok(());
+    }
+    let mut files = QueriesProject.files(view)?;
+    files.extend(FunctionsProject.files(view)?);
+    check_function_names(&stored::apply_plan(catalog, plan), view, files.keys())
+}
+
+/// Refuses a function in `public` whose RPC name is taken. `files` are paths of project files.
+pub(in crate::routes::admin) fn check_function_names<'a>(
+    wanted: &StoredCatalog,
+    view: &StateView,
+    files: impl Iterator<Item = &'a String>,
+) -> Result<(), Problem> {
+    let schema = stored::compile_catalog(wanted, view);
+    let taken = files.filter_map(|file| match file.split_once('/')? {
+        ("queries", name) => Some((name, "a stored query")),
+        ("functions", name) => Some((name, "a JavaScript or WebAssembly function")),
+        _ => None,
+    });
+    for (name, owner) in taken.chain([("transaction", "the built-in transaction endpoint")]) {
+        if schema.has_function("public", name) {
+            let message = format!(
+                "function \"{name}\" has the same RPC name as {owner}; rename the function"
+            );
+            return Err(sql_problem("42723", message).with(OBJECT, name));
+        }
+    }
+    Ok(())
+}
+
+/// The change that stores the SQL definitions of `plan`. It must be the last of its command.
+pub(in crate::routes::admin) fn build_sql_change(
+    view: &StateView,
+    plan: &DefinitionPlan,
+) -> Change {
+    let remaining = plan.collections.iter().filter(|change| !stored::is_drop(change));
+    let tables = remaining.map(|change| proto::ChangeSqlTable {
+        collection: change.name.clone(),
+        table: change.table.clone(),
+        requires_empty: change.requires_empty.is_some(),
+    });
+    Change::ChangeSql(proto::ChangeSql {
+        catalog_revision: view.catalog_revision(),
+        definitions: plan.definitions.clone(),
+        tables: tables.collect(),
+    })
+}
+
+/// Refuses a change that is valid only for an empty table if the table has rows.
+pub(in crate::routes::admin) fn check_empty(
+    view: &StateView,
+    change: &CollectionChange,
+) -> Result<(), Problem> {
+    if let (Some(message), Some(collection)) =
+        (&change.requires_empty, view.collection(&change.name))
+        && view.stats(&collection)?.documents > 0
+    {
+        return Err(sql_problem("55000", message.clone()));
+    }
+    Ok(())
+}
+
+fn list_changes(
+    state: &ApiState,
+    view: &StateView,
+    plan: &DefinitionPlan,
+) -> Result<Vec<Change>, Problem> {
+    let recreated = plan.collections.iter().filter(|change| change.is_recreated);
+    let recreated: BTreeSet<&str> = recreated.map(|change| change.name.as_str()).collect();
+    let drop = |name: &str| Change::DropCollection(proto::DropCollection { name: name.to_owned() });
+    // A recreated collection is dropped first, and other collections last, when nothing needs them.
+    let (mut first, mut changes, mut last) = (Vec::new(), Vec::new(), Vec::new());
+    for change in &plan.collections {
+        check_empty(view, change).map_err(|problem| problem.with(OBJECT, change.name.as_str()))?;
+        if stored::is_drop(change) {
+            last.push(drop(&change.name));
+            continue;
+        }
+        let (releases, updates) = list_table_changes(state, view, change, &recreated)
+            .map_err(|problem| attribute(problem, &change.name))?;
+        first.extend(releases);
+        changes.extend(updates);
+    }
+    first.extend(recreated.into_iter().map(drop));
+    if plan.file_policies_before != plan.file_policies_after {
+        let live = super::super::policies::policies(view, OBJECTS)?;
+        let own = native::remove_policies(policies::file(&live)?, &plan.file_policies_before);
+        let wanted = policies::read(&native::add_policies(own, &plan.file_policies_after)?, state)?;
+        changes.extend(policies::changes(OBJECTS, &live, &wanted)?);
+    }
+    let mut changes: Vec<Change> = [first, changes, last].into_iter().flatten().collect();
+    if !changes.is_empty() || !plan.collections.is_empty() || plan.definitions.is_some() {
+        changes.push(build_sql_change(view, plan));
+    }
+    Ok(changes)
+}
+
+/// The changes to one table before the `recreated` collections are dropped, and those after.
+fn list_table_changes(
+    state: &ApiState,
+    view: &StateView,
+    change: &CollectionChange,
+    recreated: &BTreeSet<&str>,
+) -> Result<(Vec<Change>, Vec<Change>), Problem> {
+    let (name, Some(after)) = (&change.name, &change.after) else { return Ok(Default::default()) };
+    let existing = change.before.as_ref().zip(view.collection(name));
+    // `DROP TABLE` followed by `CREATE TABLE` starts over, unlike a change of the primary key.
+    let existing = existing.filter(|_| !change.is_recreated || change.requires_empty.is_some());
+    let (own, own_policies) = match &existing {
+        Some((before, live)) => (
+            native::remove_table(CollectionDefinition::of(live).file()?, before),
+            native::remove_policies(policies::file(&live.policies)?, &before.policies),
+        ),
+        None => (json!({}), json!([])),
+    };
+    let wanted = CollectionDefinition::read(name, native::add_table(own, after)?, state)?;
+    let wanted_policies =
+        policies::read(&native::add_policies(own_policies, &after.policies)?, state)?;
+    let Some((before, live)) = existing.filter(|_| !change.is_recreated) else {
+        let mut changes = wanted.creation();
+        changes.extend(policies::changes(name, &[], &wanted_policies)?);
+        return Ok((Vec::new(), changes));
+    };
+    let released = CollectionDefinition::of(&live).without_references_to(recreated);
+    let releases = released.changes_from(&CollectionDefinition::of(&live))?;
+    let mut changes = wanted.changes_from(&released)?;
+    changes.extend(list_failed_index_drops(&live, &before.indexes, &after.indexes));
+    changes.extend(policies::changes(name, &live.policies, &wanted_policies)?);
+    Ok((releases, changes))
+}
+
+/// Failed indexes are in no collection file, so comparing files does not drop them.
+fn list_failed_index_drops(
+    live: &proto::Collection,
+    before: &[Value],
+    after: &[Value],
+) -> Vec<Change> {
+    let has = |indexes: &[Value], name: &str| indexes.iter().any(|index| index["name"] == name);
+    let failed = live.indexes.iter().filter(|index| index.state() == proto::IndexState::Failed);
+    failed
+        .filter(|index| has(before, &index.name) && !has(after, &index.name))
+        .map(|index| proto::DropIndex { collection: live.name.clone(), name: index.name.clone() })
+        .map(Change::DropIndex)
+        .collect()
+}
+
+fn attribute(problem: Problem, table: &str) -> Problem {
+    problem.prefixed(&format!("table \"{table}\": ")).with(OBJECT, table)
+}
+
+fn name_collection(change: &Change) -> Option<String> {
+    match change {
+        Change::CreateCollection(create) => Some(create.name.clone()),
+        Change::DropCollection(drop) => Some(drop.name.clone()),
+        Change::ChangeSettings(change) => Some(change.collection.clone()),
+        Change::CreateIndex(create) => Some(create.collection.clone()),
+        Change::DropIndex(drop) => Some(drop.collection.clone()),
+        Change::ChangePolicies(change) => Some(change.collection.clone()),
+        Change::ChangeSql(_) => None,
+    }
+}
+
+fn references_users(change: &Change) -> bool {
+    let references = match change {
+        Change::CreateCollection(create) => &create.references,
+        Change::ChangeSettings(proto::ChangeSettings { references: Some(new), .. }) => {
+            &new.references
+        }
+        _ => return false,
+    };
+    references.iter().any(|reference| reference.collection == USERS.name)
+}

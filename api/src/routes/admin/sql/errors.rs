@@ -1,0 +1,143 @@
+//! Errors of a script: which statement failed, where it is, and what was committed before it.
+
+use aerodb_engine::sql::interpreter::SqlError;
+use aerodb_engine::sql::to_failure;
+use aerodb_proto as proto;
+use serde_json::Value;
+
+use super::redaction::contains_word;
+use super::script::{OwnedStatement, ScriptTransaction};
+use aerodb_api_http::error::{Code, Problem};
+
+/// The member of a problem that has the position of the failing statement in its transaction.
+pub(super) const STATEMENT: &str = "index";
+/// The member of a problem that names the table or function that caused it.
+pub(super) const OBJECT: &str = "object";
+
+/// A failure of a script.
+pub(super) struct ScriptFailure {
+    /// If it has a line and a column, they refer to the script.
+    problem: Problem,
+    /// The position of the failing statement in the script.
+    statement: usize,
+    /// The number of statements that stay committed.
+    committed: usize,
+    /// Whether the line and column of `problem` refer to the statement instead.
+    is_relative: bool,
+}
+
+/// A `sql_error` with this SQLSTATE.
+pub(super) fn sql_problem(sqlstate: &str, message: impl Into<String>) -> Problem {
+    convert_error(&SqlError::new(sqlstate, message))
+}
+
+/// The problem for an error of the interpreter or the planner.
+pub(super) fn convert_error(error: &SqlError) -> Problem {
+    Problem::from(to_failure(error))
+}
+
+impl ScriptFailure {
+    /// A failure of `statement` before anything has run.
+    pub(super) fn before_start(problem: Problem, statement: usize) -> Self {
+        Self { problem, statement, committed: 0, is_relative: false }
+    }
+
+    /// A failure of a transaction of data statements.
+    pub(super) fn of_data(problem: Problem, transaction: &ScriptTransaction) -> Self {
+        let statement = find_statement(&problem, transaction);
+        let statement = statement.unwrap_or(transaction.statements.start);
+        Self { problem, statement, committed: transaction.committed_before, is_relative: true }
+    }
+
+    /// A failure of a transaction of definitions. If no single statement caused it, it is
+    /// attributed to the last one that names the affected object.
+    pub(super) fn of_definitions(
+        problem: Problem,
+        transaction: &ScriptTransaction,
+        statements: &[OwnedStatement],
+    ) -> Self {
+        let mut range = transaction.statements.clone();
+        let object = problem.member(OBJECT).and_then(Value::as_str);
+        let named = object
+            .and_then(|name| range.rfind(|index| contains_word(&statements[*index].text, name)));
+        let statement =
+            named.or(find_statement(&problem, transaction)).unwrap_or(transaction.statements.start);
+        Self { problem, statement, committed: transaction.committed_before, is_relative: false }
+    }
+
+    /// A failure that was found after `transaction` had committed.
+    pub(super) fn after(problem: Problem, transaction: &ScriptTransaction) -> Self {
+        let committed = transaction.statements.end;
+        Self { problem, statement: committed - 1, committed, is_relative: false }
+    }
+
+    /// Marks a failure that was found before the script started.
+    pub(super) fn with_nothing_committed(self) -> Self {
+        Self { committed: 0, ..self }
+    }
+
+    /// The response.
+    pub(super) fn into_problem(self, statements: &[OwnedStatement]) -> Problem {
+        let Self { problem, statement, committed, is_relative } = self;
+        // Clients retry these errors, which is safe only if nothing was committed.
+        let is_transient = problem.status().is_server_error() || problem.status() == 429;
+        let is_about_request = is_transient || problem.status() == 401;
+        if is_about_request && committed == 0 {
+            return problem;
+        }
+        let mut failure = problem.sql().cloned().unwrap_or_else(|| proto::SqlFailure {
+            sqlstate: choose_sqlstate(&problem).to_owned(),
+            message: problem.detail().to_owned(),
+            ..Default::default()
+        });
+        let start = statements[statement].position;
+        (failure.line, failure.column) = match (failure.line, failure.column) {
+            (0, _) => (start.line, start.column),
+            (1, column) if is_relative => (start.line, start.column + column.saturating_sub(1)),
+            (line, column) if is_relative => (start.line + line - 1, column),
+            absolute => absolute,
+        };
+        let problem = if problem.code() == Code::IdempotencyKeyReused {
+            problem.with_sql(failure)
+        } else {
+            let mistakes = problem.mistakes().iter();
+            mistakes.fold(Problem::from(failure), |converted, mistake| {
+                converted.with_mistake(mistake.path.clone(), mistake.message.clone())
+            })
+        };
+        let problem = match committed {
+            0 => problem,
+            1 => problem.advising("the first statement was committed"),
+            count => problem.advising(&format!("the first {count} statements were committed")),
+        };
+        problem
+            .with_sql_member("statement", statement + 1)
+            .with_sql_member("committed_statements", committed)
+    }
+}
+
+fn find_statement(problem: &Problem, transaction: &ScriptTransaction) -> Option<usize> {
+    let index = problem.member(STATEMENT).and_then(Value::as_u64)?;
+    transaction.statements.clone().nth(usize::try_from(index).ok()?)
+}
+
+/// The SQLSTATE for an error that did not come from SQL.
+fn choose_sqlstate(problem: &Problem) -> &'static str {
+    match (problem.code(), problem.status().as_u16()) {
+        (Code::IndexFailed | Code::UniqueViolation | Code::AlreadyExists, _) => "23505",
+        (Code::ReferenceFailed | Code::ReferenceViolation, _) => "23503",
+        (Code::SchemaCheckFailed | Code::SchemaViolation, _) => "23514",
+        (Code::CollectionExists | Code::IndexExists, _) => "42P07",
+        (Code::PolicyExists, _) => "42710",
+        (Code::CollectionNotFound, _) => "42P01",
+        (Code::CollectionReferenced, _) => "2BP01",
+        (Code::Conflict, _) => "40001",
+        (_, 400) => "42P17",
+        (_, 401 | 403) => "42501",
+        (_, 413) => "54000",
+        (_, 429 | 503 | 507) => "53000",
+        // The outcome of the transaction is unknown.
+        (_, 500..) => "40003",
+        _ => "55000",
+    }
+}

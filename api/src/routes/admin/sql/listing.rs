@@ -1,0 +1,261 @@
+//! `GET /admin/sql/definitions`: the tables, types, sequences, functions and triggers.
+
+use std::sync::Arc;
+
+use aerodb_engine::StateView;
+use aerodb_engine::sql::SqlSchema;
+use aerodb_engine::sql::interpreter::{SqlFunction, SqlType};
+use aerodb_proto as proto;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use http::StatusCode;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::super::only_freshness;
+use super::redaction::{RedactedValues, redact_literals};
+use super::{SqlTypedName, run_planner};
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::request::described::FreshnessParams;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+use aerodb_api_http::response::shapes::ProblemResponses;
+use aerodb_api_http::response::{ReadRevision, serialized};
+
+/// The SQL definitions of a cluster.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct SqlDefinitionList {
+    /// The tables that SQL created. Other collections are schemaless tables, and are not listed.
+    tables: Vec<SqlTableDescription>,
+    enums: Vec<SqlEnumDescription>,
+    sequences: Vec<SqlSequenceDescription>,
+    functions: Vec<SqlFunctionDescription>,
+    triggers: Vec<SqlTriggerDescription>,
+    revision: u64,
+}
+
+/// A table that SQL created.
+#[derive(Serialize, ToSchema)]
+struct SqlTableDescription {
+    schema: String,
+    name: String,
+    /// The collection that stores its rows.
+    collection: String,
+    primary_key: Vec<String>,
+    columns: Vec<SqlColumnDescription>,
+    checks: Vec<SqlCheckDescription>,
+}
+
+/// A column of a table.
+#[derive(Serialize, ToSchema)]
+struct SqlColumnDescription {
+    name: String,
+    #[serde(rename = "type")]
+    sql_type: String,
+    not_null: bool,
+    /// `plain`, `default`, `identity` or `generated`.
+    source: &'static str,
+    /// The default or generation expression.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    expression: String,
+}
+
+/// A check constraint.
+#[derive(Serialize, ToSchema)]
+struct SqlCheckDescription {
+    name: String,
+    expression: String,
+}
+
+/// An enum type.
+#[derive(Serialize, ToSchema)]
+struct SqlEnumDescription {
+    schema: String,
+    name: String,
+    /// In sort order.
+    labels: Vec<String>,
+}
+
+/// A sequence.
+#[derive(Serialize, ToSchema)]
+struct SqlSequenceDescription {
+    schema: String,
+    name: String,
+    start: i64,
+    increment: i64,
+}
+
+/// A SQL or PL/pgSQL function.
+#[derive(Serialize, ToSchema)]
+struct SqlFunctionDescription {
+    schema: String,
+    name: String,
+    arguments: Vec<SqlArgumentDescription>,
+    /// The type of the result, or of each of its rows.
+    result: String,
+    returns_set: bool,
+    /// Empty unless the function returns rows.
+    result_columns: Vec<SqlTypedName>,
+    /// The collection, if the function returns the rows of a table.
+    result_collection: Option<String>,
+    is_trigger: bool,
+    /// Whether it is `SECURITY DEFINER`.
+    is_definer: bool,
+    /// The `CREATE FUNCTION` statement.
+    source: String,
+    /// The roles that can execute it. `public` is every role.
+    grantees: Vec<String>,
+    /// Whether a call can write, and therefore runs on the leader.
+    can_write: bool,
+}
+
+/// An input parameter of a function.
+#[derive(Serialize, ToSchema)]
+struct SqlArgumentDescription {
+    /// Empty if the parameter has no name.
+    name: String,
+    #[serde(rename = "type")]
+    sql_type: String,
+    has_default: bool,
+}
+
+/// A row trigger.
+#[derive(Serialize, ToSchema)]
+struct SqlTriggerDescription {
+    /// The schema of the table.
+    schema: String,
+    table: String,
+    name: String,
+    /// The `CREATE TRIGGER` statement.
+    source: String,
+}
+
+/// Converts SQL text for the caller.
+type SourceFormatter = fn(&str) -> String;
+
+/// Lists the SQL definitions.
+///
+/// For the `support` and `viewer` roles, sources and expressions have no string literals or
+/// comments, because these can contain secrets.
+#[utoipa::path(
+    get, path = "/admin/sql/definitions", tag = "admin", operation_id = "listSqlDefinitions",
+    params(FreshnessParams),
+    responses((status = 200, body = SqlDefinitionList), ProblemResponses)
+)]
+pub(in crate::routes::admin) async fn list(
+    State(state): State<ApiState>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, Problem> {
+    let freshness = only_freshness(&request)?;
+    let (view, age) = state.read(&caller, freshness.consistency()).await?;
+    let show: SourceFormatter = if caller.is_developer() {
+        str::to_owned
+    } else {
+        |source| redact_literals(source, RedactedValues::Strings)
+    };
+    let list = run_planner(&state, &caller, move || Ok(list_definitions(&view, show))).await?;
+    let at = ReadRevision { revision: list.revision, age: freshness.shows_age().then_some(age) };
+    Ok(at.add_to(serialized(StatusCode::OK, &list)?))
+}
+
+fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionList {
+    let (schema, definitions) = (view.sql_schema(), view.sql_definitions());
+    let enums = definitions.enums.into_iter().map(|found| SqlEnumDescription {
+        schema: found.schema,
+        name: found.name,
+        labels: found.labels,
+    });
+    let sequences = definitions.sequences.into_iter().map(|found| SqlSequenceDescription {
+        schema: found.schema,
+        name: found.name,
+        start: found.start,
+        increment: found.increment,
+    });
+    let functions = schema.catalog().functions();
+    let triggers = schema.tables().flat_map(|mapped| {
+        schema.catalog().triggers(&mapped.table).iter().map(|trigger| SqlTriggerDescription {
+            schema: mapped.table.definition.schema.clone(),
+            table: mapped.table.definition.name.clone(),
+            name: trigger.name().to_owned(),
+            source: show(trigger.source()),
+        })
+    });
+    SqlDefinitionList {
+        tables: view.collections().iter().filter_map(|found| describe_table(found, show)).collect(),
+        enums: enums.collect(),
+        sequences: sequences.collect(),
+        functions: functions.map(|function| describe_function(function, schema, show)).collect(),
+        triggers: triggers.collect(),
+        revision: view.revision(),
+    }
+}
+
+fn describe_table(
+    collection: &proto::Collection,
+    show: SourceFormatter,
+) -> Option<SqlTableDescription> {
+    let table = collection.sql_table.as_ref().filter(|table| !table.columns.is_empty())?;
+    let columns = table.columns.iter().map(|column| SqlColumnDescription {
+        name: column.name.clone(),
+        sql_type: column.sql_type.clone(),
+        not_null: column.not_null,
+        source: match column.source() {
+            proto::SqlColumnSource::Plain => "plain",
+            proto::SqlColumnSource::Default => "default",
+            proto::SqlColumnSource::Identity => "identity",
+            proto::SqlColumnSource::Generated => "generated",
+        },
+        expression: show(&column.expression),
+    });
+    let checks = table.checks.iter().map(|check| SqlCheckDescription {
+        name: check.name.clone(),
+        expression: show(&check.expression),
+    });
+    let or_default =
+        |name: &str, default: &str| if name.is_empty() { default } else { name }.to_owned();
+    Some(SqlTableDescription {
+        schema: or_default(&table.schema, "public"),
+        name: or_default(&table.name, &collection.name),
+        collection: collection.name.clone(),
+        primary_key: table.primary_key.clone(),
+        columns: columns.collect(),
+        checks: checks.collect(),
+    })
+}
+
+fn describe_function(
+    function: &SqlFunction,
+    schema: &SqlSchema,
+    show: SourceFormatter,
+) -> SqlFunctionDescription {
+    let arguments = function.inputs().map(|(name, sql_type, has_default)| SqlArgumentDescription {
+        name: name.to_owned(),
+        sql_type: sql_type.to_string(),
+        has_default,
+    });
+    let row = match function.result_type() {
+        SqlType::Row(row) => Some(row),
+        _ => None,
+    };
+    let columns = row.iter().flat_map(|row| row.fields()).map(|(name, sql_type)| SqlTypedName {
+        name: name.clone(),
+        sql_type: sql_type.to_string(),
+    });
+    let table =
+        row.and_then(|row| schema.tables().find(|found| Arc::ptr_eq(&found.table.row_type, row)));
+    SqlFunctionDescription {
+        schema: function.name().0.to_owned(),
+        name: function.name().1.to_owned(),
+        arguments: arguments.collect(),
+        result: function.result_type().to_string(),
+        returns_set: function.returns_set(),
+        result_columns: columns.collect(),
+        result_collection: table.map(|table| table.collection.clone()),
+        is_trigger: function.is_trigger(),
+        is_definer: function.is_definer(),
+        source: show(function.source()),
+        grantees: function.grantees().iter().cloned().collect(),
+        can_write: schema.catalog().can_call_write(function),
+    }
+}

@@ -1,0 +1,262 @@
+//! `/admin/sql`: runs SQL scripts and lists the SQL definitions.
+//!
+//! A script is checked as a whole, and then runs as a series of transactions ([`script`]).
+//! Definitions become one catalog change ([`changes`]); data statements run in the interpreter.
+
+mod builds;
+pub(super) mod changes;
+mod errors;
+pub(super) mod guard;
+pub(super) mod listing;
+pub(super) mod native;
+mod redaction;
+pub(super) mod restore;
+mod script;
+pub(super) mod secrets;
+pub(super) mod stored;
+
+use std::sync::Arc;
+
+use aerodb_proto as proto;
+use aerodb_raft::ReadConsistency;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::request::described::IdempotencyParam;
+use aerodb_api_core::request::negotiate::require_json;
+use aerodb_api_core::request::params::NoQuery;
+use aerodb_api_core::request::{body, idempotency};
+use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::response::shapes::ProblemResponses;
+use aerodb_api_http::response::{ReadRevision, serialized};
+use errors::ScriptFailure;
+use script::{CheckedScript, ScriptTransaction};
+
+/// The size of a request.
+const BODY_BYTES_MAX: usize = 1 << 20;
+/// The total size of the rows in a response.
+const RESULT_BYTES_MAX: usize = 32 << 20;
+
+/// A SQL script to run.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SqlScript {
+    /// One or more statements, separated by semicolons.
+    sql: String,
+    /// If true, parse the script and plan its definitions without running anything.
+    #[serde(default)]
+    dry_run: bool,
+    /// If true, reject a script that contains a definition or can write.
+    #[serde(default)]
+    read_only: bool,
+}
+
+/// The results of a script.
+#[derive(Default, Serialize, ToSchema)]
+pub(crate) struct SqlScriptResults {
+    /// One result for each statement.
+    results: Vec<SqlStatementResult>,
+    notices: Vec<SqlScriptNotice>,
+    /// The revision after the last statement.
+    revision: u64,
+}
+
+/// The result of one statement.
+#[derive(Serialize, ToSchema)]
+struct SqlStatementResult {
+    /// The type of the statement, such as `SELECT` or `CREATE TABLE`.
+    command: String,
+    /// Empty if the statement does not return rows.
+    columns: Vec<SqlTypedName>,
+    /// One array of values for each row.
+    #[schema(value_type = Vec<Vec<Value>>)]
+    rows: Box<RawValue>,
+    /// The number of rows that were returned or written.
+    row_count: u64,
+}
+
+/// A column of a result.
+#[derive(Serialize, ToSchema)]
+struct SqlTypedName {
+    name: String,
+    /// The SQL type, such as `integer` or `text[]`.
+    #[serde(rename = "type")]
+    sql_type: String,
+}
+
+/// A message from `RAISE NOTICE`, or about a definition.
+#[derive(Serialize, ToSchema)]
+struct SqlScriptNotice {
+    /// Such as `notice` or `warning`.
+    level: String,
+    message: String,
+}
+
+impl SqlScriptResults {
+    fn add_notices(&mut self, notices: Vec<proto::SqlNotice>) {
+        let convert = |proto::SqlNotice { level, message }| SqlScriptNotice { level, message };
+        self.notices.extend(notices.into_iter().map(convert));
+    }
+}
+
+impl SqlStatementResult {
+    fn new(command: &str, set: proto::SqlResultSet) -> Result<Self, Problem> {
+        let rows: &[u8] = if set.json.is_empty() { b"[]" } else { &set.json };
+        let convert = |proto::SqlResultColumn { name, sql_type }| SqlTypedName { name, sql_type };
+        Ok(Self {
+            command: command.to_owned(),
+            rows: serde_json::from_slice(rows).map_err(Problem::internal)?,
+            columns: set.columns.into_iter().map(convert).collect(),
+            row_count: set.row_count,
+        })
+    }
+}
+
+/// Runs a SQL script.
+///
+/// The whole script is parsed, and its definitions are planned, before anything changes.
+/// Consecutive definitions are applied atomically, and consecutive data statements run as one
+/// transaction. If a statement fails, earlier transactions stay committed, and the error's
+/// `sql.committed_statements` counts their statements. `Idempotency-Key` is accepted only for a
+/// script that is one transaction of data statements.
+#[utoipa::path(
+    post, path = "/admin/sql", tag = "admin", operation_id = "runSql", request_body = SqlScript,
+    params(IdempotencyParam),
+    responses((status = 200, body = SqlScriptResults), ProblemResponses)
+)]
+pub(super) async fn run(
+    State(state): State<ApiState>,
+    caller: Caller,
+    _: NoQuery,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (parts, body) = request.into_parts();
+    require_json(&parts.headers)?;
+    let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
+    let SqlScript { sql, dry_run, read_only } =
+        serde_json::from_slice(&body.bytes).map_err(|error| {
+            Problem::new(Code::InvalidParameter, format!("invalid SQL request: {error}"))
+        })?;
+    let path = parts.uri.path();
+    let key = idempotency::build_scoped_key(&parts.headers, &parts.method, path, &body.bytes)?;
+    let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    stored::check_feature_level(&view)?;
+    let mut response = SqlScriptResults { revision: view.revision(), ..Default::default() };
+    let planning = state.clone();
+    let check = move || CheckedScript::check(&sql, read_only, &planning, &view);
+    let (script, notices) = run_planner(&state, &caller, check).await?;
+    if key.is_some() && !script.is_one_data_transaction() {
+        return Err(Problem::header(
+            "Idempotency-Key",
+            "supported only for a script that is one transaction of data statements; omit it, \
+             and make definitions repeatable with IF NOT EXISTS or OR REPLACE",
+        ));
+    }
+    let script = Arc::new(script);
+    let mut sets = vec![proto::SqlResultSet::default(); script.statements.len()];
+    if dry_run {
+        response.add_notices(notices);
+    } else {
+        let mode = if read_only { SqlMode::ReadOnly } else { SqlMode::Inferred };
+        let runner = ScriptRunner { state: &state, caller: &caller, script: &script, mode, key };
+        for transaction in &script.transactions {
+            let ran = runner.run_transaction(transaction, &mut sets, &mut response).await;
+            ran.map_err(|failure| failure.into_problem(&script.statements))?;
+        }
+    }
+    for (statement, set) in script.statements.iter().zip(sets) {
+        response.results.push(SqlStatementResult::new(&statement.command, set)?);
+    }
+    Ok(ReadRevision::revision(response.revision).add_to(serialized(StatusCode::OK, &response)?))
+}
+
+/// Runs CPU-bound parsing or planning on a blocking thread, under a query permit.
+async fn run_planner<T: Send + 'static>(
+    state: &ApiState,
+    caller: &Caller,
+    work: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
+    let permit = state.query_permit(Some(caller)).await?;
+    let planned = state.fetching(move || {
+        let _permit = permit;
+        Ok(work())
+    });
+    planned.await?
+}
+
+/// Runs the transactions of one script.
+struct ScriptRunner<'a> {
+    state: &'a ApiState,
+    caller: &'a Caller,
+    script: &'a Arc<CheckedScript>,
+    mode: SqlMode,
+    key: Option<proto::IdempotencyKey>,
+}
+
+impl ScriptRunner<'_> {
+    /// Runs `transaction`, and stores the result of each of its statements in `sets`.
+    async fn run_transaction(
+        &self,
+        transaction: &ScriptTransaction,
+        sets: &mut [proto::SqlResultSet],
+        response: &mut SqlScriptResults,
+    ) -> Result<(), ScriptFailure> {
+        let range = transaction.statements.clone();
+        if transaction.is_definition {
+            return self.apply_definitions(transaction, response).await;
+        }
+        let statements = &self.script.statements[range.clone()];
+        let sql = proto::RunSql {
+            statements: statements.iter().map(|statement| statement.text.clone()).collect(),
+            ..Default::default()
+        };
+        let request = SqlRequest {
+            mode: self.mode,
+            idempotency: self.key.clone(),
+            audit: Some(("sql_executed", "sql".to_owned(), transaction.audit_detail.clone())),
+            ..SqlRequest::new(sql)
+        };
+        let outcome = run_sql(self.state, self.caller, request)
+            .await
+            .map_err(|problem| ScriptFailure::of_data(problem, transaction))?;
+        for (set, result) in sets[range].iter_mut().zip(outcome.results.results) {
+            *set = result;
+        }
+        response.add_notices(outcome.results.notices);
+        response.revision = response.revision.max(outcome.at.revision);
+        if sets.iter().map(|set| set.json.len()).sum::<usize>() > RESULT_BYTES_MAX {
+            let message = format!(
+                "the results of the script exceed {RESULT_BYTES_MAX} bytes; split the script"
+            );
+            return Err(ScriptFailure::after(errors::sql_problem("54000", message), transaction));
+        }
+        Ok(())
+    }
+
+    async fn apply_definitions(
+        &self,
+        transaction: &ScriptTransaction,
+        response: &mut SqlScriptResults,
+    ) -> Result<(), ScriptFailure> {
+        let (script, range) = (self.script.clone(), transaction.statements.clone());
+        let plan = move |stored: &_| script.plan_definitions(stored, range.clone());
+        let entry = ("sql_defined", transaction.audit_detail.clone());
+        let applied =
+            changes::apply(self.state, self.caller, plan, entry).await.map_err(|problem| {
+                ScriptFailure::of_definitions(problem, transaction, &self.script.statements)
+            })?;
+        response.revision = response.revision.max(applied.revision);
+        response.add_notices(applied.notices);
+        let pending = applied.builds.wait(self.state, applied.revision).await;
+        response
+            .add_notices(pending.map_err(|problem| ScriptFailure::after(problem, transaction))?);
+        Ok(())
+    }
+}

@@ -1,0 +1,253 @@
+//! Checks a script before it runs, and divides it into transactions.
+
+use std::ops::Range;
+
+use aerodb_ddl::{
+    DefinitionPlan, ScriptStatement, StatementKind, StoredCatalog, classify_script, plan_statements,
+};
+use aerodb_engine::StateView;
+use aerodb_engine::sql::interpreter::{SourcePosition, SqlError, SqlStatement};
+use aerodb_proto as proto;
+use serde_json::{Value, json};
+
+use super::errors::{STATEMENT, ScriptFailure, convert_error, sql_problem};
+use super::redaction::{RedactedValues, redact_literals};
+use super::{changes, stored};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+
+/// Statements in a script.
+const STATEMENTS_MAX: usize = 5_000;
+/// Transactions in a script. Each one that has definitions is planned against the whole catalog.
+const TRANSACTIONS_MAX: usize = 200;
+/// Statements that one audit entry lists.
+const AUDITED_STATEMENTS_MAX: usize = 200;
+/// Characters of a statement in an audit entry.
+const AUDITED_CHARACTERS_MAX: usize = 500;
+/// The words of `BEGIN` and `COMMIT` that a serializable read-write transaction satisfies.
+const CONTROL_WORDS: &str = "begin start commit end transaction work isolation level serializable \
+                             repeatable read committed uncommitted write not deferrable";
+
+/// A statement that owns its text, so that it can move between threads.
+pub(super) struct OwnedStatement {
+    pub(super) text: String,
+    /// Where the statement starts in the script.
+    pub(super) position: SourcePosition,
+    kind: StatementKind,
+    /// Such as `CREATE TABLE`.
+    pub(super) command: String,
+}
+
+/// Consecutive statements that commit together.
+pub(super) struct ScriptTransaction {
+    /// The positions of the statements in the script, without `BEGIN` and `COMMIT`.
+    pub(super) statements: Range<usize>,
+    /// Whether the statements are definitions rather than data statements.
+    pub(super) is_definition: bool,
+    /// The number of statements that are committed when the transaction starts.
+    pub(super) committed_before: usize,
+    /// The statements for the audit log, without their literals.
+    pub(super) audit_detail: Value,
+}
+
+/// A script whose statements parse and whose definitions can be planned.
+pub(super) struct CheckedScript {
+    pub(super) statements: Vec<OwnedStatement>,
+    pub(super) transactions: Vec<ScriptTransaction>,
+}
+
+impl OwnedStatement {
+    fn as_borrowed(&self) -> ScriptStatement<'_> {
+        let Self { text, position, kind, command } = self;
+        ScriptStatement { text, position: *position, kind: *kind, command: command.clone() }
+    }
+}
+
+impl CheckedScript {
+    /// Checks `sql` against `view`. Also returns the notices of its definitions.
+    pub(super) fn check(
+        sql: &str,
+        is_read_only: bool,
+        state: &ApiState,
+        view: &StateView,
+    ) -> Result<(Self, Vec<proto::SqlNotice>), Problem> {
+        let statements = split_statements(sql.strip_prefix('\u{feff}').unwrap_or(sql))
+            .map_err(|problem| problem.with_sql_member("committed_statements", 0))?;
+        let transactions =
+            group_statements(&statements).map_err(|failure| failure.into_problem(&statements))?;
+        let script = Self { statements, transactions };
+        let notices = script
+            .parse_data_statements(is_read_only, view)
+            .and_then(|()| script.plan_all_definitions(state, view))
+            .map_err(|failure| failure.into_problem(&script.statements))?;
+        Ok((script, notices))
+    }
+
+    /// Whether one idempotency key can cover the script.
+    pub(super) fn is_one_data_transaction(&self) -> bool {
+        matches!(&self.transactions[..], [] | [ScriptTransaction { is_definition: false, .. }])
+    }
+
+    /// Plans the definitions in `range`. An error has the failing statement in [`STATEMENT`].
+    pub(super) fn plan_definitions(
+        &self,
+        stored: &StoredCatalog,
+        range: Range<usize>,
+    ) -> Result<DefinitionPlan, Problem> {
+        let statements: Vec<_> =
+            self.statements[range].iter().map(OwnedStatement::as_borrowed).collect();
+        plan_statements(stored, &statements).map_err(|failure| {
+            let problem = convert_error(&failure.error);
+            match failure.statement {
+                Some(index) => problem.with(STATEMENT, index),
+                None => problem,
+            }
+        })
+    }
+
+    fn parse_data_statements(
+        &self,
+        is_read_only: bool,
+        view: &StateView,
+    ) -> Result<(), ScriptFailure> {
+        for (index, statement) in self.statements.iter().enumerate() {
+            let can_write = match statement.kind {
+                StatementKind::Data => {
+                    let parsed = SqlStatement::parse(&statement.text).map_err(|error| {
+                        let located = statement.as_borrowed().locate_error(error);
+                        ScriptFailure::before_start(convert_error(&located), index)
+                    })?;
+                    is_read_only && view.sql_schema().catalog().can_statement_write(&parsed)
+                }
+                kind => kind == StatementKind::Definition,
+            };
+            if is_read_only && can_write {
+                let command = &statement.command;
+                let message = format!("cannot execute this {command} in a read-only request");
+                return Err(ScriptFailure::before_start(sql_problem("25006", message), index));
+            }
+        }
+        Ok(())
+    }
+
+    /// Plans each transaction of definitions on the result of those before it.
+    fn plan_all_definitions(
+        &self,
+        state: &ApiState,
+        view: &StateView,
+    ) -> Result<Vec<proto::SqlNotice>, ScriptFailure> {
+        let (mut catalog, mut notices) = (None, Vec::new());
+        for transaction in self.transactions.iter().filter(|found| found.is_definition) {
+            let catalog = catalog.get_or_insert_with(|| stored::read_catalog(view));
+            let plan = self
+                .plan_definitions(catalog, transaction.statements.clone())
+                .and_then(|plan| changes::check_plan(state, view, catalog, &plan).map(|()| plan))
+                .map_err(|problem| {
+                    ScriptFailure::of_definitions(problem, transaction, &self.statements)
+                        .with_nothing_committed()
+                })?;
+            *catalog = stored::apply_plan(catalog, &plan);
+            notices.extend(plan.notices);
+        }
+        Ok(notices)
+    }
+}
+
+fn split_statements(sql: &str) -> Result<Vec<OwnedStatement>, Problem> {
+    let statements = classify_script(sql).map_err(|error| convert_error(&error))?;
+    if statements.len() > STATEMENTS_MAX {
+        let message = format!("a script can have at most {STATEMENTS_MAX} statements; split it");
+        return Err(sql_problem("54000", message));
+    }
+    let own = |ScriptStatement { text, position, kind, command }: ScriptStatement<'_>| {
+        OwnedStatement { text: text.to_owned(), position, kind, command }
+    };
+    Ok(statements.into_iter().map(own).collect())
+}
+
+/// Groups consecutive statements of one kind. A `BEGIN` block must be exactly one such group.
+fn group_statements(
+    statements: &[OwnedStatement],
+) -> Result<Vec<ScriptTransaction>, ScriptFailure> {
+    let mut transactions: Vec<ScriptTransaction> = Vec::new();
+    let mut open_block = None;
+    for (index, statement) in statements.iter().enumerate() {
+        let refuse = |code: &str, message: &str, hint: &str| {
+            let mut error = SqlError::new(code, message);
+            error.hint = Some(hint.to_owned());
+            Err(ScriptFailure::before_start(convert_error(&error), index))
+        };
+        match (statement.kind, open_block) {
+            (StatementKind::Rollback, _) => {
+                let hint = "Raise an exception to undo a transaction, or use dry_run.";
+                return refuse("0A000", "ROLLBACK is not supported", hint);
+            }
+            (StatementKind::Begin | StatementKind::Commit, _) if !is_plain_control(statement) => {
+                let hint =
+                    "Omit it. Transactions are serializable; use read_only to forbid writes.";
+                return refuse("0A000", "this transaction option is not supported", hint);
+            }
+            (StatementKind::Begin, None) => open_block = Some(index),
+            (StatementKind::Begin, Some(_)) => {
+                let message = "there is already a transaction in progress";
+                return refuse("25001", message, "Add COMMIT before this statement.");
+            }
+            (StatementKind::Commit, Some(_)) => open_block = None,
+            (StatementKind::Commit, None) => {
+                let hint = "Send BEGIN and COMMIT in the same script.";
+                return refuse("25P01", "there is no transaction in progress", hint);
+            }
+            (StatementKind::Definition | StatementKind::Data, _) => {
+                let is_definition = statement.kind == StatementKind::Definition;
+                match transactions.last_mut().filter(|last| last.statements.end == index) {
+                    Some(last) if last.is_definition == is_definition => last.statements.end += 1,
+                    Some(_) if open_block.is_some() => {
+                        let message = "a transaction cannot have both definitions and data \
+                                       statements";
+                        let hint = "Put them in separate transactions, or omit BEGIN and COMMIT.";
+                        return refuse("0A000", message, hint);
+                    }
+                    _ => transactions.push(ScriptTransaction {
+                        statements: index..index + 1,
+                        is_definition,
+                        committed_before: open_block.unwrap_or(index),
+                        audit_detail: Value::Null,
+                    }),
+                }
+                if transactions.len() > TRANSACTIONS_MAX {
+                    let message =
+                        format!("a script can have at most {TRANSACTIONS_MAX} transactions");
+                    return refuse("54000", &message, "Split the script.");
+                }
+            }
+        }
+    }
+    if let Some(index) = open_block {
+        let message = "BEGIN has no COMMIT; a transaction cannot span several requests";
+        return Err(ScriptFailure::before_start(sql_problem("0A000", message), index));
+    }
+    for transaction in &mut transactions {
+        let statements = &statements[transaction.statements.clone()];
+        transaction.audit_detail = describe_for_audit(statements, transaction.is_definition);
+    }
+    Ok(transactions)
+}
+
+fn is_plain_control(statement: &OwnedStatement) -> bool {
+    let mut words = statement.text.split(|c: char| c.is_whitespace() || c == ',');
+    words.all(|word| {
+        word.is_empty() || CONTROL_WORDS.split(' ').any(|known| known.eq_ignore_ascii_case(word))
+    })
+}
+
+/// Admins who cannot read documents or secrets can read the audit log, so it gets no literals.
+fn describe_for_audit(statements: &[OwnedStatement], is_definition: bool) -> Value {
+    let values = if is_definition { RedactedValues::Strings } else { RedactedValues::All };
+    let describe = |statement: &OwnedStatement| {
+        let redacted = redact_literals(&statement.text, values);
+        let words: Vec<&str> = redacted.split_whitespace().collect();
+        words.join(" ").chars().take(AUDITED_CHARACTERS_MAX).collect::<String>()
+    };
+    let listed: Vec<_> = statements.iter().take(AUDITED_STATEMENTS_MAX).map(describe).collect();
+    json!({ "statements": listed, "count": statements.len() })
+}

@@ -1,0 +1,106 @@
+//! The SQL definitions that the catalog stores, as the planner takes them and as project files.
+
+use std::collections::BTreeMap;
+
+use aerodb_ddl::{
+    CollectionChange, CollectionPlan, DefinitionPlan, StoredCatalog, StoredCollection,
+    render_definitions_file, render_table_file, translate_stored,
+};
+use aerodb_engine::sql::SqlSchema;
+use aerodb_engine::{StateView, levels};
+use aerodb_proto as proto;
+
+use super::changes::OBJECTS;
+use super::errors::convert_error;
+use aerodb_api_http::error::{Code, Problem};
+
+/// The name of the file for everything that belongs to no table. No collection can have it.
+pub(in crate::routes::admin) const DEFINITIONS_FILE: &str = "_definitions";
+
+/// SQL scripts by file name, without a directory or an extension.
+pub(in crate::routes::admin) type SqlScripts = BTreeMap<String, String>;
+
+/// Refuses SQL until all nodes support it.
+pub(in crate::routes::admin) fn check_feature_level(view: &StateView) -> Result<(), Problem> {
+    levels::check(view.feature_level(), proto::FEATURE_LEVEL_8, "SQL")
+        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
+}
+
+/// The definitions and user collections in `view`.
+pub(in crate::routes::admin) fn read_catalog(view: &StateView) -> StoredCatalog {
+    let collections = view.collections().into_iter().map(|collection| StoredCollection {
+        name: collection.name.clone(),
+        table: collection.sql_table.as_deref().cloned(),
+        has_integer_ids: collection.integer_ids,
+    });
+    StoredCatalog { definitions: view.sql_definitions(), collections: collections.collect() }
+}
+
+/// Whether `change` drops its collection for good.
+pub(in crate::routes::admin) fn is_drop(change: &CollectionChange) -> bool {
+    change.before.is_some() && change.after.is_none()
+}
+
+/// The catalog as `plan` leaves it.
+pub(in crate::routes::admin) fn apply_plan(
+    stored: &StoredCatalog,
+    plan: &DefinitionPlan,
+) -> StoredCatalog {
+    let mut collections = stored.collections.clone();
+    for change in &plan.collections {
+        let position = collections.iter().position(|found| found.name == change.name);
+        let former = position.map(|position| collections.remove(position));
+        if is_drop(change) {
+            continue;
+        }
+        let has_integer_ids = match &change.after {
+            Some(after) => after.definition.get("ids").is_some_and(|ids| ids == "integer"),
+            None => former.is_some_and(|former| former.has_integer_ids),
+        };
+        let (name, table) = (change.name.clone(), change.table.clone());
+        collections.push(StoredCollection { name, table, has_integer_ids });
+    }
+    let definitions = plan.definitions.as_ref().unwrap_or(&stored.definitions).clone();
+    StoredCatalog { definitions, collections }
+}
+
+/// Compiles `stored` for the interpreter, reusing the parsed statements of `view`.
+pub(in crate::routes::admin) fn compile_catalog(
+    stored: &StoredCatalog,
+    view: &StateView,
+) -> SqlSchema {
+    let describe = |(found, id): (&StoredCollection, u32)| proto::Collection {
+        id,
+        name: found.name.clone(),
+        sql_table: found.table.clone().map(Box::new),
+        integer_ids: found.has_integer_ids,
+        ..Default::default()
+    };
+    let collections: Vec<_> = stored.collections.iter().zip(1..).map(describe).collect();
+    SqlSchema::compile(&collections, &stored.definitions, Some(view.sql_schema()))
+}
+
+/// The scripts that define `stored`, including their secrets.
+pub(in crate::routes::admin) fn render_scripts(stored: &StoredCatalog) -> SqlScripts {
+    let tables = stored
+        .collections
+        .iter()
+        .filter_map(|found| Some((found.name.clone(), render_table_file(found.table.as_ref()?))));
+    let definitions = (DEFINITIONS_FILE.to_owned(), render_definitions_file(&stored.definitions));
+    tables.chain([definitions]).filter(|(_, script)| !script.trim().is_empty()).collect()
+}
+
+/// What SQL defines in each collection that it created, and in `_objects`.
+pub(in crate::routes::admin) fn translate_catalog(
+    stored: &StoredCatalog,
+) -> Result<BTreeMap<String, CollectionPlan>, Problem> {
+    let has_tables = stored.collections.iter().any(|found| found.table.is_some());
+    if !has_tables && stored.definitions.source.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let translation = translate_stored(stored).map_err(|failure| convert_error(&failure.error))?;
+    let policies = translation.file_policies;
+    let objects = CollectionPlan { name: OBJECTS.to_owned(), policies, ..Default::default() };
+    let tables = translation.collections.into_iter().chain([objects]);
+    Ok(tables.map(|table| (table.name.clone(), table)).collect())
+}

@@ -1,0 +1,280 @@
+//! `/admin/sql`: scripts, their transactions and errors, and who can run them.
+
+use serde_json::json;
+
+use super::*;
+
+const JSON: (&str, &str) = ("content-type", "application/json");
+const WEBHOOK: &str = r#"
+create function notify_shop() returns void language plpgsql as $$
+begin
+  perform net.http_post('https://shop.example/hush1', headers := '{"Authorization":"Bearer hush2"}');
+end $$;"#;
+
+impl TestApi {
+    async fn send_sql(&self, body: Value) -> TestResponse {
+        self.send(Method::POST, "/admin/sql", &[JSON], body.to_string()).await
+    }
+
+    /// Runs a script that must succeed, and returns the rows of its last statement.
+    pub(super) async fn run_sql(&self, sql: &str) -> Value {
+        let response = self.send_sql(json!({ "sql": sql })).await;
+        assert_eq!(response.status, 200, "{sql}: {response:?}");
+        response.json()["results"].as_array().unwrap().last().unwrap()["rows"].clone()
+    }
+
+    /// Runs a script that must fail, and returns the member `sql` of the error.
+    async fn fail_sql(&self, sql: &str, status: u16) -> Value {
+        self.send_sql(json!({ "sql": sql })).await.refused(status, "sql_error")["sql"].clone()
+    }
+
+    async fn has_collection(&self, name: &str) -> bool {
+        self.get(&format!("/admin/collections/{name}")).await.status == 200
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn script_defines_tables_and_returns_a_result_for_each_statement() {
+    let api = TestApi::start().await;
+    let sql = "create table notes (id text primary key, stars int not null default 3);
+               begin; insert into notes (id) values ('a'), ('b'); commit;
+               select id, stars from notes order by id";
+    let planned = api.send_sql(json!({ "sql": sql, "dry_run": true })).await;
+    assert_eq!(planned.status, 200, "{planned:?}");
+    assert!(!api.has_collection("notes").await);
+    let done = api.send_sql(json!({ "sql": sql })).await.json();
+    let results = done["results"].as_array().unwrap_or_else(|| panic!("{done}"));
+    let commands: Vec<_> = results.iter().map(|it| it["command"].as_str().unwrap()).collect();
+    assert_eq!(commands, ["CREATE TABLE", "BEGIN", "INSERT", "COMMIT", "SELECT"]);
+    assert_eq!(results[2]["row_count"], 2);
+    assert_eq!(results[4]["columns"][1], json!({ "name": "stars", "type": "integer" }));
+    assert_eq!(results[4]["rows"], json!([["a", 3], ["b", 3]]));
+    let listed = api.get("/admin/sql/definitions").await.json();
+    assert_eq!(listed["tables"][0]["columns"][1]["source"], "default", "{listed}");
+    for sql in ["delete from notes", "drop table notes"] {
+        let refused = api.send_sql(json!({ "sql": sql, "read_only": true })).await;
+        assert_eq!(refused.refused(400, "sql_error")["sql"]["sqlstate"], "25006");
+    }
+    api.run_sql("drop table notes").await;
+    assert!(api.get("/admin/snapshots").await.json()["items"].to_string().contains("notes"));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn errors_name_their_statement_and_what_was_committed() {
+    let api = TestApi::start().await;
+    let create = "create table notes (id text primary key, n int);\n";
+    for (rest, statement) in [
+        ("select 1; select from from", 3),
+        ("select 1; alter table missing add column a int", 3),
+        ("rollback", 2),
+        ("commit", 2),
+        ("begin; select 1", 2),
+        ("begin read only; commit", 2),
+        ("begin; select 1; drop table notes; commit", 4),
+        ("create function transaction() returns int language sql as 'select 1'", 2),
+    ] {
+        let error = api.fail_sql(&format!("{create}{rest}"), 400).await;
+        let found = [&error["statement"], &error["line"], &error["committed_statements"]];
+        assert_eq!(json!(found), json!([statement, 2, 0]), "{rest}: {error}");
+        assert!(!api.has_collection("notes").await, "{rest}");
+    }
+    let twice = "insert into notes values ('a', 1);\ninsert into notes values ('a', 1)";
+    let error = api.fail_sql(&format!("{create}{twice}"), 409).await;
+    let found = [&error["statement"], &error["line"], &error["committed_statements"]];
+    assert_eq!(json!(found), json!([3, 3, 1]), "{error}");
+    assert_eq!(api.run_sql("select count(*) from notes").await, json!([[0]]));
+
+    api.run_sql("insert into notes values ('a', 1), ('b', 1)").await;
+    let error = api.fail_sql("create unique index by_n on notes (n)", 409).await;
+    assert_eq!((&error["sqlstate"], &error["committed_statements"]), (&json!("23505"), &json!(1)));
+    api.run_sql("drop index by_n").await;
+    assert_eq!(api.get("/admin/collections/notes/indexes/by_n").await.status, 404);
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idempotency_key_covers_one_transaction_of_data_statements() {
+    let api = TestApi::start().await;
+    api.run_sql("create table notes (id uuid primary key default gen_random_uuid())").await;
+    let send = async |sql: &str| {
+        let headers = [JSON, ("idempotency-key", "one")];
+        api.send(Method::POST, "/admin/sql", &headers, json!({ "sql": sql }).to_string()).await
+    };
+    let insert = "insert into notes default values returning id";
+    assert_eq!(send(insert).await.json()["results"], send(insert).await.json()["results"]);
+    assert_eq!(api.run_sql("select count(*) from notes").await, json!([[1]]));
+    send("drop table notes").await.refused(400, "invalid_header");
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn native_additions_survive_and_contradictions_are_refused() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table notes (id text primary key, n int, changed timestamptz);
+         create index by_n on notes (n);
+         alter table notes enable row level security;
+         create policy positive on notes for select using (n > 0);
+         create trigger touch before update on notes for each row
+           execute function moddatetime(changed)",
+    )
+    .await;
+    let path = "/admin/collections/notes";
+    let described = api.get(path).await.json();
+    assert_eq!(described["defined_in_sql"], true, "{described}");
+    assert_eq!(described["sql_triggers"], json!(["touch"]));
+    let policies = api.get(&format!("{path}/policies")).await.json();
+    let policy = format!("/policies/{}", policies["items"][0]["name"].as_str().unwrap());
+    for (method, rest, body) in [
+        (Method::PATCH, "", r#"{"schema":null}"#),
+        (Method::PATCH, "", r#"{"defaults":{"n":1}}"#),
+        (Method::DELETE, "/indexes/by_n", ""),
+        (Method::DELETE, &policy.replace(' ', "%20"), ""),
+    ] {
+        let response = api.send(method, &format!("{path}{rest}"), &[JSON], body).await;
+        response.refused(409, "defined_in_sql");
+    }
+    api.write(Method::PATCH, path, r#"{"full_scans":false}"#).await;
+    let index = r#"{"name":"extra","fields":["changed"]}"#;
+    api.write(Method::POST, &format!("{path}/indexes"), index).await;
+    let policy = r#"{"name":"extra","operation":"select","using":{"n":0}}"#;
+    api.write(Method::POST, &format!("{path}/policies"), policy).await;
+    api.run_sql("alter table notes add column m int; drop index by_n").await;
+    assert_eq!(api.get(path).await.json()["full_scans"], false);
+    for (rest, status) in [("indexes/extra", 200), ("policies/extra", 200), ("indexes/by_n", 404)] {
+        assert_eq!(api.get(&format!("{path}/{rest}")).await.status, status, "{rest}");
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lesser_admins_cannot_run_sql_or_read_its_literals() {
+    let api = TestApi::start().await;
+    let run = async |token: &str, sql: &str| {
+        let bearer = format!("Bearer {token}");
+        let headers = [JSON, ("authorization", bearer.as_str())];
+        api.send(Method::POST, "/admin/sql", &headers, json!({ "sql": sql }).to_string()).await
+    };
+    let developer = api.sign_up_operator("developer").await;
+    let sql = format!(
+        "create table notes (id text primary key, owner uuid references auth.users); {WEBHOOK}
+         insert into notes (id) values ('hush3')"
+    );
+    let response = run(&developer, &sql).await;
+    assert_eq!(response.status, 200, "{response:?}");
+    let listed = api.ask("GET", "/admin/sql/definitions", Some(&developer), "").await.json();
+    assert!(listed.to_string().contains("hush2"), "{listed}");
+    for role in ["support", "viewer"] {
+        let token = api.sign_up_operator(role).await;
+        run(&token, "select 1").await.refused(403, "forbidden");
+        for (path, expected) in [
+            ("/admin/sql/definitions", "net.http_post('?'"),
+            ("/admin/audit?action=sql_defined", "create function notify_shop"),
+            ("/admin/audit?action=sql_executed", "insert into notes (id) values ('?')"),
+        ] {
+            let body = api.ask("GET", path, Some(&token), "").await.json().to_string();
+            assert!(body.contains(expected) && !body.contains("hush"), "{path}: {body}");
+        }
+    }
+    api.end().await;
+}
+
+/// Pushes `body` as a project and returns the response.
+async fn push(api: &TestApi, query: &str, body: Value) -> TestResponse {
+    api.send(Method::PUT, &format!("/admin/project?{query}"), &[JSON], body.to_string()).await
+}
+
+async fn pull(api: &TestApi) -> Value {
+    api.get("/admin/project").await.json()["files"].clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn project_files_carry_definitions_to_another_cluster() {
+    let (source, target) = (TestApi::start().await, TestApi::start().await);
+    let table = "create table notes (id text primary key, n int check (n > 0));
+                 create index by_n on notes (n);";
+    source.run_sql(&format!("{table}{WEBHOOK}")).await;
+    let index = r#"{"name":"extra","fields":["n","id"]}"#;
+    source.write(Method::POST, "/admin/collections/notes/indexes", index).await;
+    let files = pull(&source).await;
+    assert!(!files.to_string().contains("hush"), "{files}");
+    assert!(files["collections/notes"].get("schema").is_none(), "{files}");
+    assert_eq!(files["collections/notes"]["indexes"].as_array().unwrap().len(), 1, "{files}");
+    let mut windows = files.clone();
+    for file in ["sql/notes", "sql/_definitions"] {
+        windows[file] = files[file].as_str().unwrap().replace('\n', "\r\n").into();
+    }
+    let same = push(&source, "dry_run=true&delete=true", json!({ "files": windows })).await.json();
+    assert_eq!((&same["changes"], &same["missing_secrets"]), (&json!([]), &json!([])), "{same}");
+
+    push(&target, "", json!({ "files": files })).await.refused(400, "invalid_parameter");
+    assert!(!target.has_collection("notes").await);
+    let secrets = json!({
+        "AERODB_SECRET_SQL__DEFINITIONS__1": "https://other.example/a",
+        "AERODB_SECRET_SQL__DEFINITIONS__2": "other",
+    });
+    let pushed = push(&target, "", json!({ "files": files, "secrets": secrets })).await;
+    assert_eq!(pushed.status, 200, "{pushed:?}");
+    assert_eq!(pull(&target).await, files);
+    assert!(target.get("/admin/sql/definitions").await.json().to_string().contains("Bearer other"));
+    assert_eq!(
+        target.fail_sql("insert into notes values ('a', 0)", 400).await["sqlstate"],
+        "23514"
+    );
+    source.end().await;
+    target.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn push_drops_definitions_only_on_request() {
+    let api = TestApi::start().await;
+    api.run_sql(&format!("create table notes (id text primary key); {WEBHOOK}")).await;
+    let files = pull(&api).await;
+    // As a client without SQL support sends it.
+    let mut others = files.as_object().unwrap().clone();
+    others.retain(|file, _| !file.starts_with("sql/") && !file.ends_with("/notes"));
+    let kept = push(&api, "delete=true", json!({ "files": others })).await.json();
+    assert_eq!(kept["changes"], json!([]), "{kept}");
+    assert!(kept["kept"].as_array().unwrap().contains(&json!("sql/notes")), "{kept}");
+    for (file, content, place) in [
+        ("collections/notes", json!({}), "collections/notes"),
+        (
+            "collections/notes",
+            json!({ "defined_in_sql": true, "schema": {} }),
+            "collections/notes#/schema",
+        ),
+        ("sql/more", json!("create table more (id text primary key)"), "sql"),
+        ("sql/more", json!("create tabel more"), "sql/more"),
+    ] {
+        let refused = push(&api, "", json!({ "files": { file: content }, "sql": true })).await;
+        assert_eq!(refused.refused(400, "invalid_parameter")["errors"][0]["path"], place);
+    }
+    assert_eq!(pull(&api).await, files);
+    let dropped = push(&api, "delete=true", json!({ "files": others, "sql": true })).await.json();
+    assert!(dropped.to_string().contains("drops function public.notify_shop()"), "{dropped}");
+    assert!(!api.has_collection("notes").await);
+    assert_eq!(api.get("/admin/sql/definitions").await.json()["functions"], json!([]));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_adds_only_the_definitions_that_a_table_uses() {
+    let api = TestApi::start().await;
+    api.run_sql(&format!(
+        "create type mood as enum ('calm'); {WEBHOOK}
+         create function one() returns int language sql as 'select 1';
+         create table notes (id text primary key, feeling mood, n int default one())"
+    ))
+    .await;
+    let scripts = crate::SqlBackupScripts::read(&api.state.local().unwrap(), &["notes"]).unwrap();
+    api.run_sql("drop table notes; drop type mood; drop function one; drop function notify_shop")
+        .await;
+    api.done("POST", "/admin/sql/restore", Some(KEY), &json!(scripts)).await;
+    let rows =
+        api.run_sql("insert into notes (id, feeling) values ('a', 'calm') returning n").await;
+    assert_eq!(rows, json!([[1]]));
+    let listed = api.get("/admin/sql/definitions").await.json();
+    assert_eq!(listed["functions"].as_array().unwrap().len(), 1, "{listed}");
+    api.end().await;
+}

@@ -1,5 +1,7 @@
 //! Collections and their indexes as files of a project.
 
+use std::collections::BTreeSet;
+
 use aerodb_engine::{levels, prepare};
 use aerodb_proto as proto;
 use proto::IndexState;
@@ -15,7 +17,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
 /// What people set of a collection.
-pub(super) struct CollectionDefinition {
+pub(in crate::routes::admin) struct CollectionDefinition {
     /// As if it were to be made.
     settings: proto::CreateCollection,
     /// Those that are no references.
@@ -27,7 +29,7 @@ pub(super) struct CollectionDefinition {
 impl CollectionDefinition {
     /// The definition of a collection that is there. A schema that is still being checked counts,
     /// and so does an index that is being built. What has failed does not: a push tries it again.
-    pub(super) fn of(collection: &proto::Collection) -> Self {
+    pub(in crate::routes::admin) fn of(collection: &proto::Collection) -> Self {
         let next = collection.next_schema.as_ref().filter(|next| !next.failed);
         let reference = |index: &proto::Index| {
             let reference = index.reference.as_ref()?;
@@ -70,7 +72,11 @@ impl CollectionDefinition {
 
     /// Reads a file: the body of `POST /admin/collections` without the name, and `indexes`, each as
     /// in the body that creates it.
-    pub(super) fn read(name: &str, mut file: Value, state: &ApiState) -> Result<Self, Problem> {
+    pub(in crate::routes::admin) fn read(
+        name: &str,
+        mut file: Value,
+        state: &ApiState,
+    ) -> Result<Self, Problem> {
         let Some(members) = file.as_object_mut() else {
             return Err(Problem::parameter("", "the collection definition must be a JSON object"));
         };
@@ -133,8 +139,17 @@ impl CollectionDefinition {
         self.settings.references.iter().map(|reference| reference.collection.as_str())
     }
 
+    /// The definition without its references to the collections `targets`.
+    pub(in crate::routes::admin) fn without_references_to(
+        mut self,
+        targets: &BTreeSet<&str>,
+    ) -> Self {
+        self.settings.references.retain(|it| !targets.contains(it.collection.as_str()));
+        self
+    }
+
     /// The file as a pull writes it.
-    pub(super) fn file(&self) -> Result<Value, Problem> {
+    pub(in crate::routes::admin) fn file(&self) -> Result<Value, Problem> {
         let settings = &self.settings;
         let bound = |max: u64| Some(max).filter(|max| *max != 0);
         let mut references: Vec<_> = settings.references.iter().collect();
@@ -176,14 +191,17 @@ impl CollectionDefinition {
     }
 
     /// The changes that make it.
-    pub(super) fn creation(&self) -> Vec<Change> {
+    pub(in crate::routes::admin) fn creation(&self) -> Vec<Change> {
         let name = &self.settings.name;
         let indexes = self.indexes.iter().map(|index| create_index(name, index));
         std::iter::once(Change::CreateCollection(self.settings.clone())).chain(indexes).collect()
     }
 
     /// The changes that make it of `former`.
-    pub(super) fn changes_from(&self, former: &Self) -> Result<Vec<Change>, Problem> {
+    pub(in crate::routes::admin) fn changes_from(
+        &self,
+        former: &Self,
+    ) -> Result<Vec<Change>, Problem> {
         let (from, to) = (former.file()?, self.file()?);
         let differs = |member: &str| from.get(member) != to.get(member);
         for member in ["ids", "id_name"] {

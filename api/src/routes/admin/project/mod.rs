@@ -5,12 +5,13 @@
 //!
 //! [`ProjectPart`]: aerodb_api_core::project::ProjectPart
 
-mod collections;
+pub(super) mod collections;
 mod differences;
 mod plan;
 mod planner;
-mod policies;
+pub(super) mod policies;
 mod risks;
+mod sql;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +60,7 @@ pub fn collection_files(collection: &Collection) -> Result<[Value; 2], Problem> 
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Project {
     /// The files, keyed by path, such as `collections/notes`. Secrets appear only as
-    /// `$AERODB_SECRET_…` placeholders.
+    /// `$AERODB_SECRET_…` placeholders. The files under `sql/` are strings.
     #[schema(value_type = Object)]
     files: ProjectFiles,
     revision: u64,
@@ -80,6 +81,10 @@ pub(crate) struct NewProject {
     /// Files or file types to skip, such as `settings/auth` or `webhooks`.
     #[serde(default)]
     except: Vec<String>,
+    /// Whether `files` includes the project's `sql/` files. If it is false and there are none,
+    /// `delete` keeps the cluster's SQL definitions.
+    #[serde(default)]
+    sql: bool,
 }
 
 /// The changes that a push made, or would make in a dry run.
@@ -100,9 +105,9 @@ pub(crate) struct ProjectDifferences {
 
 /// Exports the cluster's configuration as project files.
 ///
-/// Returns collections and their indexes, policies, stored queries, functions, buckets, persistent
-/// topics, webhooks, alerts and settings, all read at one revision. The files contain no IDs,
-/// timestamps, revisions or secret values. Function code is available at
+/// Returns collections and their indexes, policies, SQL definitions, stored queries, functions,
+/// buckets, persistent topics, webhooks, alerts and settings, all read at one revision. The files
+/// contain no IDs, timestamps, revisions or secret values. Function code is available at
 /// `/admin/functions/{name}/source`.
 #[utoipa::path(
     get, path = "/admin/project", tag = "admin", operation_id = "readProject",
@@ -150,13 +155,13 @@ pub(super) async fn push(
     let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
     // Serde would take the last of two equal keys, and round numbers.
     engine_json::parse(&body.bytes, &engine_json::STORED)?;
-    let NewProject { files, secrets, except } =
+    let NewProject { files, secrets, except, sql } =
         serde_json::from_slice(&body.bytes).map_err(|error| {
             Problem::new(Code::InvalidParameter, format!("invalid project: {error}"))
         })?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let revision = view.revision();
-    let wanted = WantedProject { files, secrets, deletes, except };
+    let wanted = WantedProject { files, secrets, deletes, except, has_sql: sql };
     let (planning, pusher) = (state.clone(), caller.clone());
     let mut plan = state.fetching(move || Ok(wanted.plan(&planning, pusher, view))).await??;
     check(&plan, is_trial)?;

@@ -15,6 +15,7 @@ use super::collections::CollectionDefinition;
 use super::differences::MemberChange;
 use super::planner::FilePlanner;
 use super::policies;
+use super::sql::{SQL, SqlPlanner, separate_definitions};
 use crate::router::ALERT_DEPENDENCIES;
 use aerodb_api_alerts::AlertsProject;
 use aerodb_api_auth::AuthProject;
@@ -107,6 +108,13 @@ pub(super) struct PushPlan {
 
 /// The whole setup as files.
 pub(super) fn project_files(view: &StateView) -> Result<ProjectFiles, Problem> {
+    let mut files = list_native_files(view)?;
+    separate_definitions(&mut files, view)?;
+    Ok(files)
+}
+
+/// All files but those of SQL. They include what SQL defines in collections and policies.
+fn list_native_files(view: &StateView) -> Result<ProjectFiles, Problem> {
     let mut files = ProjectFiles::new();
     for collection in view.collections().iter() {
         let file = CollectionDefinition::of(collection).file()?;
@@ -137,10 +145,13 @@ pub(super) struct WantedProject {
     pub(super) deletes: bool,
     /// Files, and kinds of files, that are left alone.
     pub(super) except: Vec<String>,
+    /// Whether the client supports SQL files.
+    pub(super) has_sql: bool,
 }
 
 impl WantedProject {
-    fn is_left_alone(&self, file: &str) -> bool {
+    /// Whether `except` excludes `file`.
+    pub(super) fn is_left_alone(&self, file: &str) -> bool {
         let covers = |except: &String| {
             let rest = file.strip_prefix(except.trim_end_matches('/'));
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -157,16 +168,27 @@ impl WantedProject {
     ) -> Result<PushPlan, Problem> {
         let mut wanted = std::mem::take(&mut self.files);
         wanted.retain(|file, _| !self.is_left_alone(file));
-        let mut found = project_files(&view)?;
+        let mut found = list_native_files(&view)?;
+        let mut secrets = ProjectSecrets::new(std::mem::take(&mut self.secrets));
+        let sql_planner = SqlPlanner { project: &self, view: &view, found: &found };
+        let sql = match sql_planner.plan(&mut wanted, &mut secrets) {
+            Ok(sql) => sql,
+            // Other files depend on the tables, so their errors would be misleading.
+            Err((file, problem)) => {
+                let mut planner = FilePlanner::new(state, found, PolicyCatalog::of(&view), secrets);
+                planner.refuse(&file, &problem);
+                return planner.into_plan(&view);
+            }
+        };
         // An empty policy file describes no resource, so there is nothing to keep or delete.
         found.retain(|file, content| {
-            !self.is_left_alone(file) && !is_empty_policy_file(file, content)
+            (!self.is_left_alone(file) || sql.native_files.contains(file))
+                && !is_empty_policy_file(file, content)
         });
         let without_file = found.keys().filter(|file| !wanted.contains_key(*file)).cloned();
         let (removed, kept): (Vec<String>, Vec<String>) = without_file
             .partition(|file| self.deletes && !file.starts_with(&format!("{SETTINGS}/")));
         let now_ms = state.now_ms();
-        let secrets = ProjectSecrets::new(std::mem::take(&mut self.secrets));
         let mut planner = FilePlanner::new(state, found, PolicyCatalog::of(&view), secrets);
         planner.check_names(&wanted);
         planner.check_counts(&wanted, &removed);
@@ -190,7 +212,12 @@ impl WantedProject {
                 planner.refuse(&file, &problem);
             }
         }
-        Ok(PushPlan { kept, ..planner.into_plan(&context.view)? })
+        let mut plan = planner.into_plan(&context.view)?;
+        plan.kept = [kept, sql.kept].concat();
+        plan.catalog.extend(sql.change.map(|change| (SQL.to_owned(), change)));
+        plan.changes.extend(sql.files);
+        plan.changes.sort_by(|a, b| a.file.cmp(&b.file));
+        Ok(plan)
     }
 }
 
@@ -205,6 +232,7 @@ mod tests {
             secrets: BTreeMap::new(),
             deletes: false,
             except: vec!["settings/".to_owned(), "webhooks/orders".to_owned()],
+            has_sql: true,
         };
         for (file, expected) in [
             ("settings/auth", true),

@@ -75,7 +75,6 @@ impl<'a> FilePlanner<'a> {
             }
         }
         self.plan.missing_secrets = self.secrets.missing().clone();
-        self.plan.changes.sort_by(|a, b| a.file.cmp(&b.file));
         Ok(self.plan)
     }
 

@@ -14,7 +14,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
 /// The file as a pull writes it.
-pub(super) fn file(policies: &[proto::Policy]) -> Result<Value, Problem> {
+pub(in crate::routes::admin) fn file(policies: &[proto::Policy]) -> Result<Value, Problem> {
     let mut policies: Vec<_> = policies.iter().collect();
     policies.sort_by(|a, b| a.name.cmp(&b.name));
     policies.into_iter().map(policy_file).collect()
@@ -25,7 +25,10 @@ fn policy_file(policy: &proto::Policy) -> Result<Value, Problem> {
 }
 
 /// Reads a file.
-pub(super) fn read(file: &Value, state: &ApiState) -> Result<Vec<proto::Policy>, Problem> {
+pub(in crate::routes::admin) fn read(
+    file: &Value,
+    state: &ApiState,
+) -> Result<Vec<proto::Policy>, Problem> {
     let Some(items) = file.as_array() else {
         return Err(Problem::parameter("", "expected an array of policies"));
     };
@@ -43,7 +46,7 @@ pub(super) fn read(file: &Value, state: &ApiState) -> Result<Vec<proto::Policy>,
 }
 
 /// The changes that make `new` of the policies that a collection has.
-pub(super) fn changes(
+pub(in crate::routes::admin) fn changes(
     collection: &str,
     old: &[proto::Policy],
     new: &[proto::Policy],

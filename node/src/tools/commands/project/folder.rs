@@ -1,4 +1,5 @@
-//! A project's folder: `KIND/NAME.json` for each thing, and the code of a function beside its file.
+//! A project directory: `KIND/NAME.json` for each resource, the code of a function beside its file,
+//! and SQL definitions in `sql/NAME.sql`.
 //!
 //! JSON, because it is what the API takes and shows: a part of a file can be sent as it is, and the
 //! pages about each thing explain its members. Members stand in the order of the alphabet, each on
@@ -15,7 +16,8 @@ use serde_json::Value;
 
 use super::file_names::file_name;
 use super::read::{
-    FoundFile, TOOL_FILES, entries, files_of, is_foreign, misplaced, parsed, unreadable,
+    FoundFile, TOOL_FILES, choose_ending, decode_script, entries, files_of, is_foreign, misplaced,
+    parsed, unreadable,
 };
 use crate::shared::exit::UserError;
 use crate::tools::commands::function::source::{SourceFile, is_bundle, needs_bundling};
@@ -24,7 +26,7 @@ use crate::tools::commands::function::source::{SourceFile, is_bundle, needs_bund
 pub(super) type SetupFiles = BTreeMap<String, Value>;
 
 /// Folders of a project.
-const KINDS: [&str; 11] = [
+const KINDS: [&str; 12] = [
     "alert_receivers",
     "alert_rules",
     "buckets",
@@ -34,10 +36,12 @@ const KINDS: [&str; 11] = [
     "queries",
     "rate_limits",
     "settings",
+    SQL,
     "topics",
     "webhooks",
 ];
 pub(super) const FUNCTIONS: &str = "functions";
+pub(super) const SQL: &str = "sql";
 /// The file by which a folder is known as a project. Only there does a pull remove files.
 const MARKER: &str = "project.json";
 const FORMAT: u64 = 1;
@@ -245,18 +249,25 @@ impl ProjectFolder {
 
     /// All files, as the API takes them but for the code of functions.
     pub(super) fn files(&self) -> Result<SetupFiles, UserError> {
-        let json = self.found.iter().filter(|file| file.ending == "json");
-        json.map(|file| {
-            let text = fs::read(&file.path).map_err(|error| unreadable(&file.path, &error))?;
-            Ok((format!("{}/{}", file.kind, file.name), parsed(&file.path, &text)?))
-        })
-        .collect()
+        let definitions = self.found.iter().filter(|file| file.ending == choose_ending(file.kind));
+        definitions
+            .map(|file| {
+                let text = fs::read(&file.path).map_err(|error| unreadable(&file.path, &error))?;
+                let content = if file.kind == SQL {
+                    decode_script(&file.path, &text)?.into()
+                } else {
+                    parsed(&file.path, &text)?
+                };
+                Ok((format!("{}/{}", file.kind, file.name), content))
+            })
+            .collect()
     }
 
     /// Where a file of the API is in this folder, for messages.
     pub(super) fn place(&self, file: &str) -> String {
         let is_it = |found: &&FoundFile| {
-            found.ending == "json" && file == format!("{}/{}", found.kind, found.name)
+            found.ending == choose_ending(found.kind)
+                && file == format!("{}/{}", found.kind, found.name)
         };
         let found = self.found.iter().find(is_it);
         found.map_or_else(|| file.to_owned(), |found| found.path.display().to_string())
@@ -285,6 +296,10 @@ impl ProjectFolder {
             }
             let path = self.path.join(kind);
             let stem = file_name(name, taken.entry(kind).or_default());
+            if let (SQL, Some(script)) = (kind, value.as_str()) {
+                files.insert(path.join(format!("{stem}.sql")), script.to_owned().into());
+                continue;
+            }
             let mut value = value.clone();
             if kind == FUNCTIONS
                 && let Some(members) = value.as_object_mut()

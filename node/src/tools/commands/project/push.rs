@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::folder::{FunctionSource, ProjectFolder, SetupFiles};
+use super::folder::{FunctionSource, ProjectFolder, SQL, SetupFiles};
 use super::shown::{SetupDifferences, SetupWarning};
 use super::{PROJECT, ProjectArgs, TIME, read_setup, text};
 use crate::shared::client::{self, ApiRequest, ClusterClient, segment};
@@ -48,6 +48,8 @@ struct LocalSetup {
     files: SetupFiles,
     secrets: BTreeMap<String, String>,
     sources: BTreeMap<String, FunctionSource>,
+    /// Whether the cluster has SQL definitions.
+    has_cluster_sql: bool,
 }
 
 impl LocalSetup {
@@ -86,7 +88,8 @@ impl LocalSetup {
             }
             sources.insert(name.to_owned(), source);
         }
-        Ok(Self { folder, files, secrets, sources })
+        let has_cluster_sql = known.keys().any(|file| file.starts_with(&format!("{SQL}/")));
+        Ok(Self { folder, files, secrets, sources, has_cluster_sql })
     }
 
     /// Sends the files to be compared or applied. `invalid` is the exit code for invalid files.
@@ -97,7 +100,12 @@ impl LocalSetup {
         is_trial: bool,
         invalid: Exit,
     ) -> anyhow::Result<SetupDifferences> {
-        let body = json!({ "files": self.files, "secrets": self.secrets, "except": choice.except });
+        let mut body =
+            json!({ "files": self.files, "secrets": self.secrets, "except": choice.except });
+        // Versions without SQL reject the field.
+        if self.has_cluster_sql {
+            body["sql"] = true.into();
+        }
         let request = ApiRequest::put(PROJECT)
             .query("dry_run", is_trial.to_string())
             .query("delete", choice.delete.to_string())

@@ -9,7 +9,7 @@ use aerodb_engine::json;
 use serde_json::Value;
 
 use super::file_names::thing_name;
-use super::folder::FUNCTIONS;
+use super::folder::{FUNCTIONS, SQL};
 use crate::shared::exit::UserError;
 use crate::tools::commands::function::source::INDEX;
 
@@ -39,7 +39,7 @@ pub(super) struct FoundFile {
     pub(super) kind: &'static str,
     /// The name of the thing that it is about.
     pub(super) name: String,
-    /// `json`, the extension of function code, or [`DIRECTORY`].
+    /// `json`, `sql`, the extension of function code, or [`DIRECTORY`].
     pub(super) ending: &'static str,
     pub(super) path: PathBuf,
 }
@@ -71,7 +71,7 @@ pub(super) fn files_of(kind: &'static str, folder: &Path) -> Result<Vec<FoundFil
             continue;
         }
         let code = SOURCES.into_iter().filter(|_| kind == FUNCTIONS);
-        let endings: Vec<&'static str> = std::iter::once("json").chain(code).collect();
+        let endings: Vec<&'static str> = std::iter::once(choose_ending(kind)).chain(code).collect();
         let split = file.rsplit_once('.').and_then(|(stem, ending)| {
             Some((stem, endings.iter().copied().find(|known| *known == ending)?))
         });
@@ -90,6 +90,11 @@ pub(super) fn files_of(kind: &'static str, folder: &Path) -> Result<Vec<FoundFil
         found.push(FoundFile { kind, name, ending, path });
     }
     Ok(found)
+}
+
+/// The extension of the files that define resources of this kind.
+pub(super) fn choose_ending(kind: &str) -> &'static str {
+    if kind == SQL { "sql" } else { "json" }
 }
 
 /// The index file of a function's directory. Other directories hold modules to import.
@@ -111,6 +116,25 @@ pub(super) fn parsed(path: &Path, text: &[u8]) -> Result<Value, UserError> {
     serde_json::from_slice(text).map_err(|error| wrong(error.to_string()))
 }
 
+/// Decodes a SQL file: UTF-8, or UTF-16 with a byte order mark, as Windows PowerShell writes it.
+pub(super) fn decode_script(path: &Path, bytes: &[u8]) -> Result<String, UserError> {
+    let decode_utf16 = |bytes: &[u8], convert: fn([u8; 2]) -> u16| {
+        let (pairs, rest) = bytes.as_chunks::<2>();
+        let units: Vec<u16> = pairs.iter().copied().map(convert).collect();
+        String::from_utf16(&units).ok().filter(|_| rest.is_empty())
+    };
+    let script = match bytes {
+        [0xFF, 0xFE, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
+        [0xFE, 0xFF, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
+        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
+    };
+    // UTF-16 without a byte order mark can be valid UTF-8 with null characters.
+    script.filter(|script| !script.contains('\0')).ok_or_else(|| {
+        UserError::usage(format!("{} has an unsupported encoding", path.display()))
+            .remedy("save it as UTF-8")
+    })
+}
+
 /// An error for a file that belongs to nothing. `names` are those that it could have.
 pub(super) fn misplaced<'a>(
     path: &Path,
@@ -129,4 +153,29 @@ pub(super) fn misplaced<'a>(
 
 pub(super) fn unreadable(path: &Path, error: &io::Error) -> UserError {
     UserError::usage(format!("cannot read {}", path.display())).why(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sql_files_are_decoded_or_refused() {
+        let script = "select 'é';\r\n";
+        let marked = format!("\u{feff}{script}");
+        let encode = |text: &str, convert: fn(u16) -> [u8; 2]| -> Vec<u8> {
+            text.encode_utf16().flat_map(convert).collect()
+        };
+        let decode = |bytes: &[u8]| decode_script(Path::new("a.sql"), bytes).ok();
+        for bytes in [
+            script.as_bytes().to_vec(),
+            marked.as_bytes().to_vec(),
+            encode(&marked, u16::to_le_bytes),
+            encode(&marked, u16::to_be_bytes),
+        ] {
+            assert_eq!(decode(&bytes).as_deref(), Some(script));
+        }
+        assert_eq!(decode(b"select '\xE9'"), None);
+        assert_eq!(decode(&encode("select 1", u16::to_le_bytes)), None);
+    }
 }

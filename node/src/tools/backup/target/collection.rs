@@ -17,6 +17,7 @@ use super::document_sender::{DocumentSender, check_support};
 use super::index_checks::{list_ttl_warnings, wait_for_builds};
 use super::reference_order::RestoredCollection;
 use super::replay::RestorePoint;
+use super::sql::{is_sql_table, restore_definitions, restore_sequences};
 use super::state::{StateAssembly, UserFiles};
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::exit::UserError;
@@ -47,25 +48,26 @@ pub(in crate::tools::backup) async fn restore_collections(
     let view = unpacked(command, folder.path().join("state"), output).await?;
     let mut collections = select_collections(&view, &names, new_name.as_deref())?;
     let targets: Vec<String> = collections.iter().map(|found| found.name.clone()).collect();
-    let mut created = Vec::new();
+    let mut warnings = list_renaming_warnings(&collections);
+    let mut created = create_collections(&client, &view, &collections).await?;
+    if created.iter().any(|(_, definition)| definition.is_sql_table) {
+        // A table's permissive policies are already in effect, so its native restrictive ones must
+        // be too before it gets documents.
+        create_access_rules(&client, &mut created).await?;
+    }
     for collection in &mut collections {
-        let mut definition = CollectionBodies::of(&collection.source)?;
-        definition.rename_self_references(&collection.source.name, &collection.name);
-        if create(&client, &definition, &collection.name).await? {
-            created.push((collection.name.clone(), definition));
-        }
         prepare_collection(&client, &view, collection, &targets).await?;
     }
     let mut sender = DocumentSender::new(&client, &collections);
     let counts = sender.send_all(&view).await?;
-    // A policy can depend on an index of another collection.
+    create_access_rules(&client, &mut created).await?;
     for (name, definition) in &created {
-        create_indexes(&client, definition, name).await?;
+        if !definition.quota_bytes.is_null() {
+            change_settings(&client, name, &json!({ "quota_bytes": definition.quota_bytes }))
+                .await?;
+        }
     }
-    for (name, definition) in &created {
-        create_quota_and_policies(&client, definition, name).await?;
-    }
-    let (mut failures, mut warnings) = (Vec::<String>::new(), Vec::<String>::new());
+    let mut failures = Vec::<String>::new();
     for (name, _) in &created {
         failures.extend(wait_for_builds(&client, name).await?);
     }
@@ -106,6 +108,71 @@ pub(in crate::tools::backup) async fn restore_collections(
         let (documents, names) = (units::plural(documents, "document"), targets.join(", "));
         format!("restored {documents} into {names} from the backup (revision {revision} at {time})")
     })?)
+}
+
+/// The statements of a table contain its name, so a copy under another name does not get them.
+fn list_renaming_warnings(collections: &[RestoredCollection]) -> Vec<String> {
+    let renamed = collections.iter().filter(|found| found.name != found.source.name);
+    let warn = |found: &RestoredCollection| {
+        format!(
+            "{} does not get the SQL defaults, constraints and triggers of {}; restore it under \
+             its own name to keep them",
+            found.name, found.source.name
+        )
+    };
+    renamed.filter(|found| found.source.sql_table.is_some()).map(warn).collect()
+}
+
+/// Creates the collections that the cluster lacks, with their SQL definitions, and returns them.
+async fn create_collections(
+    client: &ClusterClient,
+    view: &StateView,
+    collections: &[RestoredCollection],
+) -> anyhow::Result<Vec<(String, CollectionBodies)>> {
+    let (mut created, mut same_names) = (Vec::new(), Vec::new());
+    for RestoredCollection { source, name, .. } in collections {
+        let mut definition = CollectionBodies::of(source)?;
+        definition.rename_self_references(&source.name, name);
+        if source.name == *name {
+            same_names.push(name.as_str());
+            definition.is_sql_table = is_sql_table(source);
+        }
+        let is_new = if definition.is_sql_table {
+            !has_collection(client, name).await?
+        } else {
+            create(client, &definition, name).await?
+        };
+        if is_new {
+            created.push((name.clone(), definition));
+        }
+    }
+    let mut new_names = same_names.clone();
+    new_names.retain(|name| created.iter().any(|(new, _)| new.as_str() == *name));
+    restore_definitions(client, view, &new_names).await?;
+    restore_sequences(client, view, &same_names).await?;
+    for (name, definition) in created.iter().filter(|(_, definition)| definition.is_sql_table) {
+        let settings = &definition.settings;
+        let change = json!({
+            "history": settings["history"], "full_scans": settings["full_scans"],
+            "audit": settings["audit"],
+        });
+        change_settings(client, name, &change).await?;
+    }
+    Ok(created)
+}
+
+async fn has_collection(client: &ClusterClient, name: &str) -> anyhow::Result<bool> {
+    match client.send(&ApiRequest::get(format!("/admin/collections/{}", segment(name)))).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn change_settings(client: &ClusterClient, name: &str, change: &Value) -> anyhow::Result<()> {
+    let path = format!("/admin/collections/{}", segment(name));
+    client.send(&ApiRequest::patch(&path).json(change)?).await?;
+    Ok(())
 }
 
 fn select_collections(
@@ -196,6 +263,8 @@ struct CollectionBodies {
     quota_bytes: Value,
     /// A body for each.
     policies: Value,
+    /// Whether SQL creates the collection, with some of the indexes, references and policies.
+    is_sql_table: bool,
 }
 
 impl CollectionBodies {
@@ -210,7 +279,7 @@ impl CollectionBodies {
         };
         let (indexes, references) = (take("indexes"), take("references"));
         let quota_bytes = take("quota_bytes");
-        Ok(Self { settings, indexes, references, quota_bytes, policies })
+        Ok(Self { settings, indexes, references, quota_bytes, policies, is_sql_table: false })
     }
 
     /// Makes the self-references of a collection that is restored under a new name point to it.
@@ -239,16 +308,48 @@ async fn create(
     }
 }
 
+/// Creates the indexes, references and policies of new collections, each only once.
+async fn create_access_rules(
+    client: &ClusterClient,
+    created: &mut [(String, CollectionBodies)],
+) -> anyhow::Result<()> {
+    // A policy can depend on an index of another collection.
+    for (name, definition) in created.iter_mut() {
+        create_indexes(client, definition, name).await?;
+    }
+    for (name, definition) in created {
+        let path = format!("/admin/collections/{}/policies", segment(name));
+        let policies = definition.policies.take();
+        for policy in policies.as_array().into_iter().flatten() {
+            create_unless_present(client, &path, policy).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Creates an index or a policy, unless SQL has already created it.
+async fn create_unless_present(
+    client: &ClusterClient,
+    path: &str,
+    body: &Value,
+) -> anyhow::Result<()> {
+    let is_present = |code: &str| matches!(code, "index_exists" | "policy_exists");
+    match client.send(&creation(path, body)?).await {
+        Err(error) if error.problem().is_none_or(|it| !is_present(it.code())) => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
 /// Creates the indexes and references of a new collection.
 async fn create_indexes(
     client: &ClusterClient,
-    definition: &CollectionBodies,
+    definition: &mut CollectionBodies,
     name: &str,
 ) -> anyhow::Result<()> {
-    let CollectionBodies { indexes, references, .. } = definition;
+    let (indexes, references) = (definition.indexes.take(), definition.references.take());
     let path = format!("/admin/collections/{}", segment(name));
     for index in indexes.as_array().into_iter().flatten() {
-        client.send(&creation(&format!("{path}/indexes"), index)?).await?;
+        create_unless_present(client, &format!("{path}/indexes"), index).await?;
     }
     if references.as_array().is_some_and(|all| !all.is_empty()) {
         let request = ApiRequest::patch(&path).json(&json!({ "references": references }))?;
@@ -258,24 +359,6 @@ async fn create_indexes(
         {
             return Err(error.into());
         }
-    }
-    Ok(())
-}
-
-/// Sets the size quota and the policies of a new collection.
-async fn create_quota_and_policies(
-    client: &ClusterClient,
-    definition: &CollectionBodies,
-    name: &str,
-) -> anyhow::Result<()> {
-    let CollectionBodies { quota_bytes, policies, .. } = definition;
-    let path = format!("/admin/collections/{}", segment(name));
-    if !quota_bytes.is_null() {
-        let change = json!({ "quota_bytes": quota_bytes });
-        client.send(&ApiRequest::patch(&path).json(&change)?).await?;
-    }
-    for policy in policies.as_array().into_iter().flatten() {
-        client.send(&creation(&format!("{path}/policies"), policy)?).await?;
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ mod log_end;
 mod proof;
 mod reference_order;
 mod replay;
+mod sql;
 mod state;
 
 use std::fs;

@@ -8,6 +8,7 @@ mod results;
 mod settings;
 
 use aerodb_engine::StateView;
+use aerodb_engine::sql::{SqlSchema, to_failure};
 use aerodb_proto as proto;
 use axum::extract::Request;
 use axum::response::Response;
@@ -27,6 +28,7 @@ use aerodb_api_core::request::{as_of, idempotency};
 use aerodb_api_core::sql::{EXPOSED_SCHEMA, SqlMode, SqlRequest, run_sql};
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
 use aerodb_api_http::budget::mark_read_only;
+use aerodb_api_http::error::Problem;
 
 /// The maximum size of a request body.
 const ARGUMENTS_BYTES_MAX: usize = 1 << 20;
@@ -123,9 +125,20 @@ impl SqlCall<'_> {
         let asked = UrlQuery::of_request(given.row_parameters.clone(), headers)?;
         let preferences = RequestPreferences::of(headers);
         refuse_max_affected(preferences)?;
-        let (function, arguments) = given.choose_overload(schema.catalog(), self.name)?;
+        let (function, arguments) =
+            given.choose_overload(schema.catalog(), self.name).map_err(|error| {
+                report_broken(schema, self.name)
+                    .map_or(RestFailure::Refused(error), RestFailure::Problem)
+            })?;
         let can_write = schema.catalog().can_call_write(function);
         let query = ResultQuery::plan(view, function, asked, preferences, can_write)?;
         Ok(PlannedCall { arguments, can_write, query })
     }
+}
+
+/// The error for a stored function that this version cannot compile, and that no call matches.
+fn report_broken(schema: &SqlSchema, name: &str) -> Option<Problem> {
+    let call = proto::SqlCall { name: name.to_owned(), ..Default::default() };
+    let error = schema.find_function(&call).err().filter(|error| error.code == "55000")?;
+    Some(to_failure(&error).into())
 }

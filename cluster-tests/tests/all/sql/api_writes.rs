@@ -1,0 +1,96 @@
+//! Responses to API writes whose rows a default or a trigger completes, skips or refuses.
+
+use anyhow::{Result, ensure};
+use cluster_tests::{Cluster, Options, TestAnswer, TestClient};
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::{PASSWORD, TestAccount, assert_checks_pass, expect_rows, expect_sqlstate};
+
+const SCHEMA: &str = "
+    create table moods (id uuid primary key default auth.uid(), level int default 1, note text);
+    create table pins (board text, slot int default 1, label text, primary key (board, slot));
+    create table tasks (id text primary key);
+    create function spare_task() returns trigger language plpgsql as $$
+    begin
+      if tg_op = 'DELETE' then
+        if old.id = 'kept' then return null; end if;
+        return old;
+      end if;
+      if new.id like 'draft%' then return null; end if;
+      return new;
+    end $$;
+    create trigger spare_task before insert or delete on tasks
+    for each row execute function spare_task();
+    create function screen_user() returns trigger language plpgsql as $$
+    begin
+      if new.email like 'spam%' then raise exception 'a private reason'; end if;
+      return new;
+    end $$;
+    create trigger screen_user after insert on auth.users
+    for each row execute function screen_user();";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn api_writes_report_what_sql_made_of_their_rows() {
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
+    cluster.define_sql(SCHEMA).await.unwrap();
+    let service = cluster.client(1);
+    let ann = TestAccount::sign_up(&service, "ann").await.unwrap();
+    assert_checks_pass(&[
+        ("upserts use default keys", check_upserts(&ann).await),
+        ("skipped rows are left out", check_skipped_rows(&service).await),
+        ("operators can skip triggers", check_skip_header(&service, &ann).await),
+        ("a trigger fails a sign-up", check_failed_sign_up(&service).await),
+    ]);
+}
+
+async fn upsert(client: &TestClient, path: &str, body: Value) -> Result<TestAnswer> {
+    let request = client.request(Method::POST, path).json(&body);
+    request.header("prefer", "resolution=merge-duplicates,return=representation").send().await?.ok()
+}
+
+fn expect_body(response: &TestAnswer, expected: Value) -> Result<()> {
+    ensure!(response.body == expected, "expected {expected}, got {response}");
+    Ok(())
+}
+
+async fn check_upserts(ann: &TestAccount) -> Result<()> {
+    upsert(&ann.client, "/rest/v1/moods", json!({ "note": "calm" })).await?.expect_status(201)?;
+    let merged = upsert(&ann.client, "/rest/v1/moods", json!({ "level": 3 })).await?;
+    expect_body(&merged, json!([{ "id": ann.id, "level": 3, "note": "calm" }]))?;
+    let pins = "/rest/v1/pins?select=board,slot,label";
+    upsert(&ann.client, pins, json!({ "board": "a", "label": "old" })).await?;
+    let merged = upsert(&ann.client, pins, json!({ "board": "a", "label": "new" })).await?;
+    expect_body(&merged.expect_status(200)?, json!([{ "board": "a", "slot": 1, "label": "new" }]))?;
+    expect_sqlstate(&ann.client.post("/rest/v1/pins", &json!({ "colour": 1 })).await?, "PGRST204")
+}
+
+async fn check_skipped_rows(service: &TestClient) -> Result<()> {
+    service.post("/api/tasks", &json!({ "id": "draft" })).await?.expect_status(204)?;
+    let rows = json!([{ "id": "draft" }, { "id": "gone" }, { "id": "kept" }]);
+    let inserted = upsert(service, "/rest/v1/tasks", rows).await?;
+    expect_body(&inserted, json!([{ "id": "gone" }, { "id": "kept" }]))?;
+    let delete = service.request(Method::DELETE, "/rest/v1/tasks?id=not.is.null");
+    let deleted = delete.header("prefer", "return=representation").send().await?;
+    expect_body(&deleted, json!([{ "id": "gone" }]))?;
+    expect_rows(service, "select id from tasks", json!([["kept"]])).await
+}
+
+async fn check_skip_header(service: &TestClient, ann: &TestAccount) -> Result<()> {
+    for (client, status) in [(&ann.client, 403), (service, 201)] {
+        let insert = client.request(Method::POST, "/api/tasks").json(&json!({ "id": "draft-2" }));
+        insert.header("aerodb-skip-triggers", "true").send().await?.expect_status(status)?;
+    }
+    Ok(())
+}
+
+async fn check_failed_sign_up(service: &TestClient) -> Result<()> {
+    let user = json!({ "email": "spam@example.com", "password": PASSWORD });
+    let response = service.with_token(None).post("/auth/v1/signup", &user).await?;
+    let message = "Database error saving new user";
+    expect_body(
+        &response,
+        json!({ "code": 500, "error_code": "unexpected_failure", "msg": message }),
+    )?;
+    expect_rows(service, "select email from auth.users", json!([["ann@example.com"]])).await
+}

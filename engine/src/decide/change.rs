@@ -1,6 +1,7 @@
 //! A change of a document's fields: a merge patch or an update, as prepare left it.
 
 use aerodb_proto::Refusal;
+use bytes::Bytes;
 
 use super::refusal;
 use crate::json::{SpliceResult, Value};
@@ -13,8 +14,7 @@ const PATCH_BYTE_STEPS: usize = 8;
 
 pub(super) struct DocumentPatch {
     kind: PatchKind,
-    /// The length of its JSON.
-    bytes: usize,
+    pub(super) json: Bytes,
 }
 
 enum PatchKind {
@@ -35,7 +35,7 @@ impl DocumentPatch {
                     .map_err(|error| refusal(error.code, error.message))?,
             ),
         };
-        Ok(Self { kind, bytes: bytes.len() })
+        Ok(Self { kind, json: Bytes::copy_from_slice(bytes) })
     }
 
     /// What it costs to apply the patch to a document of `document_bytes`, in steps.
@@ -44,7 +44,7 @@ impl DocumentPatch {
             PatchKind::Merge(_) => 1,
             PatchKind::Update(update) => 1 + update.pull_tests_max(),
         };
-        self.bytes * PATCH_BYTE_STEPS + document_bytes * passes
+        self.json.len() * PATCH_BYTE_STEPS + document_bytes * passes
     }
 
     /// The top-level fields that the change names.

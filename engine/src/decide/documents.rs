@@ -181,7 +181,7 @@ impl OverlayWriter<'_> {
         options: InsertOptions<'_>,
     ) -> Result<WrittenDocument, DecideError> {
         let completed = self.with_defaults(to, document)?;
-        if let Some(table) = self.find_sql_table(to, None, Some(&document.fields))? {
+        if let Some(table) = self.find_sql_table(to, &document.id, None, Some(&document.fields))? {
             let unchecked = completed.as_ref().map(|_| to.unchecked());
             let target = (unchecked.as_ref().unwrap_or(to), &*table);
             let document = completed.as_ref().unwrap_or(document);
@@ -255,7 +255,9 @@ impl OverlayWriter<'_> {
         existing: DocumentRecord,
         origin: WriteOrigin<'_>,
     ) -> Result<WrittenDocument, DecideError> {
-        if let Some(table) = self.find_sql_table(to, Some(&existing), Some(&document.fields))? {
+        if let Some(table) =
+            self.find_sql_table(to, &document.id, Some(&existing), Some(&document.fields))?
+        {
             return self.write_sql_row((to, &table), document, Some(existing), origin);
         }
         let body =
@@ -301,25 +303,16 @@ impl OverlayWriter<'_> {
         existing: Option<DocumentRecord>,
     ) -> Result<WrittenDocument, DecideError> {
         let Some(existing) = existing else { return Err(no_document(&to.name, id).into()) };
-        self.meter.spend(change.steps(existing.body.len()))?;
-        let fields = match change.splice(&existing.body) {
-            Some(SpliceResult::Same) => None,
-            Some(SpliceResult::Changed(fields)) => Some(fields),
-            None => {
-                self.meter.spend(estimate_parse_steps(&existing.body))?;
-                let fields = fields_of(parse_stored(&existing)?);
-                // As they are written: 0.0 and -0.0 are equal values.
-                let before = fields.to_bytes();
-                let after = change.apply(fields, self.limits);
-                let after =
-                    after.map_err(|refusal| DecideError::from(refusal).of_document(id))?.to_bytes();
-                (after != before).then_some(after)
-            }
-        };
+        let input = || body::remove_stamps(&existing.body);
+        let fields = self.meter.memoize(input, &change.json, || self.apply(change, &existing))?;
+        let fields = fields.map_err(|refusal| DecideError::from(refusal).of_document(id))?;
         // As in PostgreSQL, triggers and `check` also apply to an update that changes nothing.
         let fields = match fields {
             Some(fields) => fields,
-            None if self.find_sql_table(to, Some(&existing), Some(&existing.body))?.is_some() => {
+            None if self
+                .find_sql_table(to, id, Some(&existing), Some(&existing.body))?
+                .is_some() =>
+            {
                 fields_of(parse_stored(&existing)?).to_bytes()
             }
             None => {
@@ -329,6 +322,27 @@ impl OverlayWriter<'_> {
         };
         let document = NewDocument { id: id.to_owned(), fields: fields.into() };
         self.update(to, &document, existing, WriteOrigin::Patch(change))
+    }
+
+    /// The fields of `existing` after `change`; `None` if they stay the same.
+    fn apply(
+        &self,
+        change: &DocumentPatch,
+        existing: &DocumentRecord,
+    ) -> Result<Result<Option<Vec<u8>>, Refusal>, DecideError> {
+        self.meter.spend(change.steps(existing.body.len()))?;
+        Ok(match change.splice(&existing.body) {
+            Some(SpliceResult::Same) => Ok(None),
+            Some(SpliceResult::Changed(fields)) => Ok(Some(fields)),
+            None => {
+                self.meter.spend(estimate_parse_steps(&existing.body))?;
+                let fields = fields_of(parse_stored(existing)?);
+                // Compared as JSON text, because 0.0 and -0.0 are equal values.
+                let before = fields.to_bytes();
+                let after = change.apply(fields, self.limits).map(|after| after.to_bytes());
+                after.map(|after| (after != before).then_some(after))
+            }
+        })
     }
 
     /// Returns false if a BEFORE trigger keeps the document.
@@ -352,7 +366,7 @@ impl OverlayWriter<'_> {
         existing: Option<DocumentRecord>,
     ) -> Result<bool, DecideError> {
         let Some(existing) = existing else { return Err(no_document(&to.name, id).into()) };
-        if let Some(table) = self.find_sql_table(to, Some(&existing), None)? {
+        if let Some(table) = self.find_sql_table(to, id, Some(&existing), None)? {
             return self.delete_sql_row((to, &table), id, existing);
         }
         self.overlay.stage_document(to.id, id, Some(existing), None);
@@ -366,7 +380,9 @@ impl OverlayWriter<'_> {
         document: &NewDocument,
         existing: Option<DocumentRecord>,
     ) -> Result<WrittenDocument, DecideError> {
-        if let Some(table) = self.find_sql_table(to, existing.as_ref(), Some(&document.fields))? {
+        if let Some(table) =
+            self.find_sql_table(to, &document.id, existing.as_ref(), Some(&document.fields))?
+        {
             let origin = match existing {
                 Some(_) => WriteOrigin::Internal,
                 None => WriteOrigin::Insert(InsertOptions::default()),

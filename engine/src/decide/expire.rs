@@ -14,8 +14,9 @@ use super::references::ReferenceChecks;
 use super::refusal;
 use crate::state::record::DocumentRecord;
 
-/// SQL steps after which the remaining documents are left to the next command.
-const TRIGGER_STEPS_MAX: u64 = 400_000;
+/// SQL steps after which the remaining documents are left to the next command. The triggers of each
+/// document therefore have at least half of the command's budget.
+const TRIGGER_STEPS_MAX: u64 = aerodb_sql::SqlLimits::WRITING.steps_max / 2;
 
 /// Deletes those documents that are still as they were seen, and whose time is over by the leader's
 /// clock: times given before may be ahead of it.

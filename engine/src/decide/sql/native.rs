@@ -20,6 +20,10 @@ use crate::json::{MemberNames, Value};
 use crate::sql::{MappedTable, SQL_ERROR, TableKind, to_refusal};
 use crate::state::record::DocumentRecord;
 
+/// The rows whose AFTER triggers share a session, and so its limits on rows and memory. Steps are
+/// limited for the whole command.
+const SESSION_ROWS_MAX: usize = 32;
+
 /// The trigger state of the command being decided.
 #[derive(Default)]
 pub(in crate::decide) struct NativeState {
@@ -61,6 +65,12 @@ pub(in crate::decide) enum WriteOrigin<'a> {
     Internal,
 }
 
+impl WriteOrigin<'_> {
+    fn is_id_generated(self) -> bool {
+        matches!(self, Self::Insert(options) if options.is_id_generated)
+    }
+}
+
 /// Converts an error that the interpreter or the row mapping raised.
 pub(in crate::decide) fn refuse_sql(error: SqlError) -> DecideError {
     DecideError::Refused(to_refusal(&error))
@@ -73,6 +83,7 @@ impl OverlayWriter<'_> {
     pub(in crate::decide) fn find_sql_table(
         &mut self,
         to: &TargetCollection,
+        id: &str,
         existing: Option<&DocumentRecord>,
         fields: Option<&[u8]>,
     ) -> Result<Option<Arc<MappedTable>>, DecideError> {
@@ -97,9 +108,11 @@ impl OverlayWriter<'_> {
         let has_only_triggers = table.kind != TableKind::Collection
             || (definition.is_schemaless && definition.checks.is_empty());
         let mut versions = existing.map(|it| &it.body[..]).into_iter().chain(fields);
-        // A developer's trigger must not be able to lock an operator out or keep one in.
+        // A developer's trigger must not be able to lock an operator out or keep one in. A user
+        // who was migrated with an ID that is not a UUID has no row, but must be able to sign in.
         if (has_only_triggers && self.overlay.sql.skips_triggers)
-            || (table.kind == TableKind::AuthUsers && versions.any(is_operator))
+            || (table.kind == TableKind::AuthUsers
+                && (uuid::Uuid::parse_str(id).is_err() || versions.any(is_operator)))
         {
             return Ok(None);
         }
@@ -109,11 +122,12 @@ impl OverlayWriter<'_> {
 
     /// Ends a statement by firing the AFTER triggers of its rows.
     pub(in crate::decide) fn fire_after_triggers(&mut self) -> Result<(), DecideError> {
-        if self.overlay.sql.native.queued.is_empty() {
-            return Ok(());
+        let mut queued = std::mem::take(&mut self.overlay.sql.native.queued).into_iter();
+        while queued.len() > 0 {
+            let writes = queued.by_ref().take(SESSION_ROWS_MAX).collect();
+            self.run_for_rows(0, |session, regexes| session.fire_after_triggers(writes, regexes))?;
         }
-        let writes = std::mem::take(&mut self.overlay.sql.native.queued);
-        self.run_for_rows(0, |session, regexes| session.fire_after_triggers(writes, regexes))
+        Ok(())
     }
 
     /// Runs SQL on behalf of `request_rows` rows, each of which adds to the command's limits.

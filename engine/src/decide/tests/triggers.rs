@@ -194,7 +194,7 @@ fn cascades_from_a_plain_collection_fire_triggers() {
 #[test]
 fn failing_trigger_does_not_block_expiry() {
     let body = "if old.id = 'a' then raise exception 'no'; end if;
-        while old.id = 'b' loop end loop; return old;";
+        while old.id = 'b' loop null; end loop; return old;";
     let mut leader = start_with_trigger("after delete", body);
     accept(&mut leader, &create_index("c", r#"{"name":"t","fields":["at"],"ttl_seconds":0}"#));
     leader.build(10);
@@ -299,7 +299,7 @@ fn large_insert_with_ordinary_triggers_fits_its_budget() {
         trigger_function(
             "tally",
             "update log set n = coalesce(n, 0) + 1 where id = 'log';
-             insert into d (id, of) values (new.id, new.slug); return null;",
+             insert into d (id, slug) values (new.id, new.slug); return null;",
         ),
     ];
     let triggers = vec![
@@ -311,7 +311,7 @@ fn large_insert_with_ordinary_triggers_fits_its_budget() {
     let rows: Vec<_> = (0..1_000).map(|n| json!({ "id": format!("r{n}"), "t": "a b" })).collect();
     accept(&mut leader, &insert("c", &Json::from(rows).to_string()));
     assert_eq!(read(&leader, "log", "log")["n"], 1_000);
-    assert_eq!(read(&leader, "d", "r999"), json!({ "of": "a-b" }));
+    assert_eq!(read(&leader, "d", "r999"), json!({ "slug": "a-b" }));
 }
 
 /// A new write path has to use the methods of `OverlayWriter` that run triggers.

@@ -9,7 +9,7 @@ use aerodb_sql::{
 use super::{WriteOrigin, refuse_sql};
 use crate::credential::AccessOperation;
 use crate::decide::documents::{
-    DecideError, OverlayWriter, TargetCollection, WrittenDocument, already_exists,
+    DecideError, OverlayWriter, TargetCollection, WrittenDocument, already_exists, parse_stored,
 };
 use crate::decide::{references, refusal};
 use crate::json::{self, Value};
@@ -17,9 +17,6 @@ use crate::sql::{MappedTable, TableKind};
 use crate::state::record::DocumentRecord;
 use crate::work::estimate_parse_steps;
 use crate::{body, prepare};
-
-/// Columns of `auth.users` and `storage.objects` that change with every write of their document.
-const WRITE_TIME_COLUMNS: [&str; 2] = ["updated_at", "last_accessed_at"];
 
 impl OverlayWriter<'_> {
     /// Writes `sent` over `existing`, as the SQL of `table` leaves it.
@@ -44,7 +41,8 @@ impl OverlayWriter<'_> {
             let document = self.build_document(table, &mut write, sent, existing.as_ref())?;
             (write, document, verdict)
         } else {
-            let (write, document) = self.prepare_service_row(table, sent, &render(sent), old)?;
+            let (write, document) =
+                self.prepare_service_row(table, (sent, &render(sent)), old, existing.as_ref())?;
             (write, document, RowVerdict::Accepted)
         };
         let is_unchanged = matches!(origin, WriteOrigin::Patch(_))
@@ -75,6 +73,13 @@ impl OverlayWriter<'_> {
             }
             existing => {
                 let replaced = self.vacate_id(to, (&sent.id, &document.id), existing)?;
+                if origin.is_id_generated() && document.id != sent.id {
+                    // The caller did not choose the number, so it may be ahead of the counter.
+                    let guard = self.guard.take();
+                    let counted = self.check_number(to, &document.id);
+                    self.guard = guard;
+                    counted?;
+                }
                 // The node that prepared the command validated only what was sent.
                 let unchecked = (document.fields != sent.fields).then(|| to.unchecked());
                 let to = unchecked.as_ref().unwrap_or(to);
@@ -130,9 +135,13 @@ impl OverlayWriter<'_> {
         origin: WriteOrigin<'_>,
     ) -> Result<HostWrite, DecideError> {
         let fields = parse_fields(sent)?;
-        let is_id_generated = matches!(origin, WriteOrigin::Insert(it) if it.is_id_generated);
+        let definition = &table.table.definition;
+        let is_counted = to.integer_ids
+            && table
+                .id_column()
+                .is_none_or(|at| definition.columns[at].source == ColumnSource::Plain);
         // Otherwise the primary key's default or a trigger provides the ID.
-        let has_id = !is_id_generated || to.integer_ids || table.table.definition.is_schemaless;
+        let has_id = !origin.is_id_generated() || is_counted || definition.is_schemaless;
         let new = table.read_values(has_id.then_some(&*sent.id), &fields).map_err(refuse_sql)?;
         let mut assigned = match origin {
             WriteOrigin::Insert(_) | WriteOrigin::Replace => {
@@ -157,18 +166,18 @@ impl OverlayWriter<'_> {
     fn prepare_service_row(
         &mut self,
         table: &MappedTable,
-        sent: &NewDocument,
-        body: &[u8],
+        (sent, body): (&NewDocument, &[u8]),
         old: Option<StoredRow>,
+        existing: Option<&DocumentRecord>,
     ) -> Result<(HostWrite, NewDocument), DecideError> {
         let new = table.read_row(body).map_err(refuse_sql)?.values;
-        let assigned = match &old {
-            Some(old) => list_changes(table, &old.values, &new),
+        let assigned = match old.as_ref().zip(existing) {
+            Some((old, existing)) => {
+                list_changes(table, &old.values, &read_with_old_times(table, sent, existing)?)
+            }
             None => (0..table.table.definition.columns.len()).map(TableField::Column).collect(),
         };
-        let is_visible =
-            assigned.iter().any(|field| !WRITE_TIME_COLUMNS.contains(&name_column(table, field)));
-        let assigned = if is_visible { assigned } else { Vec::new() };
+        let is_visible = !assigned.is_empty();
         let mut write =
             HostWrite { table: table.table.clone(), old, new: Some(new.clone()), assigned };
         if is_visible && let RowVerdict::Invalid(error) = self.prepare_row(table, &mut write)? {
@@ -296,21 +305,32 @@ fn find_fields<'n>(
     table: &MappedTable,
     names: impl Iterator<Item = &'n str>,
 ) -> SqlResult<Vec<TableField>> {
-    let find = |name: &str| {
-        table.find_column(name).ok_or_else(|| {
-            let relation = &table.table.definition.name;
+    let definition = &table.table.definition;
+    let find = |name: &str| match table.find_column(name) {
+        Some(field) => Some(Ok(field)),
+        // SQL cannot name this field, and leaves it as it is.
+        None if definition.is_schemaless => None,
+        None => {
+            let relation = &definition.name;
             let message = format!("column \"{name}\" of relation \"{relation}\" does not exist");
-            SqlError::new("42703", message)
-        })
+            Some(Err(SqlError::new("42703", message)))
+        }
     };
-    names.map(find).collect()
+    names.filter_map(find).collect()
 }
 
-fn name_column<'t>(table: &'t MappedTable, field: &'t TableField) -> &'t str {
-    match field {
-        TableField::Column(at) => &table.table.definition.columns[*at].name,
-        TableField::Undeclared(name) => name,
+/// The row of a service's document `sent`, with the timestamps of the version that it replaces.
+fn read_with_old_times(
+    table: &MappedTable,
+    sent: &NewDocument,
+    existing: &DocumentRecord,
+) -> Result<Vec<SqlValue>, DecideError> {
+    let (mut fields, stored) = (parse_fields(sent)?, parse_stored(existing)?);
+    if let Value::Object(members) = &mut fields {
+        let header = stored.as_object().unwrap_or_default().iter();
+        members.extend(header.filter(|(name, _)| name.starts_with('_')).cloned());
     }
+    table.read_values(Some(&sent.id), &fields).map_err(refuse_sql)
 }
 
 /// The fields in which two rows differ.

@@ -63,7 +63,7 @@ fn before_trigger_changes_only_a_users_metadata() {
 fn object_triggers_fire() {
     let mut leader = start();
     define(&mut leader, &[], log_triggers("storage.objects"), Vec::new());
-    let object = json!({ "bucket_id": "b", "name": "a.txt" });
+    let object = json!({ "object_id": ANN, "bucket_id": "b", "name": "a.txt" });
     accept(&mut leader, &SystemWrite::new().insert(&OBJECTS, ANN, &object).unwrap().command(None));
     let expected = format!("before insert objects {ANN};after insert objects {ANN};");
     assert_eq!(take_log(&mut leader), expected);

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aerodb_proto::{Collection, RevisionRange};
+use aerodb_proto::{Collection, RevisionRange, SqlDefinitions};
+use aerodb_sql::RowOperation;
 use prost::Message;
 
+use crate::credential::USERS;
 use crate::date_time::InCollection;
 use crate::error::Error;
 use crate::index::CompiledIndex;
@@ -14,6 +16,7 @@ use crate::kv::KvSnapshot;
 use crate::policy::CollectionPolicies;
 use crate::schema::Schema;
 use crate::schema::versions::SchemaVersions;
+use crate::sql::{OBJECTS_COLLECTION, SQL_COLLECTION, SchemaCache, SqlSchema};
 use crate::state::{META, keys};
 
 /// The id of the system collection of API keys.
@@ -45,6 +48,7 @@ pub struct Catalog {
     /// Revisions at which a restore had written only a part, for each collection that has some, by
     /// its id.
     unsettled: BTreeMap<u32, Vec<RevisionRange>>,
+    sql: SchemaCache,
 }
 
 /// The indexes of a collection.
@@ -67,6 +71,43 @@ impl Catalog {
             catalog.insert(collection)?;
         }
         Ok(catalog)
+    }
+
+    /// This catalog, reusing what `previous` has compiled of its SQL definitions.
+    pub(crate) fn following(self, previous: &Self) -> Self {
+        Self { sql: previous.sql.succeed(), ..self }
+    }
+
+    /// The compiled SQL definitions. The first call after a change compiles them.
+    pub fn sql(&self) -> &Arc<SqlSchema> {
+        self.sql.load(self.iter().map(|collection| &**collection), || self.sql_definitions())
+    }
+
+    /// The stored SQL definitions that belong to no collection.
+    pub fn sql_definitions(&self) -> Option<&SqlDefinitions> {
+        self.get(SQL_COLLECTION)?.sql_definitions.as_deref()
+    }
+
+    /// Whether columns, checks or triggers apply to this kind of write. It is also true if a trigger
+    /// does not compile, so that the write is refused. Nothing is compiled for a collection without
+    /// triggers.
+    pub fn has_sql_behavior(&self, collection: &Collection, operation: RowOperation) -> bool {
+        let has_triggers = match &collection.sql_table {
+            // A dropped collection is hidden under a system name, and SQL does not know it.
+            Some(_) if is_system(&collection.name) => false,
+            Some(table) => {
+                let has_columns = !table.columns.is_empty() || !table.checks.is_empty();
+                if has_columns && operation != RowOperation::Delete {
+                    return true;
+                }
+                !table.triggers.is_empty()
+            }
+            None => {
+                (collection.name == USERS.name || collection.name == OBJECTS_COLLECTION)
+                    && self.sql_definitions().is_some_and(|all| !all.service_triggers.is_empty())
+            }
+        };
+        has_triggers && self.sql().has_triggers(collection.id, operation)
     }
 
     /// The collection called `name`.
@@ -264,6 +305,7 @@ impl Catalog {
             self.relate(collection.id, is_dropped);
         }
         self.collections.insert(collection.name.clone(), Arc::new(collection));
+        self.sql = self.sql.succeed();
         Ok(())
     }
 
@@ -275,6 +317,7 @@ impl Catalog {
             self.defaults.remove(&collection.id);
             self.unsettled.remove(&collection.id);
             self.relate(collection.id, true);
+            self.sql = self.sql.succeed();
         }
     }
 }

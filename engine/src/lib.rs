@@ -42,6 +42,7 @@ mod scan_threads;
 pub mod schema;
 mod shared_folder;
 pub mod snapshots;
+pub mod sql;
 mod state;
 mod state_dir;
 #[cfg(test)]

@@ -7,6 +7,7 @@ use crate::builtins::{self, RegexCache};
 use crate::plan::BoundQuery;
 use crate::syntax::definitions::{FunctionSelector, FunctionSyntax, TopLevelSyntax, TriggerSyntax};
 use crate::syntax::program::ProgramSyntax;
+use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::{QualifiedName, SyntaxSummary, TypeSyntax};
 use crate::{EnumType, RowType, SqlResult, SqlStatement, SqlTable, SqlType, TableDefinition};
 
@@ -34,6 +35,8 @@ pub struct SqlCatalog {
     /// By the address of a program, which this catalog keeps alive, and the triggering table.
     programs: Arc<RwLock<BTreeMap<ProgramKey, Arc<ProgramCache>>>>,
     pub(crate) regexes: Arc<RegexCache>,
+    /// Replaces [`DEFAULT_GRANTEES`].
+    default_grantees: Option<Vec<String>>,
 }
 
 type ProgramKey = (usize, Option<u32>);
@@ -84,6 +87,11 @@ impl SqlTrigger {
     pub fn source(&self) -> &str {
         &self.syntax.source
     }
+
+    /// Whether this kind of write can fire it.
+    pub fn fires_on(&self, operation: crate::RowOperation) -> bool {
+        self.syntax.operations.contains(&operation)
+    }
 }
 
 impl SqlFunction {
@@ -115,6 +123,21 @@ impl SqlFunction {
         self.syntax.options.returns_set
     }
 
+    /// Whether it returns `trigger`.
+    pub fn is_trigger(&self) -> bool {
+        self.syntax.options.is_trigger
+    }
+
+    /// Whether it is `SECURITY DEFINER`.
+    pub fn is_definer(&self) -> bool {
+        self.syntax.options.is_definer
+    }
+
+    /// Whether it is `STABLE` or `IMMUTABLE`.
+    pub fn is_stable(&self) -> bool {
+        self.syntax.options.is_stable
+    }
+
     /// The roles that can execute it. `public` is every role.
     pub fn grantees(&self) -> &BTreeSet<String> {
         &self.grantees
@@ -144,11 +167,34 @@ impl SqlCatalog {
 
     /// Adds a table. To change one, build a new catalog: functions keep the row types they saw.
     pub fn add_table(&mut self, definition: TableDefinition) -> SqlResult<Arc<SqlTable>> {
-        let key = (definition.schema.clone(), definition.name.clone());
-        let table = Arc::new(crate::session::contain_panics(|| SqlTable::new(definition))?);
+        self.share_table(Arc::new(crate::session::contain_panics(|| SqlTable::new(definition))?))
+    }
+
+    /// Adds a table of another catalog without parsing its expressions again.
+    pub fn share_table(&mut self, table: Arc<SqlTable>) -> SqlResult<Arc<SqlTable>> {
+        let key = (table.definition.schema.clone(), table.definition.name.clone());
         self.add_type(&key.0, &key.1, SqlType::Row(table.row_type.clone()))?;
         self.tables.insert(key, table.clone());
         Ok(table)
+    }
+
+    /// Resolves a type as SQL writes it, such as `numeric(10,2)` or `public.mood[]`.
+    pub fn parse_type(&self, source: &str) -> SqlResult<SqlType> {
+        let tokens = tokenize(source)?;
+        let mut cursor = TokenCursor::new(&tokens);
+        let syntax = cursor.read_type()?;
+        cursor.expect_end()?;
+        self.resolve_type(&syntax, None)
+    }
+
+    /// Sets who can execute the functions that are created from now on.
+    pub fn set_default_grantees(&mut self, roles: Vec<String>) {
+        self.default_grantees = Some(roles);
+    }
+
+    /// Restores the default grants of a Supabase project for new functions.
+    pub fn reset_default_grantees(&mut self) {
+        self.default_grantees = None;
     }
 
     /// Adds an enum with these labels.
@@ -184,6 +230,11 @@ impl SqlCatalog {
     /// All functions.
     pub fn functions(&self) -> impl Iterator<Item = &Arc<SqlFunction>> {
         self.functions.values().flatten()
+    }
+
+    /// Whether a function has this name.
+    pub fn has_function(&self, schema: &str, name: &str) -> bool {
+        self.functions.get(&(schema.to_owned(), name.to_owned())).is_some_and(|all| !all.is_empty())
     }
 
     /// The triggers of a table.
@@ -507,7 +558,10 @@ impl SqlCatalog {
         };
         let input_types: Vec<_> =
             inputs.iter().map(|&slot| parameter_types[slot].clone()).collect();
-        let grantees = DEFAULT_GRANTEES.map(str::to_owned).into();
+        let grantees = match &self.default_grantees {
+            Some(roles) => roles.iter().cloned().collect(),
+            None => DEFAULT_GRANTEES.map(str::to_owned).into(),
+        };
         let mut function = SqlFunction {
             syntax: syntax.clone(),
             parameter_types,

@@ -8,7 +8,8 @@ use crate::{JsonValue, SortDirection, SqlError, SqlMeter, SqlResult, SqlTable, S
 /// Who made the request.
 #[derive(Clone, Debug)]
 pub struct SqlCaller {
-    /// The role that grants apply to, such as `anon` or `authenticated`.
+    /// The role that grants apply to, such as `anon`. Grants to `authenticated` also apply to
+    /// every caller with a `sub` claim.
     pub role: String,
     /// The claims of the caller's JWT, if there is one.
     pub claims: Option<JsonValue>,
@@ -115,8 +116,8 @@ pub struct CascadeAction {
     pub table: Arc<SqlTable>,
     /// The referencing row, as it is now.
     pub row: StoredRow,
-    /// New values by column, or `None` to delete the row.
-    pub assignments: Option<Vec<(usize, SqlValue)>>,
+    /// New values by field, or `None` to delete the row.
+    pub assignments: Option<Vec<(TableField, SqlValue)>>,
 }
 
 /// A request of `net.http_post` or a database webhook.
@@ -166,6 +167,11 @@ pub trait SqlHost {
 
     /// Reads rows that the policies allow. Calls [`SqlMeter::count_read`] for each row examined.
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage>;
+
+    /// Fails if the request was cancelled or its deadline has passed. It is called periodically.
+    fn check_interrupt(&self) -> SqlResult<()> {
+        Ok(())
+    }
 
     /// The value of `current_setting(name)`, such as `request.headers`.
     fn read_setting(&self, _name: &str) -> Option<String> {
@@ -229,6 +235,12 @@ pub trait SqlHost {
         Err(read_only())
     }
 
+    /// Begins a query or a write, inside any that is running. Policies see the data as it is now.
+    fn begin_statement(&mut self) {}
+
+    /// Ends the innermost statement, after its AFTER triggers or its failure.
+    fn end_statement(&mut self) {}
+
     /// A position in the sequence of writes. Statements nest through triggers and functions, and
     /// each settles only the writes since its own mark.
     fn mark_writes(&self) -> usize {
@@ -255,9 +267,9 @@ pub trait SqlHost {
     /// Closes the innermost savepoint. Unless it `is_kept`, its writes and requests are undone.
     fn close_savepoint(&mut self, _is_kept: bool) {}
 
-    /// Advances the sequence `schema.name`, or sets it so that `restart` is its next value.
-    /// Savepoints do not undo this.
-    fn advance_sequence(&mut self, _sequence: &str, _restart: Option<i64>) -> SqlResult<i64> {
+    /// Advances the sequence `schema.name`, or sets it to the value and the `is_called` flag of
+    /// `setval`. Savepoints do not undo this.
+    fn advance_sequence(&mut self, _name: &str, _restart: Option<(i64, bool)>) -> SqlResult<i64> {
         Err(read_only())
     }
 

@@ -28,9 +28,10 @@ pub use host::{
     ScanRequest, SqlCaller, SqlHost, StoredRow, TableField,
 };
 pub use limits::{SqlLimits, SqlMeter};
-pub use session::{QueryResult, RowWrite, SqlSession};
-pub use syntax::definitions::SqlStatement;
-pub use syntax::tokens::split_script;
+pub use run::write::phases::{HostWrite, RequestRegexes, RowVerdict};
+pub use session::{QueryResult, RowWrite, SqlSession, contain_panics, is_panic_contained};
+pub use syntax::definitions::{DefinitionName, SqlStatement};
+pub use syntax::tokens::{check_nesting, split_script};
 pub use syntax::tree::SortDirection;
 pub use table::{
     ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, SqlTable, TableDefinition,

@@ -35,6 +35,8 @@ pub(crate) const CACHED_REGEX_BYTES_MAX: usize = 128 << 10;
 pub(crate) const CACHED_REGEXES_MAX: usize = 128;
 /// Rows in one page of a scan.
 pub(crate) const PAGE_ROWS_MAX: usize = 256;
+/// Steps between two calls of [`crate::SqlHost::check_interrupt`].
+pub(crate) const INTERRUPT_INTERVAL_STEPS: u64 = 50_000;
 /// Bytes that count as one step when they are read or written.
 pub(crate) const BYTES_PER_STEP: usize = 16;
 /// Values above this size count as memory until their statement ends.
@@ -66,9 +68,10 @@ pub struct SqlLimits {
 }
 
 impl SqlLimits {
-    /// For calls that can write, which delay all other writes.
+    /// For calls that can write, which delay all other writes. The steps are meant to take about
+    /// 10 ms in a release build.
     pub const WRITING: Self = Self {
-        steps_max: 400_000,
+        steps_max: 200_000,
         read_rows_max: 10_000,
         written_rows_max: 2_000,
         memory_bytes_max: 16 << 20,
@@ -116,6 +119,11 @@ impl SqlMeter {
         self.steps
     }
 
+    /// The steps that are left.
+    pub fn remaining_steps(&self) -> u64 {
+        self.limits.steps_max.saturating_sub(self.steps)
+    }
+
     /// Counts steps, and fails beyond the limit.
     #[inline]
     pub fn spend(&mut self, steps: usize) -> SqlResult<()> {
@@ -151,12 +159,18 @@ impl SqlMeter {
         Ok(())
     }
 
-    /// Fails unless `bytes` more can be allocated, and charges for filling them.
-    pub(crate) fn reserve(&mut self, bytes: usize) -> SqlResult<()> {
+    /// Fails unless `bytes` more can be allocated.
+    pub fn check_memory(&self, bytes: usize) -> SqlResult<()> {
         let held = self.statement_bytes + self.function_bytes + self.session_bytes;
         if held.saturating_add(bytes) > self.limits.memory_bytes_max {
             return Err(SqlError::limit("53200", "memory_bytes_max", self.limits.memory_bytes_max));
         }
+        Ok(())
+    }
+
+    /// Fails unless `bytes` more can be allocated, and charges for filling them.
+    pub(crate) fn reserve(&mut self, bytes: usize) -> SqlResult<()> {
+        self.check_memory(bytes)?;
         self.spend(bytes / BYTES_PER_STEP)
     }
 

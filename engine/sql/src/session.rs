@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use crate::limits::with_stack;
+use crate::limits::{INTERRUPT_INTERVAL_STEPS, with_stack};
 use crate::run::QuerySite;
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::{
@@ -50,11 +50,26 @@ pub struct SqlSession<'a> {
     /// The regular expressions that this session has been charged for compiling.
     pub(crate) regexes: BTreeMap<String, crate::builtins::ActiveRegex>,
     open_savepoints: usize,
+    /// The step count at which the host is next asked for an interrupt.
+    next_interrupt_check: u64,
+}
+
+thread_local! {
+    static IS_PANIC_CONTAINED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
+/// Whether [`contain_panics`] would catch a panic on this thread. A panic hook that ends the
+/// process must ask, because it runs first.
+pub fn is_panic_contained() -> bool {
+    IS_PANIC_CONTAINED.get()
 }
 
 /// Turns a panic into an error, so that a bug fails one call and not the node.
-pub(crate) fn contain_panics<T>(run: impl FnOnce() -> SqlResult<T>) -> SqlResult<T> {
-    catch_unwind(AssertUnwindSafe(|| with_stack(run))).unwrap_or_else(|panic| {
+pub fn contain_panics<T>(run: impl FnOnce() -> SqlResult<T>) -> SqlResult<T> {
+    let was_contained = IS_PANIC_CONTAINED.replace(true);
+    let result = catch_unwind(AssertUnwindSafe(|| with_stack(run)));
+    IS_PANIC_CONTAINED.set(was_contained);
+    result.unwrap_or_else(|panic| {
         let message = panic
             .downcast_ref::<String>()
             .map(String::as_str)
@@ -82,6 +97,7 @@ impl<'a> SqlSession<'a> {
             sequence_values: BTreeMap::new(),
             regexes: BTreeMap::new(),
             open_savepoints: 0,
+            next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
         }
     }
 
@@ -158,7 +174,7 @@ impl<'a> SqlSession<'a> {
         })
     }
 
-    fn enter<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
+    pub(crate) fn enter<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
         let result = contain_panics(|| self.with_savepoint(run));
         // Only a panic leaves any of this behind.
         for _ in 0..std::mem::take(&mut self.open_savepoints) {
@@ -168,6 +184,15 @@ impl<'a> SqlSession<'a> {
         (self.call_depth, self.trigger_depth) = (0, 0);
         (self.meter.statement_bytes, self.meter.function_bytes) = (0, 0);
         result
+    }
+
+    #[inline]
+    pub(crate) fn poll_interrupt(&mut self) -> SqlResult<()> {
+        if self.meter.steps() < self.next_interrupt_check {
+            return Ok(());
+        }
+        self.next_interrupt_check = self.meter.steps().saturating_add(INTERRUPT_INTERVAL_STEPS);
+        self.host.check_interrupt()
     }
 
     pub(crate) fn with_savepoint<T>(

@@ -8,7 +8,7 @@ use crate::syntax::tokens::tokenize;
 use crate::{RowType, SqlResult, SqlType, TableField, UNDECLARED_FIELDS};
 
 /// What the host declares about a collection.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableDefinition {
     /// The host's id of the collection.
     pub id: u32,
@@ -27,7 +27,7 @@ pub struct TableDefinition {
 }
 
 /// A typed column.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ColumnDefinition {
     /// The name.
     pub name: String,
@@ -53,7 +53,7 @@ pub enum ColumnSource {
 }
 
 /// An index.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IndexDefinition {
     /// The name of the index or its constraint.
     pub name: String,

@@ -25,7 +25,7 @@ use proto::{CatalogChange, ChangeCatalog, Command};
 use super::documents::{DecideError, OverlayWriter};
 use super::overlay::Overlay;
 use super::upkeep::DONE;
-use super::{OperationDecision, refusal, snapshots, system};
+use super::{OperationDecision, refusal, snapshots, sql_definitions, system};
 use changes::CatalogChanges;
 
 pub(super) fn change(
@@ -41,6 +41,13 @@ pub(super) fn change(
             format!("{count} changes exceed the limit of {max} per request: split the request");
         return Err(refusal("too_large", detail).into());
     }
+    if let Some((at, change)) = find_sql_change(command) {
+        if at + 1 != count {
+            let detail = "the change of SQL definitions must be the last change";
+            return Err(DecideError::from(refusal("invalid_request", detail)).with_index(at));
+        }
+        sql_definitions::check_revision(writer.overlay, change)?;
+    }
     let is_careful = writer.snapshot_first;
     let named = if is_careful { endangered(writer.overlay, command) } else { BTreeSet::new() };
     let (decision, changed) = change_after_snapshot(writer, command, &named)?;
@@ -50,6 +57,14 @@ pub(super) fn change(
     // Some were as they are to be: they need no snapshot.
     writer.overlay.discard();
     Ok(change_after_snapshot(writer, command, &changed)?.0)
+}
+
+/// The first change of SQL definitions, and its position.
+fn find_sql_change(command: &ChangeCatalog) -> Option<(usize, &proto::ChangeSql)> {
+    command.changes.iter().enumerate().find_map(|(at, change)| match &change.change {
+        Some(Change::ChangeSql(change)) => Some((at, change)),
+        _ => None,
+    })
 }
 
 /// Names the document of a refusal that came up when all was staged.
@@ -84,6 +99,8 @@ fn change_after_snapshot(
     saved: &BTreeSet<u32>,
 ) -> Result<(OperationDecision, BTreeSet<u32>), DecideError> {
     let mut changes = CatalogChanges::of(command);
+    let sql_change =
+        find_sql_change(command).map(|change| (change, writer.overlay.catalog().sql().clone()));
     if let Some(documents) = &command.documents {
         for wanted in &documents.collections {
             let created = system::ensure(writer.overlay, wanted, writer.stamp)?;
@@ -100,6 +117,10 @@ fn change_after_snapshot(
         changes.make(writer, at, change).map_err(|stop| stop.with_index(at))?;
     }
     changes.make_waiting_references(writer)?;
+    if let Some(((at, change), before)) = sql_change {
+        let effects = sql_definitions::change_definitions(writer, change, &before);
+        changes.effects.extend(effects.map_err(|stop| stop.with_index(at))?);
+    }
     changes.complete_new_collections(writer)?;
     if let Some(documents) = &command.documents {
         let created = system::stage(writer, documents)

@@ -21,7 +21,7 @@ use super::snapshots::{
     BEFORE_RESTORE, declared, drop_collection, find, remove, replace, stage_automatic,
 };
 use super::upkeep::DONE;
-use super::{OperationDecision, refusal};
+use super::{OperationDecision, refusal, sql_definitions};
 use crate::body;
 use crate::catalog::{Catalog, is_system};
 use crate::snapshots::{
@@ -241,6 +241,7 @@ fn new_collection(
         next_schema: None,
         ..wanted.settings().unwrap_or_else(|| source.clone())
     };
+    sql_definitions::detach_copy(&mut new);
     // There is nothing to build: each document that comes back brings its entries.
     new.indexes.retain(|index| index.state() != IndexState::Failed && index.replaces == 0);
     for index in &mut new.indexes {

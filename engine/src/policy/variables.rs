@@ -51,6 +51,13 @@ impl<'a> PolicyVariables<'a> {
         Ok(value.filter(|value| !value.is_null() && value.as_str() != Some("")))
     }
 
+    /// The claims of a signed-in user that have a value.
+    pub(crate) fn list_claims(&self) -> Vec<(String, Value)> {
+        let Principal::User(user) = self.who else { return Vec::new() };
+        let read_claim = |name: &&str| Some(((*name).to_owned(), self.claim(user, name)?));
+        CLAIMS.iter().filter_map(read_claim).collect()
+    }
+
     /// `value` with its variables replaced; `None` for one without a value. Within arrays and
     /// objects such a one is null.
     pub(crate) fn resolved(&self, value: &Value) -> Option<Value> {

@@ -15,6 +15,7 @@ mod policies;
 mod scan;
 mod shape;
 mod snapshots;
+mod sql;
 mod statistics;
 #[cfg(test)]
 mod tests;
@@ -41,6 +42,7 @@ pub use shape::QueryShape;
 pub use snapshots::{
     DifferenceKind, DifferencePage, DocumentDifference, PastCollection, RestoreWork,
 };
+pub use sql::{SqlReadContext, SqlReadOutcome};
 use statistics::StatisticsCache;
 
 pub use crate::state::record::ChangeKind;
@@ -199,7 +201,7 @@ impl StateView {
             .unwrap_or_default();
         let catalog = match meta.catalog_revision == cached.revision {
             true => cached.clone(),
-            false => Arc::new(Catalog::load(&*snapshot, meta.catalog_revision)?),
+            false => Arc::new(Catalog::load(&*snapshot, meta.catalog_revision)?.following(cached)),
         };
         let (cached, uses, helpers) =
             (current.document_cache.clone(), current.uses.clone(), current.helpers.clone());

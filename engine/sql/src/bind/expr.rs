@@ -26,7 +26,7 @@ pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
         |at: usize| BoundExpr::new(ExprKind::Field(at), vec![row], row_type.fields[at].1.clone());
     match (row_type.find(name), row_type.find(UNDECLARED_FIELDS)) {
         (Some(at), _) => Ok(read(at)),
-        (None, Some(rest)) => Ok(read_member(read(rest), name)),
+        (None, Some(rest)) => super::read_undeclared(read(rest), name),
         (None, None) => bail!("42703", "the record has no field \"{name}\""),
     }
 }

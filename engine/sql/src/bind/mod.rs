@@ -166,6 +166,17 @@ fn read_member(object: BoundExpr, name: &str) -> BoundExpr {
     BoundExpr::new(ExprKind::Member(name.to_owned()), vec![object], SqlType::Dynamic)
 }
 
+/// A field among the undeclared ones of a schemaless row. Rows lack a document's system fields, so
+/// reading one would silently give `NULL`.
+fn read_undeclared(rest: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
+    if name.starts_with('_') {
+        let mut error = error!("42703", "column \"{name}\" does not exist");
+        error.hint = Some("System fields are not columns. Store the value in a field.".to_owned());
+        return Err(error);
+    }
+    Ok(read_member(rest, name))
+}
+
 /// The only column `name` of `columns`.
 fn find_column<'c>(
     columns: &'c [(String, BoundExpr)],
@@ -307,7 +318,8 @@ impl QueryBinder<'_> {
                 Ok(match find_column(&columns, name)? {
                     Some(column) => Some(column.clone()),
                     None => find_column(&columns, UNDECLARED_FIELDS)?
-                        .map(|rest| read_member(rest.clone(), name)),
+                        .map(|rest| read_undeclared(rest.clone(), name))
+                        .transpose()?,
                 })
             }
             [] => Ok(None),
@@ -355,11 +367,11 @@ impl QueryBinder<'_> {
                 )
             };
             if let Some(rest) = find_column(&scope.columns, UNDECLARED_FIELDS).map_err(ambiguous)? {
-                return self.note_use(read_member(rest.clone(), name));
+                return self.note_use(read_undeclared(rest.clone(), name)?);
             }
         }
         match self.program.find_variable(self.variable_scope, None, UNDECLARED_FIELDS) {
-            Some(slot) => Ok(read_member(self.bind_variable(slot), name)),
+            Some(slot) => read_undeclared(self.bind_variable(slot), name),
             None => bail!("42703", "column \"{name}\" does not exist"),
         }
     }

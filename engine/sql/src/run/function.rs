@@ -26,7 +26,9 @@ impl SqlSession<'_> {
         if !(self.is_definer
             || caller.is_owner
             || function.grantees.contains("public")
-            || function.grantees.contains(&caller.role))
+            || function.grantees.contains(&caller.role)
+            || function.grantees.contains("authenticated")
+                && caller.claims.as_ref().is_some_and(|claims| claims.get("sub").is_some()))
         {
             bail!("42501", "permission denied for function {}", syntax.name.name);
         }

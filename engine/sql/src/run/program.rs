@@ -105,6 +105,7 @@ impl SqlSession<'_> {
     ) -> SqlResult<ControlFlow<'p>> {
         for statement in statements {
             self.meter.spend(2)?;
+            self.poll_interrupt()?;
             match with_stack(|| self.run_statement(run, &statement.kind))
                 .map_err(|error| error.at(statement.position))?
             {

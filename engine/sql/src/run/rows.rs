@@ -148,6 +148,7 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<bool> {
         for row in rows {
             self.meter.spend(1 + row.len() / 4)?;
+            self.poll_interrupt()?;
             frame.restore(slots.clone(), row);
             if !sink(self, frame)? {
                 return Ok(false);

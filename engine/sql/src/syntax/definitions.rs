@@ -49,6 +49,24 @@ pub(crate) enum TopLevelSyntax {
     },
 }
 
+/// The name of a function or a trigger.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DefinitionName {
+    /// The schema of the function, or of the trigger's table.
+    pub schema: String,
+    /// The name of the function, or of the trigger's table.
+    pub name: String,
+    /// The name of the trigger.
+    pub trigger: Option<String>,
+}
+
+impl DefinitionName {
+    fn new(name: &QualifiedName, trigger: Option<&String>) -> Self {
+        let schema = name.schema.clone().unwrap_or_else(|| "public".to_owned());
+        Self { schema, name: name.name.clone(), trigger: trigger.cloned() }
+    }
+}
+
 /// A function's name, and the types of its inputs if they are given.
 pub(crate) type FunctionSelector = (QualifiedName, Option<Vec<TypeSyntax>>);
 
@@ -127,6 +145,32 @@ impl SqlStatement {
     /// Whether the statement changes a [`crate::SqlCatalog`] instead of running in a session.
     pub fn is_definition(&self) -> bool {
         !matches!(self.0, TopLevelSyntax::Query(_) | TopLevelSyntax::Do(_))
+    }
+
+    /// The function or trigger that the statement creates.
+    pub fn created_name(&self) -> Option<DefinitionName> {
+        match &self.0 {
+            TopLevelSyntax::CreateFunction { function, .. } => {
+                Some(DefinitionName::new(&function.name, None))
+            }
+            TopLevelSyntax::CreateTrigger { trigger, .. } => {
+                Some(DefinitionName::new(&trigger.table, Some(&trigger.name)))
+            }
+            _ => None,
+        }
+    }
+
+    /// The functions or the trigger that the statement drops.
+    pub fn dropped_names(&self) -> Vec<DefinitionName> {
+        match &self.0 {
+            TopLevelSyntax::DropFunction { functions, .. } => {
+                functions.iter().map(|(name, _)| DefinitionName::new(name, None)).collect()
+            }
+            TopLevelSyntax::DropTrigger { name, table, .. } => {
+                vec![DefinitionName::new(table, Some(name))]
+            }
+            _ => Vec::new(),
+        }
     }
 }
 

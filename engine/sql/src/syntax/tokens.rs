@@ -71,6 +71,11 @@ pub(crate) fn tokenize(source: &str) -> SqlResult<Vec<TokenWithSpan>> {
     tokenize_at(source, SourcePosition { line: 1, column: 1 })
 }
 
+/// Fails if parsing `source` with `sqlparser` could build a tree that is too deep to drop.
+pub fn check_nesting(source: &str) -> SqlResult<()> {
+    check_chain_length(&tokenize(source)?)
+}
+
 /// Splits a script into its statements, without the semicolons.
 pub fn split_script(source: &str) -> SqlResult<Vec<&str>> {
     let (mut characters, mut at) = (source.chars(), Location::new(1, 1));

@@ -26,7 +26,8 @@ impl Default for MemoryDatabase {
         Self {
             catalog: SqlCatalog::default(),
             host: MemoryHost::default(),
-            limits: SqlLimits::WRITING,
+            // Generated test cases need more steps than a server allows.
+            limits: SqlLimits { steps_max: 400_000, ..SqlLimits::WRITING },
             last_steps: 0,
         }
     }

@@ -85,6 +85,8 @@ impl<'c> CatalogChanges<'c> {
                 let comes = |name: &str| is_later(&self.created, name, at);
                 policies::change(writer.overlay, change, stamp, comes)?
             }
+            // It is made after the waiting references, which determine how columns are stored.
+            Some(Change::ChangeSql(_)) => return Ok(()),
             None => {
                 let detail = "this server version does not support the change";
                 return Err(refusal("unknown_operation", detail).into());

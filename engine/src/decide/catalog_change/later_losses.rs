@@ -1,5 +1,5 @@
 //! Finds the collections that can lose data after a catalog change has committed: through a TTL
-//! index, a cascading delete or a shorter history.
+//! index, a cascading delete, a shorter history or a dropped column.
 
 use std::collections::BTreeSet;
 
@@ -8,6 +8,7 @@ use proto::catalog_change::Change;
 use proto::{ChangeCatalog, ChangeSettings, Collection, Index, NewReference, OnDelete};
 
 use crate::decide::overlay::Overlay;
+use crate::decide::sql_definitions::drops_column;
 
 /// The IDs of the existing collections whose data `command` puts at risk.
 pub(super) fn find_collections(overlay: &Overlay, command: &ChangeCatalog) -> BTreeSet<u32> {
@@ -40,6 +41,12 @@ pub(super) fn find_collections(overlay: &Overlay, command: &ChangeCatalog) -> BT
                 let removed = list_references(collection);
                 deleting
                     .extend(removed.iter().filter_map(|old| find_retained_target(overlay, old)));
+            }
+            Change::ChangeSql(change) => {
+                for table in &change.tables {
+                    let collection = catalog.get(&table.collection);
+                    at_risk.extend(collection.filter(|it| drops_column(it, table)).map(|it| it.id));
+                }
             }
             _ => {}
         }

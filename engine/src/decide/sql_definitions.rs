@@ -1,0 +1,195 @@
+//! Decides `ChangeSql`, which replaces stored SQL definitions, and what a restored copy of a table
+//! keeps of them.
+
+use std::collections::BTreeSet;
+
+use aerodb_proto::effect::Kind;
+use aerodb_proto::{
+    self as proto, ChangeSql, ChangeSqlTable, Collection, Effect, PolicyOperation, SqlDefinitions,
+};
+use aerodb_sql::SqlError;
+use prost::Message;
+
+use super::documents::{self, DecideError, OverlayWriter};
+use super::overlay::Overlay;
+use super::{refusal, snapshots, system};
+use crate::catalog::is_system;
+use crate::engine::decode_meta;
+use crate::sql::{SQL_COLLECTION, SqlSchema, sql_collection, to_refusal};
+use crate::state::{self, META, keys};
+
+/// The size of the definitions that belong to no collection. The leader parses those that change
+/// while other writes wait, and each change logs all of them.
+const DEFINITIONS_BYTES_MAX: usize = 4 << 20;
+/// The size of one table's columns, checks, triggers and source.
+const TABLE_BYTES_MAX: usize = 512 << 10;
+/// The system collections whose document IDs are names under `/rest/v1/rpc`, with what they hold.
+const RPC_COLLECTIONS: [(&str, &str); 2] =
+    [("_stored_queries", "a stored query"), ("_functions", "a JavaScript function")];
+
+/// Refuses a change that was planned on another catalog. It must run before the command changes
+/// the catalog.
+pub(super) fn check_revision(overlay: &Overlay, change: &ChangeSql) -> Result<(), DecideError> {
+    overlay.require_level(proto::FEATURE_LEVEL_8, "Defining SQL")?;
+    let applied = overlay.get_meta(keys::STATE)?.map(|bytes| decode_meta(&bytes)).transpose()?;
+    let applied = applied.unwrap_or_default();
+    let has_pending_change = overlay.catalog().revision > applied.revision;
+    if has_pending_change || applied.catalog_revision != change.catalog_revision {
+        let detail = "the catalog changed while the SQL statements were planned: retry the request";
+        return Err(refusal("conflict", detail).into());
+    }
+    Ok(())
+}
+
+/// Whether `change` removes a column of `collection`, whose values SQL then no longer shows.
+pub(super) fn drops_column(collection: &Collection, change: &ChangeSqlTable) -> bool {
+    let wanted = || change.table.iter().flat_map(|table| &table.columns);
+    let mut current = collection.sql_table.iter().flat_map(|table| &table.columns);
+    current.any(|column| wanted().all(|kept| kept.name != column.name))
+}
+
+/// Stores the definitions. `before` is the schema from before the command, and the result must
+/// have no problem that it did not have.
+pub(super) fn change_definitions(
+    writer: &mut OverlayWriter<'_>,
+    change: &ChangeSql,
+    before: &SqlSchema,
+) -> Result<Vec<Effect>, DecideError> {
+    let mut effects = Vec::new();
+    for table in &change.tables {
+        effects.extend(change_table(writer.overlay, table)?);
+    }
+    if let Some(definitions) = &change.definitions {
+        effects.extend(replace_definitions(writer, definitions)?);
+    }
+    let after = writer.overlay.catalog().sql();
+    after.check_against(before).map_err(|error| to_refusal(&error))?;
+    check_rpc_names(writer.overlay, after, before)?;
+    Ok(effects)
+}
+
+fn check_size(what: &str, bytes: usize, bytes_max: usize) -> Result<(), proto::Refusal> {
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    let detail = format!("{what} total {bytes} bytes, which exceeds the limit of {bytes_max}");
+    Err(refusal("too_large", detail))
+}
+
+fn store_record(overlay: &mut Overlay, collection: Collection) -> Result<Effect, DecideError> {
+    overlay.catalog_mut().insert(collection.clone())?;
+    let change =
+        proto::ChangeCollection { collection: Some(collection), cleared_indexes: Vec::new() };
+    Ok(Effect { kind: Some(Kind::ChangeCollection(change)) })
+}
+
+fn change_table(
+    overlay: &mut Overlay,
+    change: &ChangeSqlTable,
+) -> Result<Option<Effect>, DecideError> {
+    let name = &change.collection;
+    let Some(collection) = overlay.catalog().get(name).filter(|_| !is_system(name)).cloned() else {
+        return Err(documents::no_collection(name, "no SQL definition was changed").into());
+    };
+    if collection.restore().is_some() {
+        return Err(snapshots::under_restore(name).into());
+    }
+    let bytes = change.table.as_ref().map_or(0, Message::encoded_len);
+    check_size(&format!("the SQL definitions of {name:?}"), bytes, TABLE_BYTES_MAX)?;
+    if change.requires_empty && has_documents(overlay, &collection)? {
+        let message = format!("table \"{name}\" must be empty for this change");
+        let mut error = SqlError::new("55000", message);
+        error.hint = Some("Create a new table and copy the rows.".to_owned());
+        return Err(to_refusal(&error).into());
+    }
+    if collection.sql_table.as_deref() == change.table.as_ref() {
+        return Ok(None);
+    }
+    let sql_table = change.table.clone().map(Box::new);
+    store_record(overlay, Collection { sql_table, ..Collection::clone(&collection) }).map(Some)
+}
+
+/// A deletion that has not been applied yet does not count, so this errs towards refusing.
+fn has_documents(overlay: &Overlay, collection: &Collection) -> Result<bool, DecideError> {
+    let applied = overlay.snapshot();
+    let counts = state::collection_counts(&|key| applied.get(META, key), collection.id)?;
+    let mut pending = overlay.pending_since(collection.id, 0);
+    Ok(counts.documents > 0 || pending.any(|(_, document)| document.is_some()))
+}
+
+fn replace_definitions(
+    writer: &mut OverlayWriter<'_>,
+    definitions: &SqlDefinitions,
+) -> Result<Vec<Effect>, DecideError> {
+    check_size("the SQL definitions", definitions.encoded_len(), DEFINITIONS_BYTES_MAX)?;
+    let overlay = &mut *writer.overlay;
+    let current = overlay.catalog().sql_definitions().cloned().unwrap_or_default();
+    if current == *definitions {
+        return Ok(Vec::new());
+    }
+    let mut effects = Vec::from_iter(system::ensure(overlay, &sql_collection(), writer.stamp)?);
+    let Some(record) = overlay.catalog().get(SQL_COLLECTION).cloned() else {
+        return Err(refusal("internal", "the system collection for SQL is missing").into());
+    };
+    let list_names = |definitions: &SqlDefinitions| -> BTreeSet<String> {
+        definitions.sequences.iter().map(|it| format!("{}.{}", it.schema, it.name)).collect()
+    };
+    // A later sequence with the same name starts again.
+    for id in list_names(&current).difference(&list_names(definitions)) {
+        if let Some(existing) = overlay.document(record.id, id)? {
+            overlay.stage_document(record.id, id, Some(existing), None);
+        }
+    }
+    let sql_definitions = Some(Box::new(definitions.clone()));
+    effects
+        .push(store_record(overlay, Collection { sql_definitions, ..Collection::clone(&record) })?);
+    Ok(effects)
+}
+
+/// Refuses a new function whose name already means something else under `/rest/v1/rpc`.
+fn check_rpc_names(
+    overlay: &Overlay,
+    after: &SqlSchema,
+    before: &SqlSchema,
+) -> Result<(), DecideError> {
+    for function in after.catalog().functions().filter(|function| !function.is_trigger()) {
+        let (schema, name) = function.name();
+        if schema != "public" || before.has_function(schema, name) {
+            continue;
+        }
+        let mut owner = (name == "transaction").then_some("the built-in RPC");
+        for (collection, what) in RPC_COLLECTIONS {
+            if let Some(collection) = overlay.catalog().get(collection)
+                && overlay.document(collection.id, name)?.is_some()
+            {
+                owner = Some(what);
+            }
+        }
+        if let Some(owner) = owner {
+            let mut error =
+                SqlError::new("42723", format!("the name \"{name}\" is used by {owner}"));
+            error.hint = Some("Choose another name or schema for the function.".to_owned());
+            return Err(to_refusal(&error).into());
+        }
+    }
+    Ok(())
+}
+
+/// Turns a table that is restored under a new name into a plain collection. Its triggers and source
+/// name the original table, so it cannot keep them. Policies alone may allow writes that those
+/// triggers and checks refused, so the copy's policies allow only reads.
+pub(super) fn detach_copy(copy: &mut Collection) {
+    if copy.sql_table.take().is_none() {
+        return;
+    }
+    for policy in copy.policies.iter_mut().filter(|policy| !policy.restrictive) {
+        match policy.operation() {
+            PolicyOperation::Select => {}
+            PolicyOperation::All => {
+                policy.set_operation(PolicyOperation::Select);
+                policy.check.clear();
+            }
+            _ => policy.disabled = true,
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The caller as SQL sees it, and its access to tables before policies apply.
+
+use aerodb_sql::{SqlCaller, SqlError, SqlResult};
+
+use super::errors::{unsupported, with_hint};
+use super::tables::{MappedTable, TableKind};
+use super::values::to_sql_json;
+use crate::credential::{AccessOperation, Principal};
+use crate::json::Value;
+use crate::policy::{ANON, AUTHENTICATED, DocumentAccess, PolicyVariables};
+
+const SERVICE_ROLE: &str = "service_role";
+/// The role of owners and developers, which the definer of every function has too.
+const OWNER_ROLE: &str = "postgres";
+/// The role of scoped keys. Only grants to `public` and to this name apply to them.
+const SCOPED_KEY_ROLE: &str = "scoped_key";
+
+/// The role and JWT claims of `who`. Claims come from the stored user and session, as policy
+/// variables do, so a change takes effect before the token is refreshed.
+pub fn describe_caller(who: &Principal) -> SqlCaller {
+    let role = match who {
+        Principal::Anonymous => ANON,
+        Principal::Scoped(_) => SCOPED_KEY_ROLE,
+        Principal::Service => SERVICE_ROLE,
+        // Naming a user's role after a built-in one must not confer its grants.
+        Principal::User(user) => match user.role.as_str() {
+            "" | ANON | SERVICE_ROLE | OWNER_ROLE | SCOPED_KEY_ROLE => AUTHENTICATED,
+            role => role,
+        },
+    };
+    let mut claims = vec![("role".to_owned(), Value::from(role))];
+    let mut grantee = role;
+    if let Principal::User(_) = who {
+        claims.push(("aud".to_owned(), Value::from(AUTHENTICATED)));
+        let others = PolicyVariables::of(who, 0).list_claims();
+        claims.extend(others.into_iter().filter(|(name, _)| name != "role"));
+        if who.is_developer() {
+            grantee = OWNER_ROLE;
+        }
+    }
+    SqlCaller {
+        role: grantee.to_owned(),
+        claims: Some(to_sql_json(&Value::Object(claims))),
+        is_owner: who.is_developer(),
+    }
+}
+
+/// Refuses callers whose limited rights a `SECURITY DEFINER` function would extend.
+///
+/// # Errors
+/// `42501` for scoped keys, and for operators who cannot write documents.
+pub fn authorize_definer(who: &Principal) -> SqlResult<()> {
+    if who.is_bound_by_policies() || who.is_developer() {
+        return Ok(());
+    }
+    let message = "scoped keys and read-only operators cannot call security definer functions";
+    Err(with_hint(SqlError::new("42501", message), "Call it as a user, or with the service key."))
+}
+
+/// The access of `who` to `table`, or `None` if the table's policies decide.
+pub(crate) fn decide_access(
+    table: &MappedTable,
+    who: &Principal,
+    operation: AccessOperation,
+    is_definer: bool,
+) -> SqlResult<Option<DocumentAccess>> {
+    use AccessOperation::{Delete, Insert, Select};
+    let is_allowed = match (table.kind, who) {
+        _ if is_definer => true,
+        (TableKind::Collection | TableKind::StorageObjects, _) if who.is_bound_by_policies() => {
+            if table.kind == TableKind::Collection || operation == Select {
+                return Ok(None);
+            }
+            true
+        }
+        (TableKind::AuthUsers | TableKind::StorageObjects, Principal::Scoped(_)) => false,
+        _ => who.may(operation, &table.collection),
+    };
+    match (table.kind, operation) {
+        _ if !is_allowed => {
+            let message = format!("permission denied for table {}", table.table.definition.name);
+            Err(SqlError::new("42501", message))
+        }
+        (TableKind::AuthUsers, Insert | Delete) => Err(unsupported(
+            "SQL cannot insert into or delete from auth.users",
+            "Use the admin API at /auth/v1/admin/users.",
+        )),
+        (TableKind::StorageObjects, _) if operation != Select => Err(refuse_object_write()),
+        _ => Ok(Some(DocumentAccess::Open)),
+    }
+}
+
+pub(super) fn refuse_object_write() -> SqlError {
+    unsupported("SQL cannot change storage.objects", "Use the storage API at /storage/v1.")
+}

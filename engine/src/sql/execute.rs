@@ -1,0 +1,156 @@
+//! Runs a `RunSql` request against a host.
+
+use aerodb_proto::{
+    Refusal, RunSql, SqlCall, SqlNotice, SqlResultColumn, SqlResultSet, SqlResults,
+};
+use aerodb_sql::{
+    SqlError, SqlHost, SqlLimits, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
+};
+use prost::Message;
+
+use super::errors::{to_refusal, truncate_text};
+use super::render::ResultWriter;
+use super::schema::SqlSchema;
+use crate::credential::Principal;
+
+/// The size of the results of a request that can write. They are stored in the log, so that a retry
+/// gets the same response.
+pub const WRITE_RESULT_BYTES_MAX: usize = 256 << 10;
+/// The size of the results of a request that only reads.
+pub const READ_RESULT_BYTES_MAX: usize = 16 << 20;
+/// Notices that one request returns. Later ones are counted.
+const NOTICES_MAX: usize = 64;
+/// The size of one notice.
+const NOTICE_BYTES_MAX: usize = 1 << 10;
+/// The steps that parsing costs for each byte of a statement.
+const PARSE_STEPS_PER_BYTE: u64 = 2;
+
+/// The messages of `RAISE NOTICE` and the other levels that do not fail.
+#[derive(Debug, Default)]
+pub struct NoticeLog {
+    notices: Vec<SqlNotice>,
+    omitted: u64,
+}
+
+impl NoticeLog {
+    /// Adds a notice.
+    pub fn push(&mut self, level: &str, message: &str) {
+        if self.notices.len() < NOTICES_MAX {
+            let message = truncate_text(message, NOTICE_BYTES_MAX);
+            self.notices.push(SqlNotice { level: level.to_ascii_lowercase(), message });
+        } else {
+            self.omitted += 1;
+        }
+    }
+
+    /// The notices, followed by a warning if some were omitted.
+    pub fn into_notices(mut self) -> Vec<SqlNotice> {
+        if self.omitted > 0 {
+            let message = format!("{} more notices were omitted", self.omitted);
+            self.notices.push(SqlNotice { level: "warning".to_owned(), message });
+        }
+        self.notices
+    }
+}
+
+/// What a request returned, and what it cost.
+#[derive(Debug)]
+pub struct SqlOutput {
+    /// One result for a call, or one for each statement.
+    pub result: SqlResult<Vec<SqlResultSet>>,
+    /// The work done, also if the request failed.
+    pub steps: u64,
+    /// The position of the statement that failed.
+    pub failed_statement: Option<u32>,
+}
+
+impl SqlOutput {
+    /// The response to the request.
+    ///
+    /// # Errors
+    /// The refusal if it failed, with the position of the statement as its index.
+    pub fn into_result(self, notices: Vec<SqlNotice>) -> Result<SqlResults, Refusal> {
+        match self.result {
+            Ok(results) => Ok(SqlResults { results, notices }),
+            Err(error) => Err(Refusal { index: self.failed_statement, ..to_refusal(&error) }),
+        }
+    }
+}
+
+/// Runs `run` as one transaction: if any part fails, the host undoes all its writes.
+pub fn execute(
+    schema: &SqlSchema,
+    host: &mut dyn SqlHost,
+    run: &RunSql,
+    who: &Principal,
+    limits: SqlLimits,
+    result_bytes_max: usize,
+) -> SqlOutput {
+    host.open_savepoint();
+    let mut execution = RequestExecution {
+        schema,
+        session: SqlSession::new(schema.catalog(), &mut *host, limits),
+        writer: ResultWriter::new(result_bytes_max),
+        parsed_bytes: 0,
+        statement: None,
+    };
+    let result = match &run.call {
+        Some(call) => execution.run_call(call, run.expects_one_row).map(|result| vec![result]),
+        None if who.is_developer() => execution.run_statements(&run.statements),
+        None => Err(SqlError::new("42501", "only owners and developers can run SQL statements")),
+    };
+    let steps = execution.session.meter().steps() + execution.parsed_bytes * PARSE_STEPS_PER_BYTE;
+    let failed_statement = execution.statement.filter(|_| result.is_err());
+    host.close_savepoint(result.is_ok());
+    SqlOutput { result, steps, failed_statement }
+}
+
+struct RequestExecution<'a> {
+    schema: &'a SqlSchema,
+    session: SqlSession<'a>,
+    writer: ResultWriter,
+    parsed_bytes: u64,
+    /// The position of the running statement.
+    statement: Option<u32>,
+}
+
+impl RequestExecution<'_> {
+    fn run_call(&mut self, call: &SqlCall, expects_one_row: bool) -> SqlResult<SqlResultSet> {
+        self.parsed_bytes += call.arguments.len() as u64 / 8;
+        let (function, arguments) = self.schema.find_function(call)?;
+        let value = self.session.call(function, &arguments)?;
+        let row_count = match &value {
+            SqlValue::Array(rows) if function.returns_set() => rows.len() as u64,
+            _ => 1,
+        };
+        if expects_one_row && row_count != 1 {
+            let mut error =
+                SqlError::new("PGRST116", "Cannot coerce the result to a single JSON object");
+            error.detail = Some(format!("The result contains {row_count} rows"));
+            return Err(error);
+        }
+        if *function.result_type() != SqlType::Void {
+            self.writer.write_value(&value)?;
+        }
+        Ok(SqlResultSet { columns: Vec::new(), json: self.writer.take_json()?.into(), row_count })
+    }
+
+    fn run_statements(&mut self, sources: &[String]) -> SqlResult<Vec<SqlResultSet>> {
+        let mut results = Vec::with_capacity(sources.len());
+        for (position, source) in (0..).zip(sources) {
+            self.statement = Some(position);
+            self.parsed_bytes += source.len() as u64;
+            let result = self.session.execute(&SqlStatement::parse(source)?, &[])?;
+            let columns = result.row_type.fields().iter().map(|(name, column_type)| {
+                SqlResultColumn { name: name.clone(), sql_type: column_type.to_string() }
+            });
+            let columns: Vec<_> = columns.collect();
+            self.writer.count_bytes(columns.iter().map(Message::encoded_len).sum())?;
+            // A write without `RETURNING` has no columns.
+            self.writer.write_rows(if columns.is_empty() { &[] } else { &result.rows })?;
+            let json = self.writer.take_json()?.into();
+            results.push(SqlResultSet { columns, json, row_count: result.row_count });
+        }
+        Ok(results)
+    }
+}

@@ -1,0 +1,47 @@
+//! SQL over collections: what connects the interpreter (`aerodb-sql`) to the catalog and to
+//! documents. `docs/design/sql.md` describes the design.
+//!
+//! The host that writes is in `decide/sql`, and the one that only reads is in `view/sql.rs`.
+
+mod access;
+mod cache;
+mod errors;
+mod execute;
+mod narrowing;
+mod random;
+mod render;
+mod rows;
+mod scan;
+mod scan_plan;
+mod schema;
+mod service_views;
+mod tables;
+#[cfg(test)]
+mod tests;
+mod values;
+
+pub(crate) use access::decide_access;
+pub use access::{authorize_definer, describe_caller};
+pub use aerodb_sql as interpreter;
+pub(crate) use cache::SchemaCache;
+pub use errors::{SQL_ERROR, from_refusal, to_failure, to_refusal};
+pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX, execute};
+pub(crate) use narrowing::narrow_conditions;
+pub use random::SqlRandom;
+pub(crate) use scan::{ScanError, ScanSource, can_order, decode_row, scan_page};
+pub use schema::{DefinitionProblem, SqlSchema};
+pub use tables::{MappedTable, TableKind};
+
+pub use crate::view::{SqlReadContext, SqlReadOutcome};
+
+/// The system collection whose record holds the SQL definitions, and whose documents hold the last
+/// value of each sequence.
+pub const SQL_COLLECTION: &str = "_sql";
+
+/// The system collection that `storage.objects` shows.
+pub(crate) const OBJECTS_COLLECTION: &str = "_objects";
+
+/// The declaration of [`SQL_COLLECTION`].
+pub fn sql_collection() -> aerodb_proto::SystemCollection {
+    aerodb_proto::SystemCollection { name: SQL_COLLECTION.to_owned(), ..Default::default() }
+}

@@ -1,0 +1,216 @@
+//! Chooses the key ranges that a scan reads. The rules use no statistics, so the work of a call
+//! does not change suddenly as a table grows.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use aerodb_proto::Collection;
+use aerodb_sql::{ScanOrder, TableField};
+
+use super::narrowing::StoredField;
+use super::scan::ScanSource;
+use super::tables::{ID_FIELD, MappedTable};
+use crate::error::Error;
+use crate::filter::Filter;
+use crate::index::bounds::{self, KeyInterval};
+use crate::index::{CompiledIndex, EntryRange, EntryRoles, IndexScan, IndexedField};
+use crate::json::FieldPath;
+use crate::state::{self, META, keys};
+
+/// How much of a collection a plan excludes. Greater is better.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct PlanSelectivity {
+    /// Each range holds at most one document.
+    is_unique: bool,
+    /// The leading fields that have one value, or one of a list.
+    point_fields: usize,
+    has_range: bool,
+}
+
+/// One way to find the documents that a filter matches.
+pub(super) struct KeyScan {
+    /// Without an index, the ranges are ranges of document IDs.
+    pub(super) index: Option<Arc<CompiledIndex>>,
+    /// In ascending order, without the prefix of the collection or index.
+    pub(super) ranges: Vec<EntryRange>,
+    /// Whether the keys are in the requested order, and if so whether backwards.
+    pub(super) direction: Option<ScanDirection>,
+    /// The ranges have the same values in all fields, so no document is in them twice.
+    pub(super) is_single_value: bool,
+    /// Stored documents can have several entries.
+    pub(super) has_arrays: bool,
+    selectivity: PlanSelectivity,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ScanDirection {
+    Forward,
+    Backward,
+}
+
+impl KeyScan {
+    pub(super) fn is_bounded(&self) -> bool {
+        self.selectivity != PlanSelectivity::default()
+    }
+
+    /// Whether each range is one document ID.
+    pub(super) fn is_lookup(&self) -> bool {
+        self.index.is_none() && self.selectivity.is_unique
+    }
+}
+
+/// Plans the scans of one table.
+pub(super) struct ScanPlanner<'a> {
+    pub(super) source: &'a dyn ScanSource,
+    pub(super) table: &'a MappedTable,
+    pub(super) collection: &'a Collection,
+}
+
+impl ScanPlanner<'_> {
+    /// The most selective scan for `filter`. Among equals, one that has `order` wins.
+    pub(super) fn choose(
+        &self,
+        filter: &Filter,
+        order: Option<&ScanOrder>,
+    ) -> Result<KeyScan, Error> {
+        let mut best = self.plan_by_id(filter, order);
+        if best.is_lookup() {
+            return Ok(best);
+        }
+        let rank = |scan: &KeyScan| {
+            let PlanSelectivity { is_unique, point_fields, has_range } = scan.selectivity;
+            (
+                is_unique,
+                point_fields,
+                has_range,
+                scan.direction.is_some(),
+                Reverse(scan.ranges.len()),
+            )
+        };
+        for index in self.source.catalog().indexes(self.collection.id) {
+            let is_tested =
+                |first: &IndexedField| !bounds::tests_of(filter, &first.path).is_empty();
+            if (order.is_some() || index.fields.first().is_some_and(is_tested))
+                && let Some(scan) = self.plan_by_index(index, filter, order)?
+                && rank(&scan) > rank(&best)
+            {
+                best = scan;
+            }
+        }
+        Ok(best)
+    }
+
+    fn plan_by_id(&self, filter: &Filter, order: Option<&ScanOrder>) -> KeyScan {
+        let intervals = bounds::intervals(&bounds::tests_of(filter, &FieldPath::id()), true);
+        let ranges: Option<Vec<_>> =
+            intervals.map(|intervals| intervals.iter().filter_map(KeyInterval::ids).collect());
+        let is_point =
+            |(from, to): &EntryRange| to.strip_prefix(&from[..]) == Some(&[keys::BEHIND_ID]);
+        let is_unique = ranges.as_ref().is_some_and(|ranges| ranges.iter().all(is_point));
+        KeyScan {
+            index: None,
+            selectivity: PlanSelectivity {
+                is_unique,
+                point_fields: 0,
+                has_range: ranges.is_some(),
+            },
+            ranges: ranges.unwrap_or_else(|| vec![keys::ids_behind(None)]),
+            direction: order.and_then(|order| self.find_direction(&[], order)),
+            is_single_value: true,
+            has_arrays: false,
+        }
+    }
+
+    fn plan_by_index(
+        &self,
+        index: &Arc<CompiledIndex>,
+        filter: &Filter,
+        order: Option<&ScanOrder>,
+    ) -> Result<Option<KeyScan>, Error> {
+        let (revision, snapshot) = self.source.applied();
+        let read_meta = |key: &[u8]| snapshot.get(META, key);
+        let counts = state::index_counts(&read_meta, self.collection.id, index.definition.id)?;
+        let roles = EntryRoles::at(&counts, revision);
+        // This refuses indexes that are being built, and partial ones that could lack a match.
+        let Ok(scan) = IndexScan::find(index, Some(filter), roles, revision) else {
+            return Ok(None);
+        };
+        let has_points = |field: &&IndexedField| {
+            let intervals =
+                bounds::intervals(&bounds::tests_of(filter, &field.path), !roles.members);
+            intervals.is_some_and(|all| all.iter().all(|one| one.as_point(false).is_some()))
+        };
+        let point_fields = index.fields[..scan.bounded].iter().take_while(has_points).count();
+        let order = order.filter(|_| !roles.members && !roles.unsortable);
+        Ok(Some(KeyScan {
+            index: Some(index.clone()),
+            direction: order
+                .and_then(|it| self.find_direction(&index.fields[scan.equal_fields..], it)),
+            is_single_value: scan.equal_fields == index.fields.len(),
+            has_arrays: roles.members,
+            selectivity: PlanSelectivity {
+                is_unique: index.definition.unique && point_fields == index.fields.len(),
+                point_fields,
+                has_range: scan.bounded > point_fields,
+            },
+            ranges: scan.ranges,
+        }))
+    }
+
+    /// Whether some scan is likely to have `order`. If the chosen one does not, its rows are sorted.
+    pub(super) fn can_order(&self, order: &ScanOrder) -> bool {
+        let is_fixed = |field: &&IndexedField| {
+            let mut fixed = order.fixed_columns.iter();
+            fixed.any(|at| is_named(field, &self.table.layout.columns[*at].field))
+        };
+        let indexes = self.source.catalog().indexes(self.collection.id);
+        self.find_direction(&[], order).is_some()
+            || indexes.iter().any(|index| {
+                let fixed = index.fields.iter().take_while(is_fixed).count();
+                self.find_direction(&index.fields[fixed..], order).is_some()
+            })
+    }
+
+    /// The direction in which keys that consist of `fields` and the document ID have `order`.
+    fn find_direction(&self, fields: &[IndexedField], order: &ScanOrder) -> Option<ScanDirection> {
+        let mut found = None;
+        for (position, (at, wanted)) in order.keys.iter().enumerate() {
+            let column = TableField::Column(*at);
+            let stored = StoredField::new(self.table, self.collection, &column);
+            let is_id = stored.name == ID_FIELD;
+            let is_descending = match fields.get(position) {
+                Some(field) if is_named(field, stored.name) => {
+                    // An index that is being replaced can compare date-times as strings.
+                    let is_date_time =
+                        self.collection.date_time_fields().iter().any(|it| it == stored.name);
+                    (field.path.is_date_time() == is_date_time).then_some(field.is_descending())?
+                }
+                None if is_id => false,
+                _ => return None,
+            };
+            // In an index, null is less than every value.
+            let has_null_order = is_id
+                || self.table.table.definition.columns[*at].is_not_null
+                || wanted.nulls_first != wanted.is_descending;
+            let direction = if is_descending == wanted.is_descending {
+                ScanDirection::Forward
+            } else {
+                ScanDirection::Backward
+            };
+            if !stored.preserves_order()
+                || !has_null_order
+                || *found.get_or_insert(direction) != direction
+            {
+                return None;
+            }
+            if is_id {
+                break;
+            }
+        }
+        found
+    }
+}
+
+fn is_named(field: &IndexedField, name: &str) -> bool {
+    matches!(field.path.segments(), [only] if only.name() == name)
+}

@@ -1,0 +1,429 @@
+//! The stored SQL definitions, compiled into a catalog of the interpreter.
+//!
+//! Compiling never fails. A definition that does not compile is reported as a problem and kept, so
+//! that it is stored again unchanged until a statement replaces or drops it.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use aerodb_proto::{Collection, RunSql, SqlCall, SqlDefinitions, SqlFunctionSource, SqlSequence};
+use aerodb_sql::{
+    DefinitionName, JsonValue, RowOperation, SqlCatalog, SqlError, SqlFunction, SqlResult,
+    SqlStatement, SqlTable,
+};
+
+use super::OBJECTS_COLLECTION;
+use super::service_views::describe_view;
+use super::tables::{MappedTable, TableDraft, TableKind};
+use crate::catalog::is_system;
+use crate::credential::USERS;
+
+/// The schema of tables whose own name is taken.
+const CONFLICTS_SCHEMA: &str = "pg_conflicts";
+
+/// A stored definition that does not compile.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DefinitionProblem {
+    /// What it defines, such as `function public.book`.
+    pub object: String,
+    /// Why it does not compile.
+    pub error: SqlError,
+}
+
+/// What a stored statement belongs to.
+#[derive(Clone, Debug)]
+enum StatementOwner {
+    /// It defines a function that these roles can execute.
+    Function(Vec<String>),
+    /// It defines a trigger on the collection with this ID.
+    Collection(u32),
+    /// It defines a trigger on one of the two views.
+    Services,
+}
+
+/// A stored function or trigger that does not compile.
+#[derive(Clone, Debug)]
+struct BrokenStatement {
+    source: String,
+    owner: StatementOwner,
+    /// `None` if it does not parse.
+    name: Option<DefinitionName>,
+    problem: DefinitionProblem,
+}
+
+type ParsedStatements = HashMap<Arc<str>, SqlResult<Arc<SqlStatement>>>;
+
+/// Tables, types, sequences, functions and triggers, ready to run.
+#[derive(Clone, Debug, Default)]
+pub struct SqlSchema {
+    catalog: SqlCatalog,
+    tables: BTreeMap<u32, Arc<MappedTable>>,
+    /// The stored definitions without functions and triggers, which `catalog` has.
+    stored: SqlDefinitions,
+    /// By `schema.name`.
+    sequences: BTreeMap<String, SqlSequence>,
+    /// By source, for the next compilation.
+    parsed: ParsedStatements,
+    broken: Vec<BrokenStatement>,
+    /// Those of types and tables, followed by one for each of `broken`.
+    problems: Vec<DefinitionProblem>,
+}
+
+impl SqlSchema {
+    /// Compiles `definitions` and the tables of `collections`. Statements and tables that
+    /// `previous` has too are not parsed again.
+    pub fn compile<'c>(
+        collections: impl IntoIterator<Item = &'c Collection>,
+        definitions: &SqlDefinitions,
+        previous: Option<&Self>,
+    ) -> Self {
+        let mut collections: Vec<&Collection> = collections.into_iter().collect();
+        // If names collide, a table that SQL defined keeps its name, and then the older one.
+        collections.sort_by_key(|collection| (collection.sql_table.is_none(), collection.id));
+        let mut schema = Self::default();
+        schema.add_types(definitions);
+        for (kind, name) in
+            [(TableKind::AuthUsers, USERS.name), (TableKind::StorageObjects, OBJECTS_COLLECTION)]
+        {
+            let collection = collections.iter().copied().find(|it| it.name == name);
+            // Only an enum can have taken the name, and `add_types` refuses these schemas.
+            let _ = schema.add_table(describe_view(kind, collection), (name, kind), None, previous);
+        }
+        collections.retain(|collection| !is_system(&collection.name));
+        for collection in &collections {
+            schema.add_collection(collection, previous);
+        }
+        for SqlFunctionSource { source, grantees } in &definitions.functions {
+            schema.add_statement(source, StatementOwner::Function(grantees.clone()), previous);
+        }
+        for collection in &collections {
+            for source in collection.sql_table.iter().flat_map(|table| &table.triggers) {
+                schema.add_statement(source, StatementOwner::Collection(collection.id), previous);
+            }
+        }
+        for source in &definitions.service_triggers {
+            schema.add_statement(source, StatementOwner::Services, previous);
+        }
+        schema.catalog.reset_default_grantees();
+        schema.note_broken_triggers();
+        schema
+    }
+
+    fn add_types(&mut self, definitions: &SqlDefinitions) {
+        self.stored = SqlDefinitions {
+            enums: definitions.enums.clone(),
+            sequences: definitions.sequences.clone(),
+            source: definitions.source.clone(),
+            ..SqlDefinitions::default()
+        };
+        for it in &definitions.enums {
+            let added = match (it.schema.as_str(), it.name.as_str()) {
+                ("auth", "users") | ("storage", "objects") | (CONFLICTS_SCHEMA, _) => {
+                    Err(SqlError::new("42939", "the name is reserved"))
+                }
+                (schema, name) => self.catalog.add_enum(schema, name, it.labels.clone()),
+            };
+            if let Err(error) = added {
+                let object = format!("type {}.{}", it.schema, it.name);
+                self.problems.push(DefinitionProblem { object, error });
+            }
+        }
+        for sequence in &definitions.sequences {
+            self.catalog.add_sequence(&sequence.schema, &sequence.name);
+            let name = format!("{}.{}", sequence.schema, sequence.name);
+            self.sequences.insert(name, sequence.clone());
+        }
+    }
+
+    fn add_table(
+        &mut self,
+        TableDraft { definition, layout }: TableDraft,
+        (collection, kind): (&str, TableKind),
+        column_failure: Option<SqlError>,
+        previous: Option<&Self>,
+    ) -> SqlResult<()> {
+        let known = previous.and_then(|previous| previous.table(definition.id));
+        let table = match known.filter(|known| known.table.definition == definition) {
+            Some(known) => self.catalog.share_table(known.table.clone())?,
+            None => self.catalog.add_table(definition)?,
+        };
+        let collection = collection.to_owned();
+        let mapped =
+            MappedTable { table, collection, kind, layout, column_failure, trigger_failure: None };
+        self.tables.insert(mapped.id(), Arc::new(mapped));
+        Ok(())
+    }
+
+    fn add_collection(&mut self, collection: &Collection, previous: Option<&Self>) {
+        let target = (collection.name.as_str(), TableKind::Collection);
+        let added = TableDraft::describe(collection, &self.catalog)
+            .and_then(|draft| self.add_table(draft, target, None, previous));
+        let Err(error) = added else { return };
+        // A stand-in refuses reads and writes with the reason.
+        let stand_in = TableDraft::describe_schemaless(collection);
+        if self.add_table(stand_in, target, Some(error.clone()), None).is_err() {
+            let renamed = TableDraft::new(collection.id, CONFLICTS_SCHEMA, &collection.name);
+            // Collection names are unique, and a table without columns always compiles.
+            let _ = self.add_table(renamed, target, Some(error.clone()), None);
+        }
+        self.problems
+            .push(DefinitionProblem { object: format!("table {}", collection.name), error });
+    }
+
+    fn parse(&mut self, source: &str, previous: Option<&Self>) -> SqlResult<Arc<SqlStatement>> {
+        let known = self.parsed.get_key_value(source);
+        let (key, parsed) = match known.or_else(|| previous?.parsed.get_key_value(source)) {
+            Some((key, parsed)) => (key.clone(), parsed.clone()),
+            None => (source.into(), SqlStatement::parse(source).map(Arc::new)),
+        };
+        self.parsed.insert(key, parsed.clone());
+        parsed
+    }
+
+    fn add_statement(&mut self, source: &str, owner: StatementOwner, previous: Option<&Self>) {
+        let statement = self.parse(source, previous);
+        let name = statement.as_ref().ok().and_then(|statement| statement.created_name());
+        let defined = statement.and_then(|statement| {
+            if !name.as_ref().is_some_and(|name| self.belongs_to(name, &owner)) {
+                let message = "the statement does not define a function, or a trigger on its table";
+                return Err(SqlError::new("42P17", message));
+            }
+            if let StatementOwner::Function(grantees) = &owner {
+                self.catalog.set_default_grantees(grantees.clone());
+            }
+            self.catalog.define(&statement)
+        });
+        let Err(error) = defined else { return };
+        let object = match (&name, &owner) {
+            (Some(DefinitionName { schema, name, trigger: Some(trigger) }), _) => {
+                format!("trigger {trigger} on {schema}.{name}")
+            }
+            (Some(DefinitionName { schema, name, .. }), _) => format!("function {schema}.{name}"),
+            (None, _) => format!("statement {:?}", super::errors::truncate_text(source, 80)),
+        };
+        let problem = DefinitionProblem { object, error };
+        self.problems.push(problem.clone());
+        self.broken.push(BrokenStatement { source: source.to_owned(), owner, name, problem });
+    }
+
+    fn belongs_to(&self, name: &DefinitionName, owner: &StatementOwner) -> bool {
+        let table = self.catalog.table(&name.schema, &name.name).filter(|_| name.trigger.is_some());
+        let table = table.and_then(|table| self.table(table.definition.id));
+        match owner {
+            StatementOwner::Function(_) => name.trigger.is_none(),
+            StatementOwner::Collection(id) => table.is_some_and(|table| table.id() == *id),
+            StatementOwner::Services => table.is_some_and(|it| it.kind != TableKind::Collection),
+        }
+    }
+
+    /// Closes the tables of broken triggers to writes, and opens the others.
+    fn note_broken_triggers(&mut self) {
+        for table in self.tables.values_mut() {
+            let definition = &table.table.definition;
+            let is_own = |broken: &&BrokenStatement| match (&broken.owner, &broken.name) {
+                (StatementOwner::Function(_), _) => false,
+                (StatementOwner::Collection(id), _) => *id == definition.id,
+                (StatementOwner::Services, _) if table.kind == TableKind::Collection => false,
+                (StatementOwner::Services, name) => {
+                    name.as_ref().is_none_or(|name| name.schema == definition.schema)
+                }
+            };
+            let failure = self.broken.iter().find(is_own).map(|it| it.problem.error.clone());
+            if failure != table.trigger_failure {
+                Arc::make_mut(table).trigger_failure = failure;
+            }
+        }
+    }
+
+    /// The stored definitions that do not compile.
+    pub fn problems(&self) -> &[DefinitionProblem] {
+        &self.problems
+    }
+
+    /// Allows a change that leaves existing problems in place, so that they can be repaired one at
+    /// a time.
+    ///
+    /// # Errors
+    /// The first problem of an object that had none in `previous`.
+    pub fn check_against(&self, previous: &Self) -> SqlResult<()> {
+        let is_new = |problem: &&DefinitionProblem| {
+            previous.problems.iter().all(|known| known.object != problem.object)
+        };
+        let Some(DefinitionProblem { object, error }) = self.problems.iter().find(is_new) else {
+            return Ok(());
+        };
+        let mut error = error.clone();
+        error.message = format!("{object}: {}", error.message);
+        error.position = None;
+        Err(error)
+    }
+
+    /// Sets who can execute the functions that [`Self::define`] creates.
+    pub fn set_default_grantees(&mut self, roles: Vec<String>) {
+        self.catalog.set_default_grantees(roles);
+    }
+
+    /// Applies `CREATE` or `DROP` of a function or trigger, `GRANT` or `REVOKE`. It can also replace
+    /// or drop a definition that does not compile.
+    ///
+    /// # Errors
+    /// When the statement is invalid, or is not one of these.
+    pub fn define(&mut self, source: &str) -> SqlResult<()> {
+        let statement = self.parse(source, None)?;
+        let mut names = statement.dropped_names();
+        let is_drop = !names.is_empty();
+        names.extend(statement.created_name());
+        let is_named = |it: &BrokenStatement| it.name.as_ref().is_some_and(|it| names.contains(it));
+        match self.catalog.define(&statement) {
+            Err(error)
+                if is_drop && matches!(&*error.code, "42883" | "42704") && names.len() == 1 =>
+            {
+                if !self.broken.iter().any(is_named) {
+                    return Err(error);
+                }
+            }
+            other => other?,
+        }
+        if !self.broken.is_empty() {
+            self.problems.truncate(self.problems.len() - self.broken.len());
+            for broken in std::mem::take(&mut self.broken).into_iter().filter(|it| !is_named(it)) {
+                if let StatementOwner::Function(_) = broken.owner {
+                    self.problems.push(broken.problem.clone());
+                    self.broken.push(broken);
+                } else {
+                    // The statement may have created the trigger's function.
+                    self.add_statement(&broken.source, broken.owner, None);
+                }
+            }
+            self.note_broken_triggers();
+        }
+        Ok(())
+    }
+
+    /// The definitions to store.
+    pub fn definitions(&self) -> SqlDefinitions {
+        let mut definitions = self.stored.clone();
+        definitions.functions.extend(self.catalog.functions().map(|function| SqlFunctionSource {
+            source: function.source().to_owned(),
+            grantees: function.grantees().iter().cloned().collect(),
+        }));
+        for kind in [TableKind::AuthUsers, TableKind::StorageObjects] {
+            let views = self.tables().filter(|table| table.kind == kind);
+            definitions.service_triggers.extend(views.flat_map(|view| self.list_triggers(view)));
+        }
+        for BrokenStatement { source, owner, .. } in self.broken.iter().cloned() {
+            match owner {
+                StatementOwner::Function(grantees) => {
+                    definitions.functions.push(SqlFunctionSource { source, grantees });
+                }
+                StatementOwner::Services => definitions.service_triggers.push(source),
+                StatementOwner::Collection(_) => {}
+            }
+        }
+        definitions
+    }
+
+    fn list_triggers(&self, table: &MappedTable) -> Vec<String> {
+        self.catalog.triggers(&table.table).iter().map(|it| it.source().to_owned()).collect()
+    }
+
+    /// The `CREATE TRIGGER` statements to store with a user collection.
+    pub fn trigger_sources(&self, collection: &str) -> Vec<String> {
+        let Some(table) = self.tables().find(|table| table.collection == collection) else {
+            return Vec::new();
+        };
+        let is_own = |it: &&BrokenStatement| matches!(it.owner, StatementOwner::Collection(id) if id == table.id());
+        let mut sources = self.list_triggers(table);
+        sources.extend(self.broken.iter().filter(is_own).map(|it| it.source.clone()));
+        sources
+    }
+
+    /// The interpreter's catalog.
+    pub fn catalog(&self) -> &SqlCatalog {
+        &self.catalog
+    }
+
+    /// The tables of all user collections, and the two views.
+    pub fn tables(&self) -> impl Iterator<Item = &Arc<MappedTable>> {
+        self.tables.values()
+    }
+
+    /// The table of the collection with this ID.
+    pub fn table(&self, id: u32) -> Option<&Arc<MappedTable>> {
+        self.tables.get(&id)
+    }
+
+    /// The mapping of a table that the interpreter passed to its host.
+    ///
+    /// # Errors
+    /// When the table belongs to another schema.
+    pub fn mapped(&self, table: &SqlTable) -> SqlResult<&Arc<MappedTable>> {
+        self.table(table.definition.id).ok_or_else(|| {
+            let message = format!("relation \"{}\" does not exist", table.definition.name);
+            SqlError::new("42P01", message)
+        })
+    }
+
+    /// The sequence `schema.name`.
+    pub fn sequence(&self, qualified: &str) -> Option<&SqlSequence> {
+        self.sequences.get(qualified)
+    }
+
+    /// Whether a trigger can fire for this write, or one of the table's triggers is broken.
+    pub(crate) fn has_triggers(&self, collection: u32, operation: RowOperation) -> bool {
+        self.table(collection).is_none_or(|table| {
+            table.trigger_failure.is_some()
+                || self.catalog.triggers(&table.table).iter().any(|it| it.fires_on(operation))
+        })
+    }
+
+    fn find_broken_function(&self, schema: &str, name: &str) -> Option<&BrokenStatement> {
+        let is_wanted = |it: &DefinitionName| {
+            it.trigger.is_none() && (it.schema.as_str(), it.name.as_str()) == (schema, name)
+        };
+        self.broken.iter().find(|broken| broken.name.as_ref().is_some_and(is_wanted))
+    }
+
+    /// Whether a function has this name, even one that does not compile.
+    pub fn has_function(&self, schema: &str, name: &str) -> bool {
+        self.catalog.has_function(schema, name) || self.find_broken_function(schema, name).is_some()
+    }
+
+    /// The overload that `call` selects, and its arguments.
+    ///
+    /// # Errors
+    /// `42883` if no overload matches, and `42725` if several do.
+    pub fn find_function(&self, call: &SqlCall) -> SqlResult<(&Arc<SqlFunction>, JsonValue)> {
+        let schema = if call.schema.is_empty() { "public" } else { &call.schema };
+        let arguments = match std::str::from_utf8(&call.arguments) {
+            Ok("") => JsonValue::object(Vec::new()),
+            Ok(text) => JsonValue::parse(text)?,
+            Err(_) => JsonValue::Null,
+        };
+        if !matches!(arguments, JsonValue::Object(_)) {
+            return Err(SqlError::new("22023", "the arguments must be a JSON object"));
+        }
+        let names: Vec<&str> = arguments.members().iter().map(|(name, _)| &**name).collect();
+        let function = self.catalog.find_rpc(schema, &call.name, &names).map_err(|error| {
+            let Some(broken) = self.find_broken_function(schema, &call.name) else { return error };
+            let DefinitionProblem { object, error } = &broken.problem;
+            SqlError::new("55000", format!("{object} does not compile: {}", error.message))
+        })?;
+        Ok((function, arguments))
+    }
+
+    /// Whether `run` can write, and so has to run on the leader.
+    ///
+    /// # Errors
+    /// When its function does not exist, or a statement does not parse.
+    pub fn can_write(&self, run: &RunSql) -> SqlResult<bool> {
+        if let Some(call) = &run.call {
+            return Ok(self.catalog.can_call_write(self.find_function(call)?.0));
+        }
+        let mut can_write = false;
+        for source in &run.statements {
+            can_write |= self.catalog.can_statement_write(&SqlStatement::parse(source)?);
+        }
+        Ok(can_write)
+    }
+}

@@ -1,0 +1,163 @@
+//! Conversion between the value of one column and the JSON that stores it. The stored forms are
+//! those that `aerodb move` writes.
+
+use aerodb_sql::{ExactDecimal, JsonValue, SqlError, SqlResult, SqlType, SqlValue};
+
+use crate::json::Value;
+
+/// The digits of an integer ID.
+const ID_DIGITS: usize = 16;
+/// The largest integer that fits in them.
+pub(super) const INTEGER_ID_MAX: i64 = 9_999_999_999_999_999;
+
+/// How a column's values are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StoredForm {
+    /// As the JSON of its type.
+    Plain,
+    /// As a document ID: the value's text.
+    TextId,
+    /// As an integer ID: a string of 16 digits.
+    IntegerId,
+    /// Not at all: a view computes them.
+    Computed,
+}
+
+/// A stored value as the interpreter's JSON.
+pub(super) fn to_sql_json(value: &Value) -> JsonValue {
+    // A 64-bit number has far fewer digits than a decimal can have.
+    let number =
+        |text: String| ExactDecimal::parse(&text).map_or(JsonValue::Null, JsonValue::Number);
+    match value {
+        Value::Null => JsonValue::Null,
+        Value::Bool(value) => JsonValue::Bool(*value),
+        Value::Int(int) => JsonValue::Number((*int).into()),
+        Value::UInt(int) => number(int.to_string()),
+        Value::Float(float) => number(format!("{float:?}")),
+        Value::String(text) => JsonValue::String(text.as_str().into()),
+        Value::Array(items) => JsonValue::array(items.iter().map(to_sql_json).collect()),
+        Value::Object(members) => JsonValue::object(
+            members
+                .iter()
+                .map(|(name, value)| (name.as_str().into(), to_sql_json(value)))
+                .collect(),
+        ),
+    }
+}
+
+/// The interpreter's JSON as a document stores it. Fractions are rounded to 64-bit floats.
+pub(super) fn from_sql_json(json: &JsonValue) -> SqlResult<Value> {
+    Ok(match json {
+        JsonValue::Null => Value::Null,
+        JsonValue::Bool(value) => Value::Bool(*value),
+        JsonValue::String(text) => Value::from(&**text),
+        JsonValue::Number(number) => store_number(number)?,
+        JsonValue::Array(items) => {
+            Value::Array(items.iter().map(from_sql_json).collect::<SqlResult<_>>()?)
+        }
+        JsonValue::Object(members) => {
+            let members =
+                members.iter().map(|(name, json)| Ok((name.to_string(), from_sql_json(json)?)));
+            Value::Object(members.collect::<SqlResult<_>>()?)
+        }
+    })
+}
+
+fn store_number(number: &ExactDecimal) -> SqlResult<Value> {
+    let text = number.to_string();
+    if let Ok(int) = text.parse() {
+        return Ok(Value::Int(int));
+    }
+    if let Ok(int) = text.parse() {
+        return Ok(Value::UInt(int));
+    }
+    let float = text.parse().ok().filter(|float: &f64| float.is_finite());
+    float
+        .map(Value::Float)
+        .ok_or_else(|| SqlError::new("22003", "a number is too large to be stored in a document"))
+}
+
+pub(super) fn format_integer_id(number: i64) -> String {
+    format!("{number:0ID_DIGITS$}")
+}
+
+/// `value` with its integer IDs as numbers. A schemaless reference can hold an array of them.
+fn parse_integer_ids(value: &Value) -> Value {
+    match value {
+        Value::String(text) if text.len() == ID_DIGITS => {
+            text.parse().map_or_else(|_| value.clone(), Value::Int)
+        }
+        Value::Array(items) => Value::Array(items.iter().map(parse_integer_ids).collect()),
+        other => other.clone(),
+    }
+}
+
+fn format_integer_ids(value: Value) -> SqlResult<Value> {
+    Ok(match value {
+        Value::Int(number @ 0..=INTEGER_ID_MAX) => Value::String(format_integer_id(number)),
+        Value::Int(number) => {
+            let message = format!(
+                "{number} is out of range for an integer ID, which has 1 to 16 digits and no sign"
+            );
+            return Err(SqlError::new("22003", message));
+        }
+        Value::Array(items) => {
+            Value::Array(items.into_iter().map(format_integer_ids).collect::<SqlResult<_>>()?)
+        }
+        other => other,
+    })
+}
+
+/// Reads a stored value.
+pub(super) fn read_value(
+    stored: &Value,
+    column_type: &SqlType,
+    form: StoredForm,
+) -> SqlResult<SqlValue> {
+    match (stored, column_type) {
+        (Value::Null, _) => Ok(SqlValue::Null),
+        (_, SqlType::Dynamic) if form == StoredForm::IntegerId => {
+            Ok(SqlValue::Json(to_sql_json(&parse_integer_ids(stored))))
+        }
+        (_, SqlType::Json | SqlType::Jsonb | SqlType::Dynamic) => {
+            Ok(SqlValue::Json(to_sql_json(stored)))
+        }
+        (Value::String(text), _) => SqlValue::parse(text, column_type),
+        (Value::Int(int), SqlType::Int8) => Ok(SqlValue::Int(*int)),
+        (Value::Int(int), SqlType::Int4) if i32::try_from(*int).is_ok() => Ok(SqlValue::Int(*int)),
+        (Value::Bool(value), SqlType::Bool) => Ok(SqlValue::Bool(*value)),
+        _ => SqlValue::from_json(&to_sql_json(stored), column_type),
+    }
+}
+
+/// The JSON that stores `value`.
+pub(super) fn write_value(
+    value: &SqlValue,
+    column_type: &SqlType,
+    form: StoredForm,
+) -> SqlResult<Value> {
+    match (form, value) {
+        (StoredForm::IntegerId, _) => format_integer_ids(write_plain(value, column_type)?),
+        (StoredForm::TextId, SqlValue::Null | SqlValue::Json(_)) => write_plain(value, column_type),
+        (StoredForm::TextId, _) => Ok(Value::String(value.to_string())),
+        (StoredForm::Plain | StoredForm::Computed, _) => write_plain(value, column_type),
+    }
+}
+
+fn write_plain(value: &SqlValue, column_type: &SqlType) -> SqlResult<Value> {
+    Ok(match (value, column_type) {
+        (SqlValue::Null, _) => Value::Null,
+        (SqlValue::Int(int), _) => Value::Int(*int),
+        (SqlValue::Text(text), _) => Value::from(&**text),
+        (SqlValue::Vector(_), _) => Value::String(value.to_string()),
+        (SqlValue::TimestampTz(_), _) => match value.to_json()? {
+            JsonValue::String(text) => Value::String(text.replace("+00:00", "Z")),
+            other => from_sql_json(&other)?,
+        },
+        (SqlValue::Array(items), SqlType::Array(element)) => {
+            let items = items.iter().map(|item| write_plain(item, element));
+            Value::Array(items.collect::<SqlResult<_>>()?)
+        }
+        _ => from_sql_json(&value.to_stored(column_type)?)?,
+    })
+}

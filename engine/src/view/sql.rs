@@ -1,0 +1,284 @@
+//! Runs SQL that cannot write against a view, on any node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aerodb_proto::{AuditScope, Collection, Refusal, RunSql, SqlDefinitions, SqlResults};
+use aerodb_sql::{
+    ErrorKind, RowOperation, ScanOrder, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost,
+    SqlLimits, SqlMeter, SqlResult, SqlTable,
+};
+use bytes::Bytes;
+
+use super::{ListQuery, QueryError, StateView};
+use crate::catalog::Catalog;
+use crate::credential::{AccessOperation, Principal};
+use crate::error::Error;
+use crate::json::{self, Value};
+use crate::kv::KvSnapshot;
+use crate::policy::{DocumentAccess, PolicySide};
+use crate::sql::{
+    self, MappedTable, NoticeLog, READ_RESULT_BYTES_MAX, SQL_COLLECTION, ScanError, ScanSource,
+    SqlRandom, SqlSchema,
+};
+
+/// The request that SQL runs for.
+pub struct SqlReadContext<'a> {
+    /// The caller.
+    pub who: &'a Principal,
+    /// The node's clock.
+    pub now_ms: u64,
+    /// A secret seed for random values, used for this request only.
+    pub seed: [u8; 32],
+    /// Whether the deadline has passed or the client has gone.
+    pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
+}
+
+/// The result of SQL that ran on a view.
+#[derive(Debug)]
+pub struct SqlReadOutcome {
+    /// The results, or the error that SQL raised.
+    pub result: Result<SqlResults, Refusal>,
+    /// The work done.
+    pub steps: u64,
+    /// The collections that were read and whose reads are audited. The caller must record them even
+    /// if SQL failed, because an error message can contain data.
+    pub audited: Vec<Arc<Collection>>,
+}
+
+impl StateView {
+    /// The compiled SQL definitions. The first call after a change compiles them.
+    pub fn sql_schema(&self) -> &Arc<SqlSchema> {
+        self.catalog.sql()
+    }
+
+    /// The stored SQL definitions that belong to no collection.
+    pub fn sql_definitions(&self) -> SqlDefinitions {
+        self.catalog.sql_definitions().cloned().unwrap_or_default()
+    }
+
+    /// See [`Catalog::has_sql_behavior`].
+    pub fn has_sql_behavior(&self, collection: &Collection, operation: RowOperation) -> bool {
+        self.catalog.has_sql_behavior(collection, operation)
+    }
+
+    /// The last value of the sequence `schema.name`, unless it has never been used.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn sql_sequence_value(&self, qualified: &str) -> Result<Option<i64>, QueryError> {
+        let Some(sequences) = self.catalog.get(SQL_COLLECTION) else { return Ok(None) };
+        let Some(document) = self.get(sequences, qualified)? else { return Ok(None) };
+        let document = json::parse(&document.body, &json::STORED);
+        let document = document.map_err(|e| Error::malformed("a sequence", e))?;
+        Ok(if let Some(Value::Int(last)) = document.get("last") { Some(*last) } else { None })
+    }
+
+    /// Runs a call or statements. A write fails with `25006`.
+    ///
+    /// # Errors
+    /// When the request is cancelled, a policy's lookup exceeds its limit, or the storage fails.
+    pub fn run_sql(
+        &self,
+        run: &RunSql,
+        context: &SqlReadContext<'_>,
+    ) -> Result<SqlReadOutcome, QueryError> {
+        let schema = self.sql_schema();
+        let mut host = ReadingHost {
+            view: self,
+            schema,
+            run,
+            context,
+            caller: sql::describe_caller(context.who),
+            random: SqlRandom::new(context.seed),
+            is_definer: false,
+            policies: BTreeMap::new(),
+            audited: BTreeMap::new(),
+            notices: NoticeLog::default(),
+            failure: None,
+        };
+        // Without an allowance the interpreter would report a limit instead of `25006`.
+        let limits = SqlLimits { written_rows_max: 1, ..SqlLimits::READING };
+        let output =
+            sql::execute(schema, &mut host, run, context.who, limits, READ_RESULT_BYTES_MAX);
+        if output.result.as_ref().is_err_and(|error| error.kind == ErrorKind::Host) {
+            return Err(host.failure.unwrap_or(QueryError::OutOfTime { page_items: 0 }));
+        }
+        Ok(SqlReadOutcome {
+            steps: output.steps,
+            result: output.into_result(host.notices.into_notices()),
+            audited: host.audited.into_values().collect(),
+        })
+    }
+}
+
+impl ScanSource for StateView {
+    fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    fn applied(&self) -> (u64, Arc<dyn KvSnapshot>) {
+        (self.revision(), self.snapshot.clone())
+    }
+
+    fn read_document(&self, collection: u32, id: &str) -> Result<Option<Bytes>, Error> {
+        match self.document(collection, id.as_bytes()) {
+            Ok(document) => Ok(document.map(|document| document.body)),
+            Err(QueryError::Storage(error)) => Err(error),
+            Err(other) => Err(Error::malformed("a document", other)),
+        }
+    }
+
+    fn is_changed(&self, _: u32, _: &str) -> bool {
+        false
+    }
+
+    fn list_changed_keys(
+        &self,
+        _: u32,
+        _: Option<u32>,
+        _: &[u8],
+        _: &[u8],
+        _: bool,
+        _: usize,
+    ) -> Result<Vec<Vec<u8>>, Error> {
+        Ok(Vec::new())
+    }
+}
+
+struct ReadingHost<'a> {
+    view: &'a StateView,
+    schema: &'a SqlSchema,
+    run: &'a RunSql,
+    context: &'a SqlReadContext<'a>,
+    caller: SqlCaller,
+    random: SqlRandom,
+    is_definer: bool,
+    /// What the caller's policies allow, by collection and operation.
+    policies: BTreeMap<(u32, &'static str), DocumentAccess>,
+    audited: BTreeMap<u32, Arc<Collection>>,
+    notices: NoticeLog,
+    /// The cause of an error of the kind [`ErrorKind::Host`].
+    failure: Option<QueryError>,
+}
+
+impl ReadingHost<'_> {
+    fn fail(&mut self, cause: QueryError) -> SqlError {
+        let error = SqlError::new("58000", cause.to_string()).with_kind(ErrorKind::Host);
+        self.failure = Some(cause);
+        error
+    }
+
+    fn find_access(
+        &mut self,
+        table: &MappedTable,
+        operation: AccessOperation,
+    ) -> SqlResult<DocumentAccess> {
+        let (view, SqlReadContext { who, now_ms, .. }) = (self.view, self.context);
+        if let Some(access) = sql::decide_access(table, who, operation, self.is_definer)? {
+            return Ok(access);
+        }
+        let Some(collection) = view.catalog.get(&table.collection) else {
+            return Ok(DocumentAccess::Closed);
+        };
+        let key = (collection.id, operation.name());
+        if let Some(access) = self.policies.get(&key) {
+            return Ok(access.clone());
+        }
+        let access = view.access(collection, who, operation, PolicySide::Before, *now_ms);
+        let access = access.map_err(|cause| self.fail(cause))?;
+        self.policies.insert(key, access.clone());
+        Ok(access)
+    }
+
+    /// Reads a collection as it was before the restore that is writing to it, as direct reads do.
+    fn scan_before_restore(
+        &mut self,
+        (table, collection): (&MappedTable, &Collection),
+        request: &ScanRequest<'_>,
+        access: &DocumentAccess,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<ScanPage> {
+        table.check_readable()?;
+        let filter = sql::narrow_conditions(table, collection, request.conditions);
+        let query = ListQuery {
+            filter: Some(filter).filter(|filter| !filter.conditions.is_empty()),
+            cursor: request.cursor.as_deref().map(|it| String::from_utf8_lossy(it).into_owned()),
+            ..ListQuery::of(request.rows_wanted)
+        };
+        let page = self.view.list(collection, &query.within(access), self.context.is_cancelled);
+        let page = page.map_err(|cause| self.fail(cause))?;
+        let rows = page.items.iter().map(|body| {
+            meter.count_read(body.len())?;
+            sql::decode_row(table, body, meter)
+        });
+        let rows = rows.collect::<SqlResult<_>>()?;
+        Ok(ScanPage { rows, next: page.next_cursor.map(String::into_bytes) })
+    }
+}
+
+impl SqlHost for ReadingHost<'_> {
+    fn now_micros(&self) -> i64 {
+        self.context.now_ms.cast_signed().saturating_mul(1_000)
+    }
+
+    fn fill_random(&mut self, bytes: &mut [u8]) {
+        self.random.fill(bytes);
+    }
+
+    fn caller(&self) -> &SqlCaller {
+        &self.caller
+    }
+
+    fn authorize_definer(&self) -> SqlResult<()> {
+        sql::authorize_definer(self.context.who)
+    }
+
+    fn set_definer(&mut self, is_definer: bool) {
+        self.is_definer = is_definer;
+    }
+
+    fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool {
+        self.schema.mapped(table).is_ok_and(|table| sql::can_order(self.view, table, order))
+    }
+
+    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        self.check_interrupt()?;
+        let (view, table) = (self.view, self.schema.mapped(request.table)?);
+        let mut access = self.find_access(table, AccessOperation::Select)?;
+        if let Some(purpose) = request.purpose {
+            let is_delete = purpose == RowOperation::Delete;
+            let operation =
+                if is_delete { AccessOperation::Delete } else { AccessOperation::Update };
+            access = access.and(self.find_access(table, operation)?);
+        }
+        if let Some(collection) = view.catalog.get(&table.collection) {
+            if collection.audit() == AuditScope::ReadsAndWrites {
+                self.audited.entry(collection.id).or_insert_with(|| collection.clone());
+            }
+            if view.catalog.is_restoring(collection.id) {
+                return self.scan_before_restore((table, collection), request, &access, meter);
+            }
+        }
+        sql::scan_page(view, table, request, &access, meter).map_err(|error| match error {
+            ScanError::Sql(error) => error,
+            ScanError::Storage(cause) => self.fail(cause.into()),
+        })
+    }
+
+    fn check_interrupt(&self) -> SqlResult<()> {
+        if (self.context.is_cancelled)() {
+            let error = SqlError::new("57014", "canceling statement due to statement timeout");
+            return Err(error.with_kind(ErrorKind::Host));
+        }
+        Ok(())
+    }
+
+    fn read_setting(&self, name: &str) -> Option<String> {
+        self.run.settings.get(name).cloned()
+    }
+
+    fn report_notice(&mut self, level: &str, message: &str) {
+        self.notices.push(level, message);
+    }
+}

@@ -133,7 +133,7 @@ pub fn refusal_problem(refusal: proto::Refusal, revision: u64) -> Problem {
     let mut problem = Problem::new(code, refusal.detail.as_str())
         .with_retry_after(wait.filter(|wait| !wait.is_zero()));
     if let Some(failure) = refusal.sql {
-        problem = problem.with_sql(failure);
+        problem = problem.with_sql(*failure);
     }
     if let Some(index) = refusal.index {
         problem = problem.with("index", index);

@@ -120,6 +120,7 @@ codes! {
     TooManyReferences "too_many_references" 409 "Too many references": "A collection can have at most 32 outgoing and 32 incoming references.";
     CollectionReferenced "collection_referenced" 409 "Collection is referenced": "The collection named in `detail` references this one. Change its `references` first.";
     IndexOfReference "index_of_reference" 409 "Index used by a reference": "The index belongs to a reference and cannot be dropped separately. Change the collection's `references` instead.";
+    DefinedInSql "defined_in_sql" 409 "Defined in SQL": "SQL defines this part of the collection, so only SQL can change it. `detail` names the statement to use.";
     IndexExists "index_exists" 409 "Index already exists": "The collection already has an index with this name.";
     IndexFailed "index_failed" 409 "Index build failed": "Existing documents violate the index, and `detail` identifies one of them. Drop the index, fix the document, and create the index again.";
     SchemaCheckFailed "schema_check_failed" 409 "Schema check failed": "The new schema is not enforced because existing documents violate it. `errors` lists some of them.";

@@ -83,7 +83,7 @@ mod tests {
             };
             let refusal = aerodb_proto::Refusal {
                 code: "sql_error".into(),
-                sql: Some(failure),
+                sql: Some(Box::new(failure)),
                 ..Default::default()
             };
             let problem = refusal_problem(refusal, 7).with_sql_member("statement", 3);

@@ -57,7 +57,7 @@ impl CallerTurns {
         work: &mut (dyn FnMut() + Send),
     ) -> bool {
         let Some(turn) = self.join(caller) else { return false };
-        let run_in_turn = || {
+        let mut run_in_turn = || {
             let Some(_turn) = turn.try_lock_for(wait_max) else { return false };
             run_at_low_priority(work)
         };

@@ -174,7 +174,7 @@ fn a_rehearsal_saves_schema_verdicts() {
 
 #[test]
 fn a_rehearsal_saves_patches_policies_and_patterns() {
-    let tests = vec![r#"{"n":{"$gt":0}}"#; 10].join(",");
+    let tests = [r#"{"n":{"$gt":0}}"#; 10].join(",");
     let mut leader = shared_leader(&format!(r#"{{"$nor":[{tests}]}}"#), "");
     check_rehearsed(&mut leader, put("c", "a", &values(20_000, 0)), "changed");
     check_rehearsed(

@@ -122,17 +122,43 @@ struct DocumentWrites {
     ids: Vec<String>,
 }
 
+/// What a SQL call that runs in decide has read in one collection.
+#[derive(Default, Serialize)]
+pub(super) struct DocumentReads {
+    documents: u64,
+    /// IDs of the first documents.
+    ids: Vec<String>,
+    /// Always false. Entries for other reads use it for subscriptions.
+    follows: bool,
+}
+
+impl DocumentReads {
+    pub(super) fn add(&mut self, id: &str) {
+        self.documents += 1;
+        if self.ids.len() < DOCUMENT_IDS_MAX && !self.ids.iter().any(|known| known == id) {
+            self.ids.push(id.to_owned());
+        }
+    }
+}
+
 #[derive(Serialize)]
-struct DocumentWritesEntry<'a> {
+#[serde(untagged)]
+enum EntryDetail<'a> {
+    Writes(&'a DocumentWrites),
+    Reads(&'a DocumentReads),
+}
+
+#[derive(Serialize)]
+struct DocumentsEntry<'a> {
     time: String,
     action: &'a str,
     actor: &'a str,
     target: &'a str,
-    detail: &'a DocumentWrites,
+    detail: EntryDetail<'a>,
 }
 
-/// Stages an entry for each collection that asks for it and whose documents the command changes.
-/// The result are collections that are new.
+/// Stages an entry for each audited collection whose documents the command changes, or its SQL
+/// reads. Returns the effects that create collections.
 pub(super) fn record_document_writes(
     writer: &mut OverlayWriter<'_>,
 ) -> Result<Vec<Effect>, DecideError> {
@@ -164,7 +190,8 @@ pub(super) fn record_document_writes(
     }
     // Documents that were inserted and deleted again.
     writes.retain(|_, found| !found.ids.is_empty());
-    if writes.is_empty() {
+    let reads = std::mem::take(&mut writer.overlay.sql.audited_reads);
+    if writes.is_empty() && reads.is_empty() {
         return Ok(Vec::new());
     }
     let (actor, stamp) = (actor(writer), writer.stamp);
@@ -172,13 +199,17 @@ pub(super) fn record_document_writes(
     let mut effects: Vec<Effect> = created.into_iter().collect();
     let mut entries = Vec::new();
     effects.extend(extend_chain(writer, |end| {
-        for (index, found) in writes.values().enumerate() {
-            let entry = DocumentWritesEntry {
+        let written = writes
+            .values()
+            .map(|it| ("documents_written", &it.collection, EntryDetail::Writes(it)));
+        let read = reads.iter().map(|(name, it)| ("documents_read", name, EntryDetail::Reads(it)));
+        for (index, (action, target, detail)) in written.chain(read).enumerate() {
+            let entry = DocumentsEntry {
                 time: rfc3339(stamp.time_ms),
-                action: "documents_written",
+                action,
                 actor: &actor,
-                target: &found.collection,
-                detail: found,
+                target,
+                detail,
             };
             let fields = serde_json::to_vec(&entry).unwrap_or_default().into();
             entries.push(end.link(&NewDocument { id: entry_id(stamp, index), fields }, stamp));

@@ -57,6 +57,10 @@ pub(super) fn check(
     Ok(match identify(caller, now_ms, find)? {
         Err(invalid) => Err(refusal(invalid.code(), invalid.detail())),
         Ok(who) if who.is_owner() => Ok(Some(who)),
+        Ok(who) if command.skips_triggers && !who.is_developer() => Err(refusal(
+            "forbidden",
+            "skipping triggers requires the service key or the `developer` role",
+        )),
         Ok(who) if who.is_bound_by_policies() && is_of_documents(caller, command) => Ok(Some(who)),
         Ok(who) if !who.is_bound_by_policies() && is_allowed(&who, caller, command) => {
             Ok(Some(who))
@@ -99,6 +103,7 @@ fn is_of_documents(caller: &proto::Caller, command: &Command) -> bool {
             | Op::Bulk(_)
             | Op::Transaction(_),
         ) => true,
+        Some(Op::RunSql(run)) => run.call.is_some(),
         _ => false,
     }
 }
@@ -156,7 +161,17 @@ fn is_allowed(who: &Principal, caller: &proto::Caller, command: &Command) -> boo
                 None => false,
             }
         }),
-        // With a change of the catalog come settings of the cluster, which are for owners.
+        // Grants, and the caller's rights on each table, are checked while a call runs.
+        Op::RunSql(run) => run.call.is_some() || who.is_developer(),
+        // Developers apply SQL definitions this way. Project pushes are for owners, and so are the
+        // settings of the cluster that they write as documents.
+        Op::ChangeCatalog(change) => {
+            let last = change.changes.last().and_then(|last| last.change.as_ref());
+            let mut transactions = change.documents.iter().flat_map(|write| &write.transaction);
+            who.is_developer()
+                && matches!(last, Some(proto::catalog_change::Change::ChangeSql(_)))
+                && transactions.all(|transaction| transaction.operations.is_empty())
+        }
         _ => false,
     }
 }

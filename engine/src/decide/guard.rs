@@ -90,13 +90,24 @@ impl<'w> PolicyGuard<'w> {
         self.who
     }
 
-    fn access(
+    /// Moves the policy lookups to the start of the current statement.
+    fn follow_statement(&self, overlay: &Overlay) -> Result<(), DecideError> {
+        let followed = self.lookups.follow_statement(overlay, self.meter);
+        if !matches!(followed, Ok(false)) {
+            self.known.borrow_mut().clear();
+        }
+        followed.map(drop)
+    }
+
+    /// The documents that the policies open for `operation`.
+    pub(super) fn access(
         &self,
         overlay: &Overlay,
         to: &TargetCollection,
         operation: AccessOperation,
         side: PolicySide,
     ) -> Result<Rc<DocumentAccess>, DecideError> {
+        self.follow_statement(overlay)?;
         let key = (to.id, operation, side == PolicySide::After);
         if let Some(known) = self.known.borrow().get(&key) {
             return Ok(known.clone());
@@ -152,6 +163,10 @@ impl<'w> PolicyGuard<'w> {
             return stop;
         }
         let DecideError::Refused(found) = stop else { return stop };
+        // The SQL host has already left out what the caller may not know.
+        if found.sql.is_some() {
+            return DecideError::Refused(found);
+        }
         let is_own =
             found.document_id.is_empty() || self.named.borrow().contains(&found.document_id);
         // The caller named the referenced document, but not the referring ones.
@@ -181,11 +196,8 @@ impl OverlayWriter<'_> {
     /// Begins a statement of a transaction: from here on, policy lookups see the earlier ones.
     pub(super) fn begin_statement(&mut self) -> Result<(), DecideError> {
         let Some(guard) = self.guard else { return Ok(()) };
-        if guard.lookups.apply_statement(self.overlay, self.meter)? {
-            guard.known.borrow_mut().clear();
-        }
         self.overlay.begin_statement();
-        Ok(())
+        guard.follow_statement(self.overlay)
     }
 
     /// Whether the caller may read the document.

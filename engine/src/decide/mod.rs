@@ -37,6 +37,8 @@ mod restore;
 mod schema;
 mod sessions;
 mod snapshots;
+mod sql;
+mod sql_definitions;
 mod system;
 #[cfg(test)]
 mod tests;
@@ -63,8 +65,10 @@ pub use numbers::{NUMBER_MAX, is_made_up, read_last_id, take_ids, take_ids_befor
 use overlay::Overlay;
 pub use preview::{preview_insert, preview_update};
 pub use sessions::CommandNumber;
+pub use sql::{SQL_HTTP_JOB, SQL_OUTBOX};
 pub(crate) use times::CLOCK_FALL_MS_MIN;
 use work_shares::WorkShares;
+pub use work_shares::{Rehearsal, SharedVerdict, WorkGrant};
 
 /// Outcome of a command.
 #[derive(Clone, Debug, PartialEq)]
@@ -139,6 +143,18 @@ impl Decider {
         Ok(Self { engine, term, seq, revision, times, overlay, building, shares })
     }
 
+    /// Sets the secret from which SQL's random values derive during this epoch. It must be
+    /// unpredictable, because applications use those values as tokens. Without one, SQL that needs
+    /// randomness fails.
+    pub fn set_secret(&mut self, secret: [u8; 32]) {
+        self.set_secret_source(move || secret);
+    }
+
+    /// Like [`Decider::set_secret`], but draws the secret when SQL first needs it.
+    pub fn set_secret_source(&mut self, draw: impl FnOnce() -> [u8; 32] + Send + 'static) {
+        self.overlay.sql.set_secret_source(draw);
+    }
+
     /// The term of this epoch.
     pub fn term(&self) -> u64 {
         self.term
@@ -192,12 +208,8 @@ impl Decider {
             Err(refusal) => return Ok(self.refuse(refusal)),
         };
         let bound = who.as_ref().filter(|who| who.is_bound_by_policies());
-        // Older members do not know the error code of a used-up share.
-        let allowance = bound
-            .filter(|_| self.overlay.feature_level() >= proto::FEATURE_LEVEL_8)
-            .and_then(|who| self.shares.allowance(who, now_ms));
-        let steps_max = self.engine.limits().command_steps_max;
-        let meter = WorkMeter::with_limit(allowance.map_or(steps_max, |allowed| allowed.steps));
+        let allowance = self.shares.begin(bound, self.overlay.feature_level());
+        let meter = allowance.create_meter();
         let guard = bound
             .map(|who| PolicyGuard::new(who, now_ms, guard::policy_collections(command), &meter));
         let remember = match idempotency::look_up(&self.overlay, command)? {
@@ -206,6 +218,9 @@ impl Decider {
             idempotency::IdempotencyState::Answered(outcome) => return Ok(self.read(outcome)),
             idempotency::IdempotencyState::Refused(refusal) => return Ok(self.refuse(refusal)),
         };
+        if let Some(refusal) = &allowance.refusal {
+            return Ok(self.refuse(refusal.clone()));
+        }
         // Entries decided at the old level are also applied at it.
         if !self.building.effects.is_empty() && levels::raises(&self.overlay, command) {
             return Ok(CommandVerdict::EntryFull);
@@ -214,12 +229,12 @@ impl Decider {
         let answer_bytes_max = self.engine.limits().answer_bytes_max;
         let decided =
             self.operation(command, (who.as_ref(), guard.as_ref()), &meter, time_ms, now_ms);
-        let throttled =
-            allowance.and_then(|allowance| self.shares.charge(allowance, meter.spent(), now_ms));
-        let decided = match (decided, throttled) {
-            (Err(DecideError::Refused(_)), Some(refusal)) => return Ok(self.refuse(refusal)),
-            (decided, _) => decided,
-        };
+        if !matches!(decided, Err(DecideError::Failed(_)))
+            && self.shares.finish(&allowance, meter.spent())
+        {
+            // The grant has run out, and `decide_within` drops this verdict.
+            return Ok(self.refuse(Refusal::default()));
+        }
         let decision = match decided
             .and_then(|decision| answer::check_answer_size(decision, command, answer_bytes_max))
         {
@@ -232,12 +247,6 @@ impl Decider {
             }
         };
         Ok(self.conclude(number, remember, decision, time_ms))
-    }
-
-    /// Charges the caller of the last command for the time that deciding it took. Steps only
-    /// approximate that time, and do not cover all of it.
-    pub fn charge_time(&mut self, time: std::time::Duration, now_ms: u64) {
-        self.shares.charge_time(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), now_ms);
     }
 
     /// `guard`: what policies let the caller do, if they bind them.
@@ -258,6 +267,7 @@ impl Decider {
             )
             .into());
         };
+        overlay.sql.begin_command(command);
         let mut writer = documents::OverlayWriter {
             overlay,
             stamp: place,
@@ -309,7 +319,9 @@ impl Decider {
                 backup_documents::restore_documents(&mut writer, restore)?
             }
             Op::PurgeCollection(id) => snapshots::purge(&mut writer, *id)?,
+            Op::RunSql(run) => sql::run(&mut writer, run, command.audit.as_ref())?,
         };
+        let decision = overlay.sql.add_catalog_effects(decision);
         if matches!(decision, OperationDecision::Change { .. }) {
             quota::check_staged_writes(overlay, op)?;
         }

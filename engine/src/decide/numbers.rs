@@ -31,7 +31,8 @@ fn number(id: &str) -> Option<u64> {
     is_number.then(|| id.parse().ok()).flatten().filter(|number| (1..=NUMBER_MAX).contains(number))
 }
 
-fn number_text(number: u64) -> String {
+/// The ID that stands for `number`.
+pub(super) fn number_text(number: u64) -> String {
     format!("{number:0DIGITS$}")
 }
 
@@ -103,6 +104,12 @@ impl OverlayWriter<'_> {
         if !to.integer_ids || !is_made_up(&document.id) {
             return Ok(None);
         }
+        let id = number_text(self.take_number(to)?);
+        Ok(Some(NewDocument { id, fields: document.fields.clone() }))
+    }
+
+    /// Takes the next integer ID of a collection.
+    pub(super) fn take_number(&mut self, to: &TargetCollection) -> Result<u64, DecideError> {
         let next = self.last_number(to)? + 1;
         if next > NUMBER_MAX {
             return Err(refusal(
@@ -112,7 +119,7 @@ impl OverlayWriter<'_> {
             .into());
         }
         self.note_number(to, next)?;
-        Ok(Some(NewDocument { id: number_text(next), fields: document.fields.clone() }))
+        Ok(next)
     }
 
     /// `documents` with the next numbers for those without an id; `None` if no document needs one.
@@ -161,7 +168,8 @@ impl OverlayWriter<'_> {
         self.note_number(to, number)
     }
 
-    fn last_number(&self, to: &TargetCollection) -> Result<u64, DecideError> {
+    /// The last integer ID that a collection has assigned, or 0.
+    pub(super) fn last_number(&self, to: &TargetCollection) -> Result<u64, DecideError> {
         let Some(sequences) = self.overlay.catalog().get(SEQUENCES) else { return Ok(0) };
         let Some(document) = self.overlay.document(sequences.id, &to.id.to_string())? else {
             return Ok(0);

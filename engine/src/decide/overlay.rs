@@ -5,6 +5,10 @@
 //! command sees the first), and become part of the overlay with [`Overlay::commit`] or vanish with
 //! [`Overlay::discard`].
 
+mod changed_keys;
+mod write_log;
+
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -18,6 +22,7 @@ use super::documents::DecideError;
 use super::quota::{CollectionSizes, StagedVersions};
 use super::references::{self, PendingReferrers, ReferrerScan};
 use super::sessions::{CommandNumber, SessionCache};
+use super::sql::SqlState;
 use super::{indexes, refusal};
 use crate::catalog::Catalog;
 use crate::engine::{Engine, EngineState};
@@ -30,6 +35,9 @@ use crate::planted;
 use crate::snapshots::SnapshotSummary;
 use crate::state::record::{self, DocumentRecord};
 use crate::state::{INDEX, META, keys};
+use changed_keys::ChangedKeys;
+pub(super) use write_log::OverlaySavepoint;
+use write_log::{LoggedWrite, WriteLog};
 
 /// Documents that are fetched at a time, at most: more are no cheaper, and may be large.
 pub(super) const FETCHED_MAX: usize = 64;
@@ -41,11 +49,9 @@ pub(super) struct Overlay {
     staged: IndexMap<DocKey, StagedDocument>,
     /// Size of the staged documents, before and after the command.
     staged_bytes: usize,
-    /// What the current statement of a transaction found in the documents that it has written.
-    /// `None`: the whole command is one statement, or no policies apply.
-    statement: Option<IndexMap<DocKey, Option<DocumentRecord>>>,
-    /// Undo journal, kept only while a part of the command may be taken back.
-    journal: Option<UndoJournal>,
+    log: WriteLog,
+    changed_keys: RefCell<ChangedKeys>,
+    pub(super) sql: SqlState,
     catalog: Arc<Catalog>,
     staged_catalog: Option<Catalog>,
     /// As the command being decided leaves it.
@@ -86,26 +92,19 @@ struct PendingDocument {
 }
 
 /// A document that the command being decided writes.
-#[derive(Clone)]
 struct StagedDocument {
     /// The document before the command.
     base: Option<DocumentRecord>,
     /// The document after the operations so far.
     now: Option<DocumentRecord>,
+    /// The position of its last write in the log, once that is started.
+    last_write: Option<usize>,
 }
 
 impl StagedDocument {
     fn versions<'a>((key, staged): (&'a DocKey, &'a Self)) -> StagedVersions<'a> {
         (key.0, staged.base.as_ref(), staged.now.as_ref())
     }
-}
-
-/// Staged values before a part of a command changed them.
-struct UndoJournal {
-    bytes: usize,
-    /// The documents that were staged by then; those behind came later.
-    documents: usize,
-    changed: Vec<(DocKey, StagedDocument)>,
 }
 
 /// Changes to indexes by the command, by document.
@@ -127,8 +126,9 @@ impl Overlay {
             documents: HashMap::default(),
             staged: IndexMap::default(),
             staged_bytes: 0,
-            statement: None,
-            journal: None,
+            log: WriteLog::default(),
+            changed_keys: RefCell::default(),
+            sql: SqlState::default(),
             next_collection_id,
             decided_collection_id: next_collection_id,
             identity_known: !current.catalog.is_empty(),
@@ -299,36 +299,6 @@ impl Overlay {
         self.staged.keys().filter(move |(of, _)| *of == collection).map(|(_, id)| id.as_str())
     }
 
-    /// Begins the next statement of the command.
-    pub(super) fn begin_statement(&mut self) {
-        self.statement.get_or_insert_default().clear();
-    }
-
-    /// The document as it was before the current statement.
-    pub(super) fn before_statement(
-        &self,
-        collection: u32,
-        id: &str,
-    ) -> Result<Option<DocumentRecord>, Error> {
-        let Some(statement) = &self.statement else { return self.base(collection, id) };
-        match statement.get(&DocRef(collection, id)) {
-            Some(found) => Ok(found.clone()),
-            None => self.document(collection, id),
-        }
-    }
-
-    /// The old and new versions of the documents that the current statement of a transaction has
-    /// written in `collection`.
-    pub(super) fn statement_versions(
-        &self,
-        collection: u32,
-    ) -> impl Iterator<Item = (Option<&DocumentRecord>, Option<&DocumentRecord>)> {
-        let written = self.statement.iter().flatten().filter(move |(key, _)| key.0 == collection);
-        written.map(|(key, found)| {
-            (found.as_ref(), self.staged.get(key).and_then(|staged| staged.now.as_ref()))
-        })
-    }
-
     /// Whether the command has written the document.
     pub(super) fn is_staged(&self, collection: u32, id: &str) -> bool {
         self.staged.contains_key(&DocRef(collection, id))
@@ -351,26 +321,6 @@ impl Overlay {
         let indexed =
             self.staged.iter().filter(move |(key, _)| !self.catalog().indexes(key.0).is_empty());
         indexed.filter_map(|(key, staged)| Some((key, staged.base.as_ref(), staged.now.as_ref()?)))
-    }
-
-    /// From here on [`Overlay::roll_back`] takes back what the command stages.
-    pub(super) fn set_savepoint(&mut self) {
-        self.journal = Some(UndoJournal {
-            bytes: self.staged_bytes,
-            documents: self.staged.len(),
-            changed: Vec::new(),
-        });
-    }
-
-    /// Takes back what the command has staged since the savepoint.
-    pub(super) fn roll_back(&mut self) {
-        let Some(journal) = self.journal.take() else { return };
-        self.staged_bytes = journal.bytes;
-        self.staged.truncate(journal.documents);
-        // Undo in reverse order restores the oldest value last.
-        for (key, staged) in journal.changed.into_iter().rev() {
-            self.staged.insert(key, staged);
-        }
     }
 
     /// What the command has staged: collection, id, whether the document was there, and whether it
@@ -398,22 +348,26 @@ impl Overlay {
             document.as_ref().map_or(0, |document| document.body.len())
         };
         self.staged_bytes += length(&now);
-        if let Some(statement) = &mut self.statement {
-            statement.entry((collection, id.to_owned())).or_insert_with(|| found.clone());
-        }
-        match self.staged.entry((collection, id.to_owned())) {
-            indexmap::map::Entry::Occupied(mut staged) => {
-                if let Some(journal) = &mut self.journal
-                    && staged.index() < journal.documents
-                {
-                    journal.changed.push((staged.key().clone(), staged.get().clone()));
-                }
-                staged.get_mut().now = now;
+        self.changed_keys.get_mut().invalidate(collection, id, || true);
+        let entry = self.staged.entry((collection, id.to_owned()));
+        let document = entry.index();
+        let after = self.log.is_started.then(|| now.clone());
+        let last_write = self.log.is_started.then_some(self.log.writes.len());
+        let (before, previous) = match entry {
+            indexmap::map::Entry::Occupied(staged) => {
+                let staged = staged.into_mut();
+                let previous = std::mem::replace(&mut staged.last_write, last_write);
+                (std::mem::replace(&mut staged.now, now), previous)
             }
             indexmap::map::Entry::Vacant(vacant) => {
                 self.staged_bytes += length(&found);
-                vacant.insert(StagedDocument { base: found, now });
+                let before = after.as_ref().and_then(|_| found.clone());
+                vacant.insert(StagedDocument { base: found, now, last_write });
+                (before, None)
             }
+        };
+        if let Some(after) = after {
+            self.log.writes.push(LoggedWrite { document, before, after, previous });
         }
     }
 
@@ -583,7 +537,7 @@ impl Overlay {
     /// Staged notes become part of the entry `seq`, at `revision` if they change documents.
     pub(super) fn commit(&mut self, seq: u64, revision: u64) {
         self.staged_bytes = 0;
-        (self.journal, self.statement) = (None, None);
+        self.log = WriteLog::default();
         for (key, id) in self.referrers.commit(seq) {
             self.notes.push_back((seq, OverlayKey::Referrer(key, id)));
         }
@@ -602,17 +556,22 @@ impl Overlay {
             self.notes.push_back((seq, OverlayKey::Owner(key.clone())));
             self.owners.insert(key, (seq, owner));
         }
-        if let Some(catalog) = self.staged_catalog.take() {
+        if let Some(mut catalog) = self.staged_catalog.take() {
+            catalog.revision = revision;
             self.sizes = CollectionSizes::new(&catalog);
             self.catalog = Arc::new(catalog);
+            self.forget_changed_keys();
         }
     }
 
     /// Staged notes vanish.
     pub(super) fn discard(&mut self) {
-        self.staged.clear();
+        for (key, _) in self.staged.drain(..) {
+            let is_pending = || self.documents.contains_key(&key);
+            self.changed_keys.get_mut().invalidate(key.0, &key.1, is_pending);
+        }
         self.staged_bytes = 0;
-        (self.journal, self.statement) = (None, None);
+        self.log = WriteLog::default();
         self.referrers.discard();
         self.staged_owners.clear();
         self.cleared_indexes.clear();
@@ -705,6 +664,7 @@ impl Overlay {
                 OverlayKey::Document(key) => {
                     if self.documents.get(&key).is_some_and(|pending| pending.seq <= seq) {
                         self.documents.remove(&key);
+                        self.changed_keys.get_mut().invalidate(key.0, &key.1, || false);
                     }
                 }
                 OverlayKey::Owner(key) => {

@@ -2,9 +2,10 @@
 //!
 //! A lookup sees the state before the current statement, as in PostgreSQL, so a change can never
 //! authorize itself. A command is one statement, except for a transaction, in which each operation
-//! is one and sees the operations before it.
+//! is one and sees the operations before it. SQL statements nest, through triggers and functions:
+//! when an inner one ends, lookups return to the state before the outer one.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use super::bulk;
 use super::documents::{DecideError, TargetCollection, read};
@@ -31,10 +32,17 @@ const FETCH_STEPS: usize = 1_000;
 /// Steps that it costs to put one cached value into a policy's filter.
 const CACHED_VALUE_STEPS: usize = 50;
 
+/// Steps that it costs to move a cached lookup past one write.
+const PASSED_WRITE_STEPS: usize = 2;
+
 /// The lookups that a command has made. They follow the writes of its statements, so a transaction
 /// does not repeat them for each operation.
 #[derive(Default)]
-pub(super) struct LookupCache(RefCell<Vec<CachedLookup>>);
+pub(super) struct LookupCache {
+    lookups: RefCell<Vec<CachedLookup>>,
+    /// The position among the command's writes at which the results are valid.
+    position: Cell<usize>,
+}
 
 struct CachedLookup {
     collection: u32,
@@ -44,35 +52,62 @@ struct CachedLookup {
 }
 
 impl LookupCache {
-    /// Brings the lookups up to the end of the current statement; true if a result has changed.
-    pub(super) fn apply_statement(
+    /// Moves the lookups to the start of the current statement; true if a result may have changed.
+    pub(super) fn follow_statement(
         &self,
         overlay: &Overlay,
         meter: &WorkMeter<'_>,
     ) -> Result<bool, DecideError> {
+        let to = overlay.statement_start();
+        let from = self.position.replace(to);
+        let is_undone = overlay.take_rollback_position().is_some_and(|position| position < from);
+        if from == to && !is_undone {
+            return Ok(false);
+        }
+        // The cache stays empty if this fails, or if it reflects writes that were undone.
+        let mut lookups = self.lookups.take();
+        if is_undone {
+            return Ok(!lookups.is_empty());
+        }
         let mut has_changed = false;
-        for lookup in self.0.borrow_mut().iter_mut() {
-            for (old, new) in overlay.statement_versions(lookup.collection) {
-                let (removed, added) =
-                    (lookup.values_of(old, meter)?, lookup.values_of(new, meter)?);
-                if removed == added {
-                    continue;
+        for lookup in &mut lookups {
+            meter.spend(from.abs_diff(to) * PASSED_WRITE_STEPS)?;
+            let forward = overlay.list_writes(from.min(to)..to);
+            let backward = overlay.list_writes(to..from.max(to)).rev();
+            let backward = backward.map(|(collection, before, after)| (collection, after, before));
+            for (collection, old, new) in forward.chain(backward) {
+                if collection == lookup.collection {
+                    has_changed |= lookup.replace_version(old, new, meter)?;
                 }
-                has_changed = true;
-                meter.spend(removed.len() * lookup.values.len())?;
-                for value in &removed {
-                    if let Some(at) = lookup.values.iter().position(|known| known == value) {
-                        lookup.values.swap_remove(at);
-                    }
-                }
-                lookup.values.extend(added);
             }
         }
+        self.lookups.replace(lookups);
         Ok(has_changed)
     }
 }
 
 impl CachedLookup {
+    /// Replaces the values of one version of a document by those of another; true if they differ.
+    fn replace_version(
+        &mut self,
+        old: Option<&DocumentRecord>,
+        new: Option<&DocumentRecord>,
+        meter: &WorkMeter<'_>,
+    ) -> Result<bool, DecideError> {
+        let (removed, added) = (self.values_of(old, meter)?, self.values_of(new, meter)?);
+        if removed == added {
+            return Ok(false);
+        }
+        meter.spend(removed.len() * self.values.len())?;
+        for value in &removed {
+            if let Some(at) = self.values.iter().position(|known| known == value) {
+                self.values.swap_remove(at);
+            }
+        }
+        self.values.extend(added);
+        Ok(true)
+    }
+
     /// The values that one version of a document contributes to the result.
     fn values_of(
         &self,
@@ -114,7 +149,7 @@ impl MembershipLookup for StatementLookup<'_> {
         let is_same = |known: &&CachedLookup| {
             known.collection == to.id && known.field == of.field && known.filter == filter
         };
-        if let Some(known) = cache.0.borrow().iter().find(is_same) {
+        if let Some(known) = cache.lookups.borrow().iter().find(is_same) {
             meter.spend(known.values.len() * CACHED_VALUE_STEPS)?;
             check_length(of, &known.values)?;
             return Ok(Some(known.values.clone()));
@@ -132,7 +167,7 @@ impl MembershipLookup for StatementLookup<'_> {
             }
         }
         let (collection, field) = (to.id, of.field.clone());
-        cache.0.borrow_mut().push(CachedLookup {
+        cache.lookups.borrow_mut().push(CachedLookup {
             collection,
             field,
             filter,

@@ -45,12 +45,15 @@ impl CollectionSizes {
     }
 }
 
-/// Refuses the staged writes of `op` if they grow a collection beyond its quota.
+/// Refuses the staged writes of `op` and of its SQL if they grow a collection beyond its quota.
 pub(super) fn check_staged_writes(overlay: &mut Overlay, op: &Op) -> Result<(), DecideError> {
-    if !overlay.sizes.has_quotas {
+    // Refusing an expiry because of what its triggers write would stop it for good.
+    if !overlay.sizes.has_quotas || matches!(op, Op::Expire(_)) {
         return Ok(());
     }
-    for name in written_collections(op) {
+    let written_by_sql = overlay.sql.take_written_collections();
+    for name in written_collections(op).into_iter().chain(written_by_sql.iter().map(String::as_str))
+    {
         let found = overlay.catalog().get(name).map(|found| (found.id, found.quota_bytes));
         let Some((id, quota_bytes @ 1..)) = found else { continue };
         let (mut removed, mut added, mut content_before, mut content_after) =

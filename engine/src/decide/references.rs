@@ -173,7 +173,7 @@ impl ReferenceChecks {
 
 /// Whether the documents that a version refers to are known to exist. While a reference is being
 /// built, versions from before it are unchecked.
-fn is_vouched_for(index: &CompiledIndex, version: &DocumentRecord) -> bool {
+pub(super) fn is_vouched_for(index: &CompiledIndex, version: &DocumentRecord) -> bool {
     !index.is_building() || version.revision >= index.definition.created_revision
 }
 
@@ -213,14 +213,15 @@ pub(super) fn reference_violation(
 }
 
 /// A refusal while a restore writes to a collection: which documents it has is seen at the end.
-fn check_settled(overlay: &Overlay, collection: u32) -> Result<(), Refusal> {
+pub(super) fn check_settled(overlay: &Overlay, collection: u32) -> Result<(), Refusal> {
     match overlay.catalog().is_restoring(collection) {
         true => Err(under_restore(name(overlay.catalog(), collection))),
         false => Ok(()),
     }
 }
 
-fn exists(overlay: &Overlay, collection: u32, id: &str) -> Result<bool, Error> {
+/// Whether `collection` has the document `id`.
+pub(super) fn exists(overlay: &Overlay, collection: u32, id: &str) -> Result<bool, Error> {
     Ok(!id.is_empty() && id.len() <= ID_BYTES_MAX && overlay.document(collection, id)?.is_some())
 }
 

@@ -1,7 +1,7 @@
-//! Handling of panics. One that concerns a single request is logged and the node goes on; any other
-//! is a bug that has taken a part of the process away, which then ends at once (A7): a node that
-//! lacks a task would go on answering for what it no longer does, and a client tool would take what
-//! is missing for done.
+//! Handling of panics. One in a request handler or in the SQL interpreter is logged and fails only
+//! its request. Any other one exits the process at once (A7): a node that has lost a task would
+//! keep accepting work that it no longer does, and a client tool would take incomplete work for
+//! complete.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::panic::PanicHookInfo;
@@ -25,6 +25,12 @@ pub(crate) fn judge_in_node(records: RecordLog, is_silent: bool) {
         if aerodb_engine::is_helper_thread() {
             // The thread that it helps panics next, and is judged.
             tracing::error!(place, what, "internal error: a query worker thread panicked");
+            return;
+        }
+        if aerodb_engine::sql::interpreter::is_panic_contained() {
+            // The call fails and its writes are discarded. Exiting would let a resent command stop
+            // each new leader in turn.
+            tracing::error!(place, what, "internal error: the SQL interpreter panicked");
             return;
         }
         if let Some(contained) = aerodb_api::contained_panic() {
@@ -121,6 +127,11 @@ mod tests {
                 let helped = std::thread::spawn(work).join();
                 assert!(helped.is_ok(), "the helped thread panics too");
             }
+            "sql" => {
+                use aerodb_engine::sql::interpreter::contain_panics;
+                let error = contain_panics::<()>(|| panic!("on purpose")).unwrap_err();
+                panic!("after {}", error.code);
+            }
             "blocking" => drop(tokio::task::spawn_blocking(|| panic!("on {}", "purpose")).await),
             "thread" => {
                 let work = || futures::executor::block_on(async { panic!("on purpose") });
@@ -165,6 +176,13 @@ mod tests {
         let (output, last) = child("helper");
         assert_eq!(output.status.signal(), Some(libc::SIGABRT), "{last}");
         assert!(last.contains("is exiting: the helped thread panics too"), "{last}");
+    }
+
+    #[test]
+    fn panic_in_sql_fails_the_call_and_a_later_one_still_ends_the_node() {
+        let (output, last) = child("sql");
+        assert_eq!(output.status.signal(), Some(libc::SIGABRT), "{last}");
+        assert!(last.contains("is exiting: after XX000"), "{last}");
     }
 
     /// A reader thread that is gone would look like the end of its file.

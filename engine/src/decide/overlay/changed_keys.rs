@@ -1,0 +1,126 @@
+//! The document keys and index entries of pending and staged documents, in key order. With them, a
+//! lookup in SQL does not have to examine every document that is not applied yet.
+//!
+//! An index is tracked from the first lookup in it until the catalog changes. A write only marks
+//! its document as stale, and the next lookup computes the entries.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::Overlay;
+use crate::decide::documents::read;
+use crate::error::Error;
+use crate::index::CompiledIndex;
+use crate::maps::{DocRef, HashMap};
+use crate::state::keys;
+use crate::state::record::DocumentRecord;
+
+/// The tracked indexes, by collection.
+#[derive(Default)]
+pub(super) struct ChangedKeys(HashMap<u32, Vec<TrackedIndex>>);
+
+#[derive(Default)]
+struct TrackedIndex {
+    /// `None` for the order of document IDs.
+    index: Option<Arc<CompiledIndex>>,
+    /// Keys as in the store.
+    keys: BTreeSet<Vec<u8>>,
+    by_document: HashMap<String, Vec<Vec<u8>>>,
+    /// The documents whose keys must be computed.
+    stale: hashbrown::HashSet<String>,
+}
+
+impl ChangedKeys {
+    /// Forgets the keys of a document. `is_changed` tells whether it is still pending or staged.
+    #[inline]
+    pub(super) fn invalidate(
+        &mut self,
+        collection: u32,
+        id: &str,
+        is_changed: impl FnOnce() -> bool,
+    ) {
+        let Some(indexes) = self.0.get_mut(&collection) else { return };
+        let is_changed = is_changed();
+        for tracked in indexes {
+            for key in tracked.by_document.remove(id).unwrap_or_default() {
+                tracked.keys.remove(&key);
+            }
+            if is_changed {
+                tracked.stale.insert(id.to_owned());
+            } else {
+                tracked.stale.remove(id);
+            }
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+}
+
+fn compute_keys(
+    (collection, index): (u32, Option<&CompiledIndex>),
+    id: &str,
+    document: &DocumentRecord,
+) -> Result<Vec<Vec<u8>>, Error> {
+    let Some(index) = index else { return Ok(vec![keys::doc(collection, id.as_bytes())]) };
+    // A document that does not fit the index is refused when its command ends.
+    let entries = index.entries(&read(document, &index.members)?).unwrap_or_default();
+    let key = |values: Vec<u8>| {
+        keys::index_entry(collection, index.definition.id, &values, id.as_bytes())
+    };
+    Ok(entries.into_keys().map(key).collect())
+}
+
+impl Overlay {
+    /// Whether the document is pending or staged, so that the applied state may be out of date.
+    pub(in crate::decide) fn is_changed(&self, collection: u32, id: &str) -> bool {
+        self.is_staged(collection, id) || self.is_pending(collection, id)
+    }
+
+    /// The first `limit` keys in `from..to` of the pending and staged documents that exist. They
+    /// are entries of `index`, or document keys without one.
+    pub(in crate::decide) fn list_changed_keys(
+        &self,
+        (collection, index): (u32, Option<&Arc<CompiledIndex>>),
+        (from, to): (&[u8], &[u8]),
+        is_reversed: bool,
+        limit: usize,
+    ) -> Result<Vec<Vec<u8>>, Error> {
+        if from >= to {
+            return Ok(Vec::new());
+        }
+        let mut changed = self.changed_keys.borrow_mut();
+        let indexes = changed.0.entry(collection).or_default();
+        let is_wanted = |tracked: &TrackedIndex| {
+            tracked.index.as_ref().map(Arc::as_ptr) == index.map(Arc::as_ptr)
+        };
+        let at = indexes.iter().position(is_wanted).unwrap_or_else(|| {
+            let pending = self.pending_since(collection, 0).map(|(id, _)| id);
+            let stale = pending.chain(self.staged_of(collection)).map(str::to_owned).collect();
+            indexes.push(TrackedIndex { index: index.cloned(), stale, ..TrackedIndex::default() });
+            indexes.len() - 1
+        });
+        let tracked = &mut indexes[at];
+        for id in std::mem::take(&mut tracked.stale) {
+            let staged = self.staged.get(&DocRef(collection, &id)).map(|staged| &staged.now);
+            if let Some(Some(document)) = staged.or_else(|| self.pending(collection, &id)) {
+                let keys = compute_keys((collection, index.map(Arc::as_ref)), &id, document)?;
+                tracked.keys.extend(keys.iter().cloned());
+                tracked.by_document.insert(id, keys);
+            }
+        }
+        let keys = tracked.keys.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
+        Ok(if is_reversed {
+            keys.rev().take(limit).cloned().collect()
+        } else {
+            keys.take(limit).cloned().collect()
+        })
+    }
+
+    /// Forgets all tracked keys. A panic may have interrupted an update of them.
+    pub(in crate::decide) fn forget_changed_keys(&mut self) {
+        self.changed_keys.get_mut().clear();
+    }
+}

@@ -1,0 +1,144 @@
+//! The writes of the current command, in order. Savepoints nest by undoing them, and policy lookups
+//! read the state at the start of a statement from them.
+//!
+//! The log starts with the first statement or savepoint, so other commands do not pay for it.
+
+use std::cell::Cell;
+
+use super::Overlay;
+use crate::error::Error;
+use crate::maps::DocRef;
+use crate::state::record::DocumentRecord;
+
+/// The log of one command.
+#[derive(Default)]
+pub(super) struct WriteLog {
+    pub(super) is_started: bool,
+    pub(super) writes: Vec<LoggedWrite>,
+    /// The position at which the current statement began.
+    statement_start: usize,
+    /// The lowest position that a rollback has returned to since it was last asked for.
+    rolled_back_to: Cell<Option<usize>>,
+    /// The target of [`Overlay::roll_back`].
+    savepoint: Option<OverlaySavepoint>,
+}
+
+/// One write of a document.
+pub(super) struct LoggedWrite {
+    /// The document's position among the staged ones.
+    pub(super) document: usize,
+    pub(super) before: Option<DocumentRecord>,
+    pub(super) after: Option<DocumentRecord>,
+    /// The position of the document's previous write.
+    pub(super) previous: Option<usize>,
+}
+
+/// A state of the command that it can return to.
+#[derive(Clone, Copy)]
+pub(in crate::decide) struct OverlaySavepoint {
+    writes: usize,
+    documents: usize,
+    bytes: usize,
+}
+
+/// A write's collection, and the document before and after it.
+type WriteVersions<'a> = (u32, Option<&'a DocumentRecord>, Option<&'a DocumentRecord>);
+
+impl Overlay {
+    /// What is staged already counts as one write for each document, so position 0 is always the
+    /// state before the command.
+    fn start_log(&mut self) {
+        if std::mem::replace(&mut self.log.is_started, true) {
+            return;
+        }
+        for (document, staged) in self.staged.values_mut().enumerate() {
+            staged.last_write = Some(document);
+            let (before, after) = (staged.base.clone(), staged.now.clone());
+            self.log.writes.push(LoggedWrite { document, before, after, previous: None });
+        }
+    }
+
+    /// Begins a statement, and returns the start of the previous or enclosing one.
+    pub(in crate::decide) fn begin_statement(&mut self) -> usize {
+        self.start_log();
+        std::mem::replace(&mut self.log.statement_start, self.log.writes.len())
+    }
+
+    /// Returns to the enclosing statement that began at `start`.
+    pub(in crate::decide) fn resume_statement(&mut self, start: usize) {
+        self.log.statement_start = start.min(self.log.writes.len());
+    }
+
+    /// The position at which the current statement began.
+    pub(in crate::decide) fn statement_start(&self) -> usize {
+        self.log.statement_start
+    }
+
+    /// The document as it was before the current statement.
+    pub(in crate::decide) fn before_statement(
+        &self,
+        collection: u32,
+        id: &str,
+    ) -> Result<Option<DocumentRecord>, Error> {
+        let Some(staged) = self.staged.get(&DocRef(collection, id)) else {
+            return self.decided(collection, id);
+        };
+        let mut writes =
+            std::iter::successors(staged.last_write, |at| self.log.writes[*at].previous);
+        Ok(match writes.find(|at| *at < self.log.statement_start) {
+            Some(at) => self.log.writes[at].after.clone(),
+            None => staged.base.clone(),
+        })
+    }
+
+    /// The writes between two positions, in order.
+    pub(in crate::decide) fn list_writes(
+        &self,
+        positions: std::ops::Range<usize>,
+    ) -> impl DoubleEndedIterator<Item = WriteVersions<'_>> {
+        self.log.writes[positions].iter().filter_map(|write| {
+            let ((collection, _), _) = self.staged.get_index(write.document)?;
+            Some((*collection, write.before.as_ref(), write.after.as_ref()))
+        })
+    }
+
+    /// The lowest position that a rollback has returned to since the last call.
+    pub(in crate::decide) fn take_rollback_position(&self) -> Option<usize> {
+        self.log.rolled_back_to.take()
+    }
+
+    /// The current state, for [`Overlay::roll_back_to`].
+    pub(in crate::decide) fn create_savepoint(&mut self) -> OverlaySavepoint {
+        self.start_log();
+        let (writes, documents) = (self.log.writes.len(), self.staged.len());
+        OverlaySavepoint { writes, documents, bytes: self.staged_bytes }
+    }
+
+    /// Undoes what the command has staged since `savepoint`. Later savepoints become invalid.
+    pub(in crate::decide) fn roll_back_to(&mut self, savepoint: OverlaySavepoint) {
+        for write in self.log.writes.drain(savepoint.writes..).rev() {
+            let Some((key, staged)) = self.staged.get_index_mut(write.document) else { continue };
+            (staged.now, staged.last_write) = (write.before, write.previous);
+            let is_changed = || write.previous.is_some() || self.documents.contains_key(key);
+            self.changed_keys.get_mut().invalidate(key.0, &key.1, is_changed);
+        }
+        self.staged.truncate(savepoint.documents);
+        self.staged_bytes = savepoint.bytes;
+        let log = &mut self.log;
+        log.statement_start = log.statement_start.min(savepoint.writes);
+        let earlier = log.rolled_back_to.get().unwrap_or(usize::MAX);
+        log.rolled_back_to.set(Some(earlier.min(savepoint.writes)));
+    }
+
+    /// From here on [`Overlay::roll_back`] undoes what the command stages.
+    pub(in crate::decide) fn set_savepoint(&mut self) {
+        self.log.savepoint = Some(self.create_savepoint());
+    }
+
+    /// Undoes what the command has staged since [`Overlay::set_savepoint`].
+    pub(in crate::decide) fn roll_back(&mut self) {
+        if let Some(savepoint) = self.log.savepoint.take() {
+            self.roll_back_to(savepoint);
+        }
+    }
+}

@@ -1,0 +1,393 @@
+//! Cascades, unique indexes and foreign keys, at the end of each SQL statement.
+//!
+//! These ignore policies. As in PostgreSQL with row-level security, an error names the constraint
+//! but no other row.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use aerodb_proto::OnDelete;
+use aerodb_sql::{CascadeAction, SqlError, SqlMeter, SqlValue, StoredRow};
+
+use super::host::{HostError, OverlayHost};
+use crate::decide::documents::{parse_stored, read};
+use crate::decide::references::{check_settled, exists, is_vouched_for, name};
+use crate::error::Error;
+use crate::index::{CompiledIndex, INDEX_ENTRIES_MAX};
+use crate::json::Value;
+use crate::sql::{MappedTable, ScanSource};
+use crate::state::keys;
+use crate::state::record::DocumentRecord;
+
+/// SQL steps for one lookup in the store.
+const LOOKUP_STEPS: usize = 48;
+/// SQL steps for each index entry that a lookup passes.
+const ENTRY_STEPS: usize = 4;
+/// Bytes of a document that count as one SQL step when its indexed fields are read.
+const READ_BYTES_PER_STEP: usize = 64;
+
+/// What a statement did to a document.
+#[derive(Clone)]
+pub(super) enum RowChange {
+    Written {
+        before: Option<DocumentRecord>,
+    },
+    /// `cascades` is false if the row's key changed, which no foreign key follows.
+    Removed {
+        cascades: bool,
+    },
+}
+
+/// A document that refers to a deleted one.
+struct PendingCascade {
+    collection: u32,
+    index: Arc<CompiledIndex>,
+    id: String,
+    target: String,
+}
+
+/// The writes of one statement, without those of the statements inside it.
+#[derive(Default)]
+pub(super) struct StatementWrites {
+    changes: Vec<(u32, String, RowChange)>,
+    /// How many of `changes` were searched for cascades.
+    searched: usize,
+    cascades: VecDeque<PendingCascade>,
+    /// The statement's own rows are written, and further ones are cascades.
+    pub(super) is_cascading: bool,
+}
+
+impl StatementWrites {
+    pub(super) fn add(&mut self, collection: u32, id: String, change: RowChange) {
+        self.changes.push((collection, id, change));
+    }
+}
+
+pub(super) fn violate_unique(constraint: &str) -> SqlError {
+    let message = format!("duplicate key value violates unique constraint \"{constraint}\"");
+    SqlError::new("23505", message).with_constraint(constraint)
+}
+
+fn parse_id(bytes: &[u8]) -> Result<String, Error> {
+    String::from_utf8(bytes.to_vec()).map_err(|e| Error::malformed("an index entry", e))
+}
+
+impl OverlayHost<'_, '_> {
+    /// The SQL name of a collection.
+    fn name_table(&self, collection: u32) -> &str {
+        match self.schema.table(collection) {
+            Some(table) => &table.table.definition.name,
+            None => name(self.writer.overlay.catalog(), collection),
+        }
+    }
+
+    /// The SQL name of an index or reference.
+    fn name_constraint<'n>(&'n self, collection: u32, index: &'n CompiledIndex) -> &'n str {
+        let native = index.definition.name.as_str();
+        self.schema.table(collection).map_or(native, |table| table.constraint_name(native))
+    }
+
+    /// Up to `limit` pending and staged documents with an entry whose key starts with `key`.
+    fn list_changed_holders(
+        &self,
+        (collection, index): (u32, &Arc<CompiledIndex>),
+        key: &[u8],
+        limit: usize,
+    ) -> Result<Vec<String>, Error> {
+        // No ID contains this byte.
+        let end = [key, &[u8::MAX]].concat();
+        let overlay = &*self.writer.overlay;
+        let found =
+            overlay.list_changed_keys((collection, Some(index)), (key, &end), false, limit)?;
+        found.iter().map(|found| parse_id(&found[key.len()..])).collect()
+    }
+
+    /// A document other than `except` that has `values` in a unique index.
+    fn find_holder(
+        &self,
+        (collection, index): (u32, &Arc<CompiledIndex>),
+        values: &[u8],
+        except: &str,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<String>, HostError> {
+        meter.spend(LOOKUP_STEPS)?;
+        let key = keys::index_entry(collection, index.definition.id, values, &[]);
+        let changed = self.list_changed_holders((collection, index), &key, 2)?;
+        if let Some(holder) = changed.into_iter().find(|id| id != except) {
+            return Ok(Some(holder));
+        }
+        let overlay = &*self.writer.overlay;
+        Ok(overlay.owner(&key)?.filter(|id| !overlay.is_changed(collection, id)))
+    }
+
+    /// The row that `values` collides with in the table's unique index at `position`.
+    pub(super) fn find_duplicate(
+        &self,
+        table: &MappedTable,
+        position: usize,
+        values: &[SqlValue],
+        meter: &mut SqlMeter,
+    ) -> Result<Option<StoredRow>, HostError> {
+        meter.spend(LOOKUP_STEPS)?;
+        let mut holder = table.derive_id(values)?;
+        if let Some(native) = table.native_index(position) {
+            let mut fields = table.write_fields(&mut values.to_vec(), None)?;
+            if let (Value::Object(members), Some(id)) = (&mut fields, holder.take()) {
+                members.push(("id".to_owned(), Value::String(id)));
+            }
+            let indexes = self.writer.overlay.catalog().indexes(table.id());
+            let Some(index) = indexes.iter().find(|index| index.definition.id == native) else {
+                return Ok(None);
+            };
+            // Values that do not fit the index are refused when they are written.
+            let entries = index.entries(&fields).unwrap_or_default();
+            for values in entries.keys().filter(|values| index.claims(values)) {
+                holder = self.find_holder((table.id(), index), values, "", meter)?;
+                if holder.is_some() {
+                    break;
+                }
+            }
+        }
+        let Some(id) = holder else { return Ok(None) };
+        let row = self.fetch_row(table, &id)?;
+        meter.count_read(row.as_ref().map_or(0, |row| SqlValue::count_bytes(&row.values)))?;
+        Ok(row)
+    }
+
+    /// Up to `limit` documents of `collection` that refer to `target` through `index`.
+    fn list_referrers(
+        &self,
+        (collection, index): (u32, &Arc<CompiledIndex>),
+        target: &str,
+        limit: usize,
+        meter: &mut SqlMeter,
+    ) -> Result<Vec<String>, HostError> {
+        let overlay = &*self.writer.overlay;
+        check_settled(overlay, collection)?;
+        let key = index.referrers_key(collection, target);
+        let mut ids = self.list_changed_holders((collection, index), &key, limit)?;
+        meter.spend(LOOKUP_STEPS + ids.len() * ENTRY_STEPS)?;
+        let (_, snapshot) = self.source().applied();
+        let mut others = overlay.referrers(&*snapshot, &key);
+        while ids.len() < limit
+            && let Some(id) = others.next()?
+        {
+            meter.spend(ENTRY_STEPS)?;
+            if !overlay.is_changed(collection, &id) {
+                ids.push(id);
+            }
+        }
+        // The order must not depend on how far the log is applied.
+        ids.sort_unstable();
+        Ok(ids)
+    }
+
+    /// The next write that the deletions of the current statement require.
+    pub(super) fn find_cascade(
+        &mut self,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<CascadeAction>, HostError> {
+        loop {
+            while let Some(cascade) = self.statement.writes.cascades.pop_front() {
+                if let Some(action) = self.describe_cascade(cascade, meter)? {
+                    self.statement.writes.is_cascading = true;
+                    return Ok(Some(action));
+                }
+            }
+            let writes = &mut self.statement.writes;
+            let Some((collection, target, change)) = writes.changes.get(writes.searched) else {
+                return Ok(None);
+            };
+            writes.searched += 1;
+            if matches!(change, RowChange::Removed { cascades: true }) {
+                let (collection, target) = (*collection, target.clone());
+                self.statement.writes.cascades = self.list_cascades(collection, &target, meter)?;
+            }
+        }
+    }
+
+    fn list_cascades(
+        &self,
+        collection: u32,
+        target: &str,
+        meter: &mut SqlMeter,
+    ) -> Result<VecDeque<PendingCascade>, HostError> {
+        let (overlay, mut cascades) = (&*self.writer.overlay, VecDeque::new());
+        // A row that is deleted does not need its other references cleared first.
+        for rule in [OnDelete::Cascade, OnDelete::SetNull] {
+            for (referrer, index) in overlay.catalog().referrers(collection) {
+                if index.reference().is_none_or(|reference| reference.on_delete() != rule) {
+                    continue;
+                }
+                for id in self.list_referrers((*referrer, index), target, usize::MAX, meter)? {
+                    let (index, target) = (index.clone(), target.to_owned());
+                    cascades.push_back(PendingCascade { collection: *referrer, index, id, target });
+                }
+            }
+        }
+        Ok(cascades)
+    }
+
+    /// `None` if an earlier cascade or trigger has removed the reference.
+    fn describe_cascade(
+        &self,
+        PendingCascade { collection, index, id, target }: PendingCascade,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<CascadeAction>, HostError> {
+        let Some(document) = self.writer.overlay.document(collection, &id)? else {
+            return Ok(None);
+        };
+        meter.count_read(document.body.len())?;
+        if !index.ids(&read(&document, &index.members)?).ids.contains(&target) {
+            return Ok(None);
+        }
+        let Some(table) = self.schema.table(collection) else {
+            let message = format!("the definition of {:?} is invalid", self.name_table(collection));
+            return Err(SqlError::new("42P17", message).into());
+        };
+        let mut assignments = None;
+        if index.reference().is_some_and(|reference| reference.on_delete() == OnDelete::SetNull) {
+            let mut fields = parse_stored(&document)?;
+            index.remove_ids(&mut fields, &BTreeSet::from([target]));
+            let member = index.path().split('.').next().unwrap_or_default();
+            let value = fields.get(member).cloned().unwrap_or(Value::Null);
+            let changed = Value::Object(vec![(member.to_owned(), value)]);
+            assignments = Some(table.read_assignments(None, &changed)?);
+        }
+        let row = table.read_row(&document.body)?;
+        Ok(Some(CascadeAction { table: table.table.clone(), row, assignments }))
+    }
+
+    /// Checks the unique indexes and then the foreign keys for the current statement's writes.
+    pub(super) fn check_statement(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
+        let writes = std::mem::take(&mut self.statement.writes);
+        let overlay = &*self.writer.overlay;
+        let mut written = Vec::new();
+        for (collection, id, change) in &writes.changes {
+            if let RowChange::Written { before } = change
+                && let Some(now) = overlay.document(*collection, id)?
+            {
+                written.push((*collection, id, before.as_ref(), now));
+            }
+        }
+        for (collection, id, before, now) in &written {
+            for index in overlay.catalog().indexes(*collection) {
+                if index.definition.unique && index.is_kept() {
+                    self.check_unique((*collection, index), id, (*before, now), meter)?;
+                }
+            }
+        }
+        for (collection, _, before, now) in &written {
+            for index in overlay.catalog().indexes(*collection) {
+                self.check_reference((*collection, index), (*before, now), meter)?;
+            }
+        }
+        for (collection, id, change) in &writes.changes {
+            if let RowChange::Removed { cascades } = change
+                && overlay.document(*collection, id)?.is_none()
+            {
+                // If no cascade was found, only the references that restrict can be left.
+                self.check_unreferenced(*collection, id, *cascades && !writes.is_cascading, meter)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_unique(
+        &self,
+        (collection, index): (u32, &Arc<CompiledIndex>),
+        id: &str,
+        (before, now): (Option<&DocumentRecord>, &DocumentRecord),
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        meter.spend(now.body.len() / READ_BYTES_PER_STEP)?;
+        let entries = index.entries(&read(now, &index.members)?);
+        let entries = entries.map_err(|unfit| SqlError::new("54000", unfit.to_string()))?;
+        let before = before.map(|before| read(before, &index.members)).transpose()?;
+        let before = before.and_then(|before| index.entries(&before).ok()).unwrap_or_default();
+        for values in entries.keys().filter(|it| !before.contains_key(*it) && index.claims(it)) {
+            if self.find_holder((collection, index), values, id, meter)?.is_some() {
+                let mut error = violate_unique(self.name_constraint(collection, index));
+                if self.is_privileged() {
+                    error.detail = Some(format!("{} already exists.", describe_key(index, now)?));
+                }
+                return Err(error.into());
+            }
+        }
+        Ok(())
+    }
+
+    fn check_reference(
+        &self,
+        (collection, index): (u32, &CompiledIndex),
+        (before, now): (Option<&DocumentRecord>, &DocumentRecord),
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        let Some(reference) = index.reference() else { return Ok(()) };
+        meter.spend(now.body.len() / READ_BYTES_PER_STEP)?;
+        let overlay = &*self.writer.overlay;
+        let found = index.ids(&read(now, &index.members)?);
+        let mut is_valid = found.invalid_type.is_none() && found.ids.len() <= INDEX_ENTRIES_MAX;
+        let before = before.filter(|before| is_vouched_for(index, before));
+        let before = before.map(|before| read(before, &index.members)).transpose()?;
+        let before = before.map(|before| index.ids(&before)).unwrap_or_default();
+        for target in found.ids.difference(&before.ids) {
+            meter.spend(LOOKUP_STEPS)?;
+            check_settled(overlay, reference.collection_id)?;
+            is_valid = is_valid && exists(overlay, reference.collection_id, target)?;
+        }
+        if is_valid {
+            return Ok(());
+        }
+        let (table, constraint) =
+            (self.name_table(collection), self.name_constraint(collection, index));
+        let message = format!(
+            "insert or update on table \"{table}\" violates foreign key constraint \"{constraint}\""
+        );
+        let mut error = SqlError::new("23503", message).with_constraint(constraint);
+        let key = if self.is_privileged() { describe_key(index, now)? } else { "Key".to_owned() };
+        let target = self.name_table(reference.collection_id);
+        error.detail = Some(format!("{key} is not present in table \"{target}\"."));
+        Err(error.into())
+    }
+
+    fn check_unreferenced(
+        &self,
+        collection: u32,
+        id: &str,
+        only_restricting: bool,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        for (referrer, index) in self.writer.overlay.catalog().referrers(collection) {
+            let restricts =
+                index.reference().is_some_and(|it| it.on_delete() == OnDelete::Restrict);
+            if (restricts || !only_restricting)
+                && !self.list_referrers((*referrer, index), id, 1, meter)?.is_empty()
+            {
+                let (table, other) = (self.name_table(collection), self.name_table(*referrer));
+                let constraint = self.name_constraint(*referrer, index);
+                let message = format!(
+                    "update or delete on table \"{table}\" violates foreign key constraint \
+                     \"{constraint}\" on table \"{other}\""
+                );
+                let mut error = SqlError::new("23503", message).with_constraint(constraint);
+                error.detail = Some(format!("Key is still referenced from table \"{other}\"."));
+                return Err(error.into());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A document's values in an index, as in `Key (email)=(ann@example.com)`.
+fn describe_key(index: &CompiledIndex, document: &DocumentRecord) -> Result<String, Error> {
+    let members = read(document, &index.members)?;
+    let describe = |name: &&str| match members.get(name) {
+        Some(Value::String(text)) => text.clone(),
+        Some(other) => String::from_utf8_lossy(&other.to_bytes()).into_owned(),
+        None => "…".to_owned(),
+    };
+    let names: Vec<&str> = index.definition.fields.iter().map(|field| &*field.path).collect();
+    let values: Vec<String> = names.iter().map(describe).collect();
+    Ok(format!("Key ({})=({})", names.join(", "), values.join(", ")))
+}

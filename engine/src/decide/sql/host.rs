@@ -1,0 +1,319 @@
+//! The interpreter's host in decide: its statements, savepoints and failures. `rows`,
+//! `constraints`, `sequences` and `outbox` do the work.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use aerodb_proto::{NewDocument, Refusal, RunSql};
+use aerodb_sql::{
+    CascadeAction, ErrorKind, HttpRequest, RowOperation, ScanOrder, ScanPage, ScanRequest,
+    SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
+};
+
+use super::constraints::StatementWrites;
+use super::source::AppliedState;
+use crate::body;
+use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
+use crate::decide::overlay::OverlaySavepoint;
+use crate::decide::refusal;
+use crate::error::Error;
+use crate::sql::{self, NoticeLog, ScanError, SqlSchema};
+use crate::state::record::DocumentRecord;
+
+/// The caller of the triggers of a node's own writes, such as sign-ups and expiry.
+static NODE_CALLER: LazyLock<SqlCaller> =
+    LazyLock::new(|| SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true });
+
+/// A failure inside the host.
+pub(super) enum HostError {
+    Sql(SqlError),
+    Native(DecideError),
+}
+
+impl From<SqlError> for HostError {
+    fn from(error: SqlError) -> Self {
+        Self::Sql(error)
+    }
+}
+
+impl From<DecideError> for HostError {
+    fn from(error: DecideError) -> Self {
+        Self::Native(error)
+    }
+}
+
+impl From<Refusal> for HostError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Native(refusal.into())
+    }
+}
+
+impl From<Error> for HostError {
+    fn from(error: Error) -> Self {
+        Self::Native(error.into())
+    }
+}
+
+impl From<ScanError> for HostError {
+    fn from(error: ScanError) -> Self {
+        match error {
+            ScanError::Sql(error) => error.into(),
+            ScanError::Storage(error) => error.into(),
+        }
+    }
+}
+
+/// A statement that is running.
+#[derive(Default)]
+pub(super) struct RunningStatement {
+    /// Where the enclosing statement began.
+    outer_start: usize,
+    /// The row being written is returned, so the caller must be allowed to read it.
+    pub(super) is_row_returned: bool,
+    pub(super) writes: StatementWrites,
+}
+
+/// The host of one run of SQL.
+pub(super) struct OverlayHost<'h, 'w> {
+    pub(super) writer: &'h mut OverlayWriter<'w>,
+    pub(super) schema: &'h SqlSchema,
+    pub(super) request: Option<&'h RunSql>,
+    pub(super) applied: AppliedState,
+    pub(super) is_definer: bool,
+    /// The innermost statement, and those that enclose it.
+    pub(super) statement: RunningStatement,
+    outer_statements: Vec<RunningStatement>,
+    /// Each with the number of requests that were queued before it.
+    savepoints: Vec<(OverlaySavepoint, usize)>,
+    /// The last values of the sequences that the run has changed.
+    pub(super) sequences: BTreeMap<String, i64>,
+    /// The documents of the outbox jobs that the run has queued.
+    pub(super) requests: Vec<Vec<u8>>,
+    pub(super) notices: NoticeLog,
+    /// What ends the run, whatever SQL does afterwards.
+    failure: Option<DecideError>,
+    /// The last refusal that SQL could catch, and the error that stood for it.
+    last_refusal: Option<(Refusal, SqlError)>,
+}
+
+impl<'h, 'w> OverlayHost<'h, 'w> {
+    pub(super) fn new(
+        writer: &'h mut OverlayWriter<'w>,
+        schema: &'h SqlSchema,
+        request: Option<&'h RunSql>,
+    ) -> Self {
+        Self {
+            writer,
+            schema,
+            request,
+            applied: AppliedState::new(),
+            is_definer: false,
+            statement: RunningStatement::default(),
+            outer_statements: Vec::new(),
+            savepoints: Vec::new(),
+            sequences: BTreeMap::new(),
+            requests: Vec::new(),
+            notices: NoticeLog::default(),
+            failure: None,
+            last_refusal: None,
+        }
+    }
+
+    /// Stages the sequences and requests of a run that succeeded, or returns why it failed.
+    pub(super) fn finish<T>(mut self, result: SqlResult<T>) -> Result<T, DecideError> {
+        if let Some(failure) = self.failure.take() {
+            return Err(failure);
+        }
+        let error = match result {
+            Ok(value) => {
+                self.stage_sequences()?;
+                self.stage_requests()?;
+                return Ok(value);
+            }
+            Err(error) => error,
+        };
+        let refused = sql::to_refusal(&error);
+        Err(DecideError::Refused(match self.last_refusal {
+            Some((native, raised))
+                if (&raised.code, &raised.message) == (&error.code, &error.message) =>
+            {
+                Refusal { sql: refused.sql, ..native }
+            }
+            _ => refused,
+        }))
+    }
+
+    /// Runs `work`, and converts its failure for the interpreter.
+    fn attempt<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, HostError>) -> SqlResult<T> {
+        let failure = match work(self) {
+            Ok(value) => return Ok(value),
+            Err(HostError::Sql(error)) => return Err(error),
+            // The caller did not name the document, and may not be allowed to know it.
+            Err(HostError::Native(failure)) => failure.of_document(""),
+        };
+        if let DecideError::Refused(refusal) = &failure
+            && let error = sql::from_refusal(refusal)
+            && error.kind == ErrorKind::Ordinary
+        {
+            self.last_refusal = Some((refusal.clone(), error.clone()));
+            return Err(error);
+        }
+        self.fail(failure);
+        Err(SqlError::new("58000", "the host ended the call").with_kind(ErrorKind::Host))
+    }
+
+    fn fail(&mut self, failure: DecideError) {
+        // A storage error must reach the fence.
+        if !matches!(self.failure, Some(DecideError::Failed(_))) {
+            self.failure = Some(failure);
+        }
+    }
+}
+
+/// Stages the `fields` of the document `id` in one of SQL's own system collections.
+pub(super) fn stage_system_document(
+    writer: &mut OverlayWriter<'_>,
+    to: &TargetCollection,
+    (id, fields): (String, Vec<u8>),
+    existing: Option<DocumentRecord>,
+) -> Result<(), DecideError> {
+    let (document, stamp) = (NewDocument { id, fields: fields.into() }, writer.stamp);
+    let created_ms = existing.as_ref().map_or(stamp.time_ms, |existing| existing.created_ms);
+    let body = body::render(&document, created_ms, stamp.time_ms, stamp.revision);
+    writer.stage_created_at(to, &document, body, created_ms, existing).map(drop)
+}
+
+impl SqlHost for OverlayHost<'_, '_> {
+    fn now_micros(&self) -> i64 {
+        (self.writer.stamp.time_ms as i64).saturating_mul(1_000)
+    }
+
+    fn fill_random(&mut self, bytes: &mut [u8]) {
+        match &self.writer.overlay.sql.random {
+            Some(random) => random.borrow_mut().fill(bytes),
+            None => self.fail(refusal("internal", "the leader has no source of randomness").into()),
+        }
+    }
+
+    fn caller(&self) -> &SqlCaller {
+        match self.writer.who {
+            Some(who) => self.writer.overlay.sql.caller.get_or_init(|| sql::describe_caller(who)),
+            None => &NODE_CALLER,
+        }
+    }
+
+    fn authorize_definer(&self) -> SqlResult<()> {
+        self.writer.who.map_or(Ok(()), sql::authorize_definer)
+    }
+
+    fn set_definer(&mut self, is_definer: bool) {
+        self.is_definer = is_definer;
+    }
+
+    fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool {
+        self.schema.mapped(table).is_ok_and(|table| sql::can_order(&self.source(), table, order))
+    }
+
+    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        self.attempt(|host| host.scan_rows(request, meter))
+    }
+
+    fn read_setting(&self, name: &str) -> Option<String> {
+        self.request?.settings.get(name).cloned()
+    }
+
+    fn report_notice(&mut self, level: &str, message: &str) {
+        if self.request.is_some() {
+            self.notices.push(level, message);
+        }
+    }
+
+    fn read_row(&mut self, table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {
+        let table = self.schema.mapped(table)?;
+        self.attempt(|host| host.fetch_row(table, key))
+    }
+
+    fn find_conflict(
+        &mut self,
+        table: &SqlTable,
+        index: usize,
+        values: &[SqlValue],
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<StoredRow>> {
+        let table = self.schema.mapped(table)?;
+        self.attempt(|host| host.find_duplicate(table, index, values, meter))
+    }
+
+    fn authorize_conflict(
+        &mut self,
+        table: &SqlTable,
+        row: &StoredRow,
+        _: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        let table = self.schema.mapped(table)?;
+        self.attempt(|host| host.authorize_existing(table, &row.key))
+    }
+
+    fn authorize_write(
+        &mut self,
+        table: &SqlTable,
+        operation: RowOperation,
+        values: &[SqlValue],
+        is_returned: bool,
+        _: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        let table = self.schema.mapped(table)?;
+        self.statement.is_row_returned = is_returned;
+        self.attempt(|host| host.authorize_proposed(table, operation, values))
+    }
+
+    fn write_row(
+        &mut self,
+        table: &SqlTable,
+        old: Option<&StoredRow>,
+        new: Option<&mut [SqlValue]>,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        let table = self.schema.mapped(table)?;
+        self.attempt(|host| host.stage_row(table, old, new, meter))
+    }
+
+    fn begin_statement(&mut self) {
+        let outer_start = self.writer.overlay.begin_statement();
+        let statement = RunningStatement { outer_start, ..RunningStatement::default() };
+        self.outer_statements.push(std::mem::replace(&mut self.statement, statement));
+    }
+
+    fn end_statement(&mut self) {
+        self.writer.overlay.resume_statement(self.statement.outer_start);
+        self.statement = self.outer_statements.pop().unwrap_or_default();
+    }
+
+    // Each statement keeps its own writes, so marks are not needed.
+    fn next_cascade(&mut self, _: usize, meter: &mut SqlMeter) -> SqlResult<Option<CascadeAction>> {
+        self.attempt(|host| host.find_cascade(meter))
+    }
+
+    fn check_constraints(&mut self, _: usize, meter: &mut SqlMeter) -> SqlResult<()> {
+        self.attempt(|host| host.check_statement(meter))
+    }
+
+    fn open_savepoint(&mut self) {
+        self.savepoints.push((self.writer.overlay.create_savepoint(), self.requests.len()));
+    }
+
+    fn close_savepoint(&mut self, is_kept: bool) {
+        if let Some((savepoint, requests)) = self.savepoints.pop().filter(|_| !is_kept) {
+            self.writer.overlay.roll_back_to(savepoint);
+            self.requests.truncate(requests);
+        }
+    }
+
+    fn advance_sequence(&mut self, name: &str, restart: Option<(i64, bool)>) -> SqlResult<i64> {
+        self.attempt(|host| host.change_sequence(name, restart))
+    }
+
+    fn enqueue_request(&mut self, request: HttpRequest) -> SqlResult<i64> {
+        self.attempt(|host| host.queue_request(request))
+    }
+}

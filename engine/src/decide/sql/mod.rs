@@ -1,0 +1,230 @@
+//! SQL that can write. It runs while a command is decided, over the overlay, so it is serializable
+//! without locks, and the log carries only its effects.
+//!
+//! [`run`] decides a call or statements, and [`native`] runs defaults, checks and triggers for
+//! other writes. Both use an [`OverlayHost`], and all SQL of one command has one budget.
+
+mod constraints;
+mod host;
+pub(super) mod native;
+mod outbox;
+mod rows;
+mod sequences;
+mod shares;
+mod source;
+
+use std::cell::{LazyCell, OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_proto as proto;
+use aerodb_sql::{ErrorKind, SqlCaller, SqlLimits, SqlResult, SqlSession, contain_panics};
+use proto::command::Op;
+use proto::effect::Kind;
+use proto::{Command, Effect, RunSql, SystemWrite, outcome};
+
+use super::audit::DocumentReads;
+use super::documents::{DecideError, OverlayWriter};
+use super::{OperationDecision, system};
+use crate::sql::{NoticeLog, SqlOutput, SqlRandom, SqlSchema, WRITE_RESULT_BYTES_MAX, execute};
+use host::OverlayHost;
+pub use outbox::{SQL_HTTP_JOB, SQL_OUTBOX};
+use shares::{CommandBudget, SqlShares};
+
+/// Steps of the command's `WorkMeter` that take as long as one SQL step.
+const WORK_STEPS_PER_SQL_STEP: u64 = 12;
+
+type LazyRandom = LazyCell<RefCell<SqlRandom>, Box<dyn FnOnce() -> RefCell<SqlRandom> + Send>>;
+
+/// What SQL keeps between its runs. Only `random` and `shares` outlast a command.
+#[derive(Default)]
+pub(super) struct SqlState {
+    /// Derived from the epoch's secret and a counter.
+    random: Option<LazyRandom>,
+    shares: SqlShares,
+    budget: CommandBudget,
+    /// The command migrates or restores data, so no trigger fires.
+    pub(super) skips_triggers: bool,
+    pub(super) native: native::NativeState,
+    /// The caller as SQL sees it.
+    caller: OnceCell<SqlCaller>,
+    /// The collections in which SQL inserted or updated rows, for their quotas.
+    written_collections: BTreeSet<String>,
+    /// What a call read in collections that audit reads, by their names.
+    pub(super) audited_reads: BTreeMap<String, DocumentReads>,
+    /// The HTTP requests that were queued.
+    request_count: usize,
+    /// The effect that creates the outbox, if the command is the first to use it.
+    outbox_effect: Option<Effect>,
+}
+
+impl SqlState {
+    pub(super) fn set_secret_source(&mut self, draw: impl FnOnce() -> [u8; 32] + Send + 'static) {
+        self.random = Some(LazyCell::new(Box::new(|| RefCell::new(SqlRandom::new(draw())))));
+    }
+
+    pub(super) fn begin_command(&mut self, command: &Command) {
+        // Commands without SQL leave the rest as it was.
+        if self.budget.is_used() {
+            let (random, shares) = (self.random.take(), std::mem::take(&mut self.shares));
+            *self = Self { random, shares, ..Self::default() };
+        }
+        self.native = native::NativeState::default();
+        self.skips_triggers = command.skips_triggers;
+        // The leader paces expiry itself, and a refusal would keep documents.
+        self.budget.is_exempt = matches!(command.op, Some(Op::Expire(_)));
+    }
+
+    /// Adds the allowance for rows of a native write to the command's budget.
+    fn allow_rows(&mut self, rows: usize) {
+        self.budget.rows += rows as u64;
+    }
+
+    pub(super) fn take_written_collections(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.written_collections)
+    }
+
+    /// Adds the creation of the outbox to `decision`, ahead of its jobs.
+    pub(super) fn add_catalog_effects(&mut self, decision: OperationDecision) -> OperationDecision {
+        let Some(effect) = self.outbox_effect.take() else { return decision };
+        let (mut effects, result) = match decision {
+            OperationDecision::Change { effects, result }
+            | OperationDecision::Internal { effects, result } => (effects, result),
+            OperationDecision::Noop { result, .. } => (Vec::new(), result),
+        };
+        // Apply requires collections to be created in the order of their IDs.
+        let find_id = |effect: &Effect| match &effect.kind {
+            Some(Kind::CreateCollection(collection)) => Some(collection.id),
+            _ => None,
+        };
+        let is_earlier =
+            |other: &Effect| find_id(other).is_some_and(|id| Some(id) < find_id(&effect));
+        let at = effects.iter().rposition(is_earlier).map_or(0, |at| at + 1);
+        effects.insert(at, effect);
+        OperationDecision::Change { effects, result }
+    }
+}
+
+/// Runs one session for a native write. If it fails, the command must be refused or rolled back.
+fn with_session<T>(
+    writer: &mut OverlayWriter<'_>,
+    run: impl FnOnce(&mut SqlSession<'_>) -> SqlResult<T>,
+) -> Result<T, DecideError> {
+    with_host(writer, None, |schema, host, limits| {
+        let mut session = SqlSession::new(schema.catalog(), host, limits);
+        (run(&mut session), session.meter().steps())
+    })
+}
+
+/// Gives `run` a host and what is left of the budget, and charges the steps that it returns.
+/// `request` is set if the command asks for SQL itself.
+fn with_host<T>(
+    writer: &mut OverlayWriter<'_>,
+    request: Option<&RunSql>,
+    run: impl FnOnce(&SqlSchema, &mut OverlayHost<'_, '_>, SqlLimits) -> (SqlResult<T>, u64),
+) -> Result<T, DecideError> {
+    let (caller, now_ms) = (shares::identify(writer.who, writer.caller), writer.stamp.time_ms);
+    let SqlState { shares, budget, .. } = &mut writer.overlay.sql;
+    let steps_max = budget.begin_run(shares, caller, now_ms);
+    let steps_max = steps_max.min(writer.meter.remaining() / WORK_STEPS_PER_SQL_STEP);
+    let limits = SqlLimits { steps_max, ..SqlLimits::WRITING };
+    let schema = writer.overlay.catalog().sql().clone();
+    let (statement_start, guard) = (writer.overlay.statement_start(), writer.guard);
+    let mut host = OverlayHost::new(writer, &schema, request);
+    let (result, steps) = contain_panics(|| Ok(run(&schema, &mut host, limits)))
+        .unwrap_or_else(|panic| (Err(panic), steps_max));
+    let failure = result.as_ref().err().map(|error| error.kind);
+    let result = host.finish(result);
+    if failure == Some(ErrorKind::Panic) {
+        // The panic may have skipped the code that restores these.
+        writer.guard = guard;
+        writer.overlay.resume_statement(statement_start);
+        writer.overlay.forget_changed_keys();
+    }
+    if let Err(DecideError::Failed(error)) = result {
+        return Err(error.into());
+    }
+    // Steps beyond the limit are those of parsing, or of work that the limit prevented.
+    let steps = steps.min(steps_max + u64::from(failure == Some(ErrorKind::Limit)));
+    // A command that exceeds its grant is decided again, and is charged to its share then.
+    writer.meter.spend(usize::try_from(steps * WORK_STEPS_PER_SQL_STEP).unwrap_or(usize::MAX))?;
+    let SqlState { shares, budget, .. } = &mut writer.overlay.sql;
+    match budget.charge(shares, caller, steps, now_ms) {
+        Some(throttled) => Err(throttled.into()),
+        None => result,
+    }
+}
+
+/// Decides a call or statements. `audit` is written with them if they change anything.
+pub(super) fn run(
+    writer: &mut OverlayWriter<'_>,
+    request: &RunSql,
+    audit: Option<&SystemWrite>,
+) -> Result<OperationDecision, DecideError> {
+    writer.overlay.require_level(proto::FEATURE_LEVEL_8, "SQL")?;
+    let Some(who) = writer.who else {
+        return Err(super::refusal("forbidden", "SQL cannot run without a caller").into());
+    };
+    let (mut notices, mut index) = (NoticeLog::default(), None);
+    let results = with_host(writer, Some(request), |schema, host, limits| {
+        let SqlOutput { result, steps, failed_statement } =
+            execute(schema, host, request, who, limits, WRITE_RESULT_BYTES_MAX);
+        (notices, index) = (std::mem::take(&mut host.notices), failed_statement);
+        (result, steps)
+    });
+    let results = results.map_err(|stop| match index {
+        Some(index) => stop.with_index(index as usize),
+        None => stop,
+    })?;
+    let mut effects = Vec::new();
+    if let Some(entry) = audit.filter(|_| writer.overlay.staged_count() > 0) {
+        for wanted in &entry.collections {
+            effects.extend(system::ensure(writer.overlay, wanted, writer.stamp)?);
+        }
+        effects.extend(system::stage(writer, entry)?);
+    }
+    // References were checked after each statement. A remaining refusal can be about a row that
+    // the caller is not allowed to see.
+    let results = proto::SqlResults { results, notices: notices.into_notices() };
+    let decision = writer.finish(outcome::Result::Sql(results));
+    Ok(match decision.map_err(|stop| stop.of_document(""))? {
+        OperationDecision::Change { effects: documents, result } => {
+            effects.extend(documents);
+            OperationDecision::Change { effects, result }
+        }
+        unchanged => unchanged,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use aerodb_sql::SqlStatement;
+
+    use super::*;
+    use crate::decide::documents::CommitStamp;
+    use crate::limits::Limits;
+    use crate::testing::{TestLeader, insert};
+    use crate::work::{WORK_STEPS_MAX, WorkMeter};
+
+    #[test]
+    fn a_panic_refuses_the_command_and_the_next_one_succeeds() {
+        let mut leader = TestLeader::new();
+        let mut writer = OverlayWriter {
+            overlay: &mut leader.decider.overlay,
+            stamp: CommitStamp { revision: 3, time_ms: leader.clock_ms },
+            limits: &Limits::default(),
+            meter: &WorkMeter::with_limit(WORK_STEPS_MAX),
+            caller: None,
+            who: None,
+            guard: None,
+            snapshot_first: false,
+        };
+        let result = with_session::<()>(&mut writer, |session| {
+            session.execute(&SqlStatement::parse("insert into c (id) values ('a')")?, &[])?;
+            panic!("on purpose")
+        });
+        let Err(DecideError::Refused(refusal)) = result else { panic!("it was not refused") };
+        assert_eq!(refusal.sql.as_ref().unwrap().sqlstate, "XX000", "{refusal:?}");
+        leader.decider.refuse(refusal);
+        assert!(leader.submit(&insert("c", r#"{"id":"a"}"#)).changed);
+    }
+}

@@ -1,0 +1,149 @@
+//! HTTP requests of `net.http_post` and database webhooks. Each becomes an outbox job in the same
+//! command, and the API's worker sends it after the commit.
+
+use std::sync::LazyLock;
+
+use aerodb_proto as proto;
+use aerodb_sql::{ErrorKind, HttpRequest, JsonValue, SqlError};
+
+use super::host::{HostError, OverlayHost, stage_system_document};
+use crate::decide::documents::{DecideError, TargetCollection};
+use crate::decide::system;
+use crate::error::Error;
+use crate::json;
+use crate::limits::Limits;
+use crate::prepare::{self, SystemCollection};
+use crate::state;
+
+/// The jobs of HTTP requests from SQL. They have their own outbox, so that a backlog does not delay
+/// authentication emails.
+pub const SQL_OUTBOX: SystemCollection = SystemCollection {
+    name: "_sql_outbox",
+    indexes: &[
+        r#"{"name":"due","fields":["due_ms"]}"#,
+        r#"{"name":"expiry","fields":["expires_at"],"ttl_seconds":0}"#,
+    ],
+    history_seconds: 0,
+};
+
+/// The kind of those jobs.
+pub const SQL_HTTP_JOB: &str = "sql_http";
+
+const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
+/// The size of one job.
+const REQUEST_BYTES_MAX: usize = 256 << 10;
+/// The requests of one command, and those that each row of a native write adds.
+const COMMAND_REQUESTS_MAX: u64 = 2_000;
+const ROW_REQUESTS_MAX: u64 = 2;
+/// The jobs that are waiting or have failed, and their size.
+const BACKLOG_JOBS_MAX: u64 = 100_000;
+const BACKLOG_BYTES_MAX: u64 = 1 << 30;
+const TIMEOUT_MS_MAX: i64 = 30_000;
+/// The ID that SQL gets for a request is the revision times this, plus the request's position.
+const IDS_PER_REVISION: u64 = 100_000;
+
+static DECLARATION: LazyLock<Result<proto::SystemCollection, prepare::Error>> =
+    LazyLock::new(|| {
+        let index = |definition: &&str| prepare::index(definition.as_bytes(), &Limits::default());
+        Ok(proto::SystemCollection {
+            name: SQL_OUTBOX.name.to_owned(),
+            indexes: SQL_OUTBOX.indexes.iter().map(index).collect::<Result<_, _>>()?,
+            history_retention_seconds: SQL_OUTBOX.history_seconds,
+        })
+    });
+
+fn exceed_limit(message: String) -> HostError {
+    SqlError::new("54000", message).with_kind(ErrorKind::Limit).into()
+}
+
+fn check_request(request: &HttpRequest) -> Result<(), SqlError> {
+    let scheme = request.url.split_once("://").map_or("", |(scheme, _)| scheme);
+    let is_object = |value| matches!(value, &JsonValue::Object(_) | &JsonValue::Null);
+    let problem = if !METHODS.iter().any(|method| method.eq_ignore_ascii_case(&request.method)) {
+        "the method must be GET, POST, PUT, PATCH or DELETE"
+    } else if !scheme.eq_ignore_ascii_case("http") && !scheme.eq_ignore_ascii_case("https") {
+        "the URL must start with http:// or https://"
+    } else if !is_object(&request.headers) || !is_object(&request.parameters) {
+        "the headers and the parameters must be JSON objects"
+    } else {
+        return Ok(());
+    };
+    Err(SqlError::new("22023", format!("invalid HTTP request: {problem}")))
+}
+
+/// The job's document, as the API's outbox worker reads it.
+fn describe_job(request: HttpRequest, now_ms: u64) -> String {
+    let HttpRequest { method, url, parameters, headers, body, timeout_ms } = request;
+    let or_empty = |it| if it == JsonValue::Null { JsonValue::object(Vec::new()) } else { it };
+    let (parameters, headers) = (or_empty(parameters), or_empty(headers));
+    let (method, url) = (method.to_ascii_uppercase(), JsonValue::String(url.into()));
+    let timeout_ms = timeout_ms.clamp(1, TIMEOUT_MS_MAX);
+    let data = format!(
+        r#"{{"method":"{method}","url":{url},"parameters":{parameters},"headers":{headers},"body":{body},"timeout_ms":{timeout_ms}}}"#
+    );
+    format!(
+        r#"{{"kind":"{SQL_HTTP_JOB}","data":{data},"created_ms":{now_ms},"due_ms":{now_ms},"attempts":0}}"#
+    )
+}
+
+impl OverlayHost<'_, '_> {
+    /// Queues a request, and returns its ID.
+    pub(super) fn queue_request(&mut self, request: HttpRequest) -> Result<i64, HostError> {
+        check_request(&request)?;
+        let state = &self.writer.overlay.sql;
+        let position = (state.request_count + self.requests.len()) as u64;
+        let requests_max = COMMAND_REQUESTS_MAX + state.budget.rows * ROW_REQUESTS_MAX;
+        if position >= requests_max {
+            return Err(exceed_limit(format!(
+                "the transaction queues more than {requests_max} HTTP requests: split it"
+            )));
+        }
+        if position == 0 {
+            self.check_backlog()?;
+        }
+        let job = describe_job(request, self.writer.stamp.time_ms);
+        if job.len() > REQUEST_BYTES_MAX {
+            return Err(exceed_limit(format!(
+                "the HTTP request exceeds {REQUEST_BYTES_MAX} bytes: send an ID instead of the data"
+            )));
+        }
+        let job = json::parse(job.as_bytes(), &prepare::json_limits(self.writer.limits));
+        let invalid = |error| SqlError::new("22023", format!("invalid HTTP request: {error}"));
+        self.requests.push(job.map_err(invalid)?.to_bytes());
+        let id = self.writer.stamp.revision.wrapping_mul(IDS_PER_REVISION).wrapping_add(position);
+        Ok(id as i64)
+    }
+
+    fn check_backlog(&self) -> Result<(), HostError> {
+        let overlay = &*self.writer.overlay;
+        let Some(outbox) = overlay.catalog().get(SQL_OUTBOX.name) else { return Ok(()) };
+        let snapshot = overlay.snapshot();
+        let counts = state::collection_counts(&|key| snapshot.get(state::META, key), outbox.id)?;
+        if counts.documents < BACKLOG_JOBS_MAX && counts.bytes < BACKLOG_BYTES_MAX {
+            return Ok(());
+        }
+        // `WHEN OTHERS` can catch this, so that an application can write without its webhook.
+        let message = "too many HTTP requests are waiting or have failed: check their endpoints";
+        Err(SqlError::new("54000", message).into())
+    }
+
+    /// Stages the jobs that the run has queued.
+    pub(super) fn stage_requests(&mut self) -> Result<(), DecideError> {
+        if self.requests.is_empty() {
+            return Ok(());
+        }
+        let wanted = DECLARATION.as_ref().map_err(|e| Error::malformed("the SQL outbox", e))?;
+        if let Some(effect) = system::ensure(self.writer.overlay, wanted, self.writer.stamp)? {
+            self.writer.overlay.sql.outbox_effect = Some(effect);
+        }
+        let to = TargetCollection::of_any(self.writer.overlay, SQL_OUTBOX.name, "retry")?;
+        for fields in std::mem::take(&mut self.requests) {
+            // The IDs are unique, and jobs that are due at the same time run in their order.
+            let state = &mut self.writer.overlay.sql;
+            let id = format!("{:016}-{:05}", self.writer.stamp.revision, state.request_count);
+            state.request_count += 1;
+            stage_system_document(self.writer, &to, (id, fields), None)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,336 @@
+//! Reads and writes rows with the rights of the running code. Writes pass through the same schema
+//! validation, size limits and file checks as native ones.
+
+use std::rc::Rc;
+
+use aerodb_proto::{AuditScope, NewDocument, Refusal};
+use aerodb_sql::{RowOperation, ScanPage, ScanRequest, SqlError, SqlMeter, SqlValue, StoredRow};
+use bytes::Bytes;
+
+use super::constraints::{RowChange, violate_unique};
+use super::host::{HostError, OverlayHost};
+use crate::credential::{AccessOperation, Principal};
+use crate::decide::documents::{DecideError, TargetCollection};
+use crate::decide::numbers::number_text;
+use crate::decide::refusal;
+use crate::matcher::FilterMatcher;
+use crate::policy::{DocumentAccess, PolicySide};
+use crate::sql::{self, MappedTable, TableKind};
+use crate::state::record::DocumentRecord;
+use crate::{body, prepare};
+
+/// SQL steps for converting and staging a row, and for each index that it has entries in.
+const WRITE_STEPS: usize = 48;
+const INDEX_STEPS: usize = 16;
+/// Bytes of a written document that count as one SQL step.
+const WRITTEN_BYTES_PER_STEP: usize = 16;
+
+fn to_access(operation: RowOperation) -> AccessOperation {
+    match operation {
+        RowOperation::Insert => AccessOperation::Insert,
+        RowOperation::Update => AccessOperation::Update,
+        RowOperation::Delete => AccessOperation::Delete,
+    }
+}
+
+fn violate_policy(table: &MappedTable) -> HostError {
+    let name = &table.table.definition.name;
+    let message = format!("new row violates row-level security policy for table \"{name}\"");
+    SqlError::new("42501", message).into()
+}
+
+/// Refuses the writes that no caller can make, such as those reserved for the auth and storage
+/// services.
+fn check_operation(table: &MappedTable, operation: RowOperation) -> Result<(), SqlError> {
+    sql::decide_access(table, &Principal::Service, to_access(operation), true)?;
+    table.check_writable()
+}
+
+impl OverlayHost<'_, '_> {
+    fn open_table(&self, table: &MappedTable) -> Result<TargetCollection, Refusal> {
+        TargetCollection::of_any(self.writer.overlay, &table.collection, "nothing was written")
+    }
+
+    /// The rows that the running code may apply `operation` to.
+    fn find_access(
+        &self,
+        table: &MappedTable,
+        operation: AccessOperation,
+        side: PolicySide,
+    ) -> Result<Rc<DocumentAccess>, HostError> {
+        let who = self.writer.who.unwrap_or(&Principal::Service);
+        if let Some(access) = sql::decide_access(table, who, operation, self.is_definer)? {
+            return Ok(Rc::new(access));
+        }
+        let overlay = &*self.writer.overlay;
+        Ok(match (self.writer.guard, overlay.catalog().get(&table.collection)) {
+            (Some(guard), Some(collection)) => {
+                guard.access(overlay, &TargetCollection::from(&**collection), operation, side)?
+            }
+            _ => Rc::new(DocumentAccess::Closed),
+        })
+    }
+
+    /// Fails unless each of `operations` is open for the document `body`.
+    fn require_access(
+        &self,
+        table: &MappedTable,
+        operations: &[(AccessOperation, PolicySide)],
+        body: &[u8],
+    ) -> Result<(), HostError> {
+        for (operation, side) in operations {
+            let is_allowed = match &*self.find_access(table, *operation, *side)? {
+                DocumentAccess::Open => true,
+                DocumentAccess::Closed => false,
+                DocumentAccess::Where(filter) => FilterMatcher::new(filter)
+                    .matches_within::<DecideError>(body, self.writer.meter)?,
+            };
+            if !is_allowed {
+                return Err(violate_policy(table));
+            }
+        }
+        Ok(())
+    }
+
+    /// The policies that a new row must meet.
+    fn list_checks(&self, operation: RowOperation) -> Vec<(AccessOperation, PolicySide)> {
+        let read = (AccessOperation::Select, PolicySide::Before);
+        let write = (to_access(operation), PolicySide::After);
+        std::iter::once(write).chain(self.statement.is_row_returned.then_some(read)).collect()
+    }
+
+    pub(super) fn scan_rows(
+        &mut self,
+        request: &ScanRequest<'_>,
+        meter: &mut SqlMeter,
+    ) -> Result<ScanPage, HostError> {
+        let table = self.schema.mapped(request.table)?;
+        let mut access = self.find_access(table, AccessOperation::Select, PolicySide::Before)?;
+        if let Some(purpose) = request.purpose {
+            let writable = self.find_access(table, to_access(purpose), PolicySide::Before)?;
+            access = Rc::new(Rc::unwrap_or_clone(access).and(Rc::unwrap_or_clone(writable)));
+        }
+        let page = sql::scan_page(&self.source(), table, request, &access, meter)?;
+        let collection =
+            self.request.and_then(|_| self.writer.overlay.catalog().get(&table.collection));
+        if collection.is_some_and(|collection| collection.audit() == AuditScope::ReadsAndWrites) {
+            let reads = &mut self.writer.overlay.sql.audited_reads;
+            for row in &page.rows {
+                reads.entry(table.collection.clone()).or_default().add(&row.key);
+            }
+        }
+        Ok(page)
+    }
+
+    /// The row with the ID `key`, regardless of policies.
+    pub(super) fn fetch_row(
+        &self,
+        table: &MappedTable,
+        key: &str,
+    ) -> Result<Option<StoredRow>, HostError> {
+        let document = self.writer.overlay.document(table.id(), key)?;
+        Ok(document.map(|document| table.read_row(&document.body)).transpose()?)
+    }
+
+    /// Fails unless the running code may read and update the row `key`.
+    pub(super) fn authorize_existing(
+        &self,
+        table: &MappedTable,
+        key: &str,
+    ) -> Result<(), HostError> {
+        let document = self.writer.overlay.document(table.id(), key)?;
+        let document = document.ok_or_else(|| violate_policy(table))?;
+        let operations = [AccessOperation::Select, AccessOperation::Update];
+        self.require_access(table, &operations.map(|it| (it, PolicySide::Before)), &document.body)
+    }
+
+    /// Checks a row before constraints and conflicts are, so that those tell nothing to a caller
+    /// who may not insert it. [`Self::stage_row`] checks the document that is stored.
+    pub(super) fn authorize_proposed(
+        &self,
+        table: &MappedTable,
+        operation: RowOperation,
+        values: &[SqlValue],
+    ) -> Result<(), HostError> {
+        check_operation(table, operation)?;
+        let (checks, mut is_conditional) = (self.list_checks(operation), false);
+        for (operation, side) in &checks {
+            match *self.find_access(table, *operation, *side)? {
+                DocumentAccess::Open => {}
+                DocumentAccess::Closed => return Err(violate_policy(table)),
+                DocumentAccess::Where(_) => is_conditional = true,
+            }
+        }
+        if !is_conditional || operation != RowOperation::Insert {
+            return Ok(());
+        }
+        let id = match table.derive_id(values)? {
+            Some(id) => id,
+            None => number_text(self.writer.last_number(&self.open_table(table)?)? + 1),
+        };
+        let fields = table.write_fields(&mut values.to_vec(), None)?.to_bytes().into();
+        self.require_access(table, &checks, &self.render(&NewDocument { id, fields }, None).0)
+    }
+
+    /// The stored form of `document`, and its creation time.
+    fn render(&self, document: &NewDocument, old: Option<&DocumentRecord>) -> (Bytes, u64) {
+        let stamp = self.writer.stamp;
+        let created_ms = old.map_or(stamp.time_ms, |old| old.created_ms);
+        (body::render(document, created_ms, stamp.time_ms, stamp.revision), created_ms)
+    }
+
+    /// The ID of a row whose values give none.
+    fn generate_id(&mut self, to: &TargetCollection) -> Result<String, HostError> {
+        if to.integer_ids {
+            return Ok(number_text(self.writer.take_number(to)?));
+        }
+        let mut random = [0; 10];
+        aerodb_sql::SqlHost::fill_random(self, &mut random);
+        let id = uuid::Builder::from_unix_timestamp_millis(self.writer.stamp.time_ms, &random);
+        Ok(id.into_uuid().to_string())
+    }
+
+    /// The document that stores `values`, which replace the row `old` if there is one.
+    fn build_document(
+        &mut self,
+        (table, to): (&MappedTable, &TargetCollection),
+        old: Option<(&StoredRow, &DocumentRecord)>,
+        values: &mut [SqlValue],
+    ) -> Result<NewDocument, HostError> {
+        let derived = table.derive_id(values)?;
+        let id = match (derived, old) {
+            // A document that was written natively can have an ID that its key does not give.
+            (Some(id), Some((old, _))) if table.derive_id(&old.values)?.as_ref() == Some(&id) => {
+                old.key.to_string()
+            }
+            (Some(id), _) => id,
+            (None, _) => {
+                let id = match old {
+                    Some((old, _)) => old.key.to_string(),
+                    None => self.generate_id(to)?,
+                };
+                table.set_id(values, &id)?;
+                id
+            }
+        };
+        let fields = table.write_fields(values, old.map(|(_, old)| &old.body[..]))?;
+        if table.kind != TableKind::Collection
+            && fields.depth() <= self.writer.limits.json_depth_max
+        {
+            // The metadata of users can have field names that collections do not accept.
+            return Ok(NewDocument { id, fields: fields.to_bytes().into() });
+        }
+        prepare::put(&id, &fields.to_bytes(), self.writer.limits).map_err(|error| {
+            let message = format!("the row cannot be stored in {:?}: {error}", to.name);
+            SqlError::new("22023", message).into()
+        })
+    }
+
+    /// Inserts, updates or deletes a row. Its keys are checked when the statement ends.
+    pub(super) fn stage_row(
+        &mut self,
+        table: &MappedTable,
+        old: Option<&StoredRow>,
+        new: Option<&mut [SqlValue]>,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        let operation = match (old, &new) {
+            (None, _) => RowOperation::Insert,
+            (_, None) => RowOperation::Delete,
+            _ => RowOperation::Update,
+        };
+        check_operation(table, operation)?;
+        let to = self.open_table(table)?;
+        let indexes = self.writer.overlay.catalog().indexes(to.id).len();
+        meter.spend(WRITE_STEPS + indexes * INDEX_STEPS)?;
+        let existing = match old {
+            Some(old) => Some(self.writer.overlay.document(to.id, &old.key)?.ok_or_else(|| {
+                SqlError::new("27000", "the row was already deleted by the current command")
+            })?),
+            None => None,
+        };
+        let Some(values) = new else {
+            if let Some((old, existing)) = old.zip(existing) {
+                self.stage_deletion(to.id, &old.key, existing, true);
+            }
+            return self.check_staged_size();
+        };
+        let document = self.build_document((table, &to), old.zip(existing.as_ref()), values)?;
+        let (body, created_ms) = self.render(&document, existing.as_ref());
+        meter.spend(body.len() / WRITTEN_BYTES_PER_STEP)?;
+        let is_invoker = !self.is_definer && !self.statement.writes.is_cascading;
+        if is_invoker {
+            self.require_access(table, &self.list_checks(operation), &body)?;
+            if let Some(guard) = self.writer.guard {
+                guard.check_file_names(self.writer.overlay, &to, &document.id, &body)?;
+            }
+        }
+        let replaced = match old.zip(existing) {
+            Some((old, existing)) if *old.key == *document.id => Some(existing),
+            moved => {
+                if self.writer.overlay.document(to.id, &document.id)?.is_some() {
+                    return Err(violate_unique(table.primary_key_name()).into());
+                }
+                if let Some((old, existing)) = moved {
+                    self.stage_deletion(to.id, &old.key, existing, false);
+                }
+                None
+            }
+        };
+        // Without the guard, a definer can choose integer IDs as an operator can.
+        let guard = self.writer.guard;
+        self.writer.guard = guard.filter(|_| is_invoker);
+        let staged =
+            self.writer.stage_created_at(&to, &document, body, created_ms, replaced.clone());
+        self.writer.guard = guard;
+        staged.map_err(|stop| match stop {
+            DecideError::Refused(found)
+                if found.code == "schema_violation" && !is_invoker && !self.is_privileged() =>
+            {
+                // The violations quote values of a row that the caller may not be able to read.
+                let detail = format!("a row does not match the schema of {:?}", to.name);
+                refusal(&found.code, detail).into()
+            }
+            other => other,
+        })?;
+        let written = &mut self.writer.overlay.sql.written_collections;
+        if !self.statement.writes.is_cascading && !written.contains(&to.name) {
+            written.insert(to.name);
+        }
+        if indexes > 0 {
+            let change = RowChange::Written { before: replaced };
+            self.statement.writes.add(to.id, document.id, change);
+        }
+        self.check_staged_size()
+    }
+
+    /// Whether the caller can read every collection.
+    pub(super) fn is_privileged(&self) -> bool {
+        self.writer.who.is_some_and(Principal::is_developer)
+    }
+
+    /// `cascades` is false if the row continues under another key.
+    fn stage_deletion(
+        &mut self,
+        collection: u32,
+        id: &str,
+        existing: DocumentRecord,
+        cascades: bool,
+    ) {
+        self.writer.overlay.stage_document(collection, id, Some(existing), None);
+        if !self.writer.overlay.catalog().referrers(collection).is_empty() {
+            self.statement.writes.add(collection, id.to_owned(), RowChange::Removed { cascades });
+        }
+    }
+
+    fn check_staged_size(&self) -> Result<(), HostError> {
+        // The old versions count too.
+        let bytes_max = self.writer.limits.transaction_bytes_max;
+        if self.writer.overlay.staged_bytes() <= 2 * bytes_max {
+            return Ok(());
+        }
+        let detail =
+            format!("the rows that the transaction writes exceed {bytes_max} bytes: split it");
+        Err(refusal("too_large", detail).into())
+    }
+}

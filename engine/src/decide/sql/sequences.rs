@@ -1,0 +1,65 @@
+//! Sequences. The document `schema.name` of `_sql` has the last value of each.
+//!
+//! As in PostgreSQL, a caught exception does not give values back. A command that fails changes
+//! nothing, so its values are assigned again.
+
+use aerodb_sql::SqlError;
+
+use super::host::{HostError, OverlayHost, stage_system_document};
+use crate::decide::documents::{DecideError, TargetCollection, parse_stored};
+use crate::json::Value;
+use crate::sql::SQL_COLLECTION;
+
+const LAST: &str = "last";
+
+impl OverlayHost<'_, '_> {
+    /// Takes the next value, or sets the sequence as `setval` does.
+    pub(super) fn change_sequence(
+        &mut self,
+        name: &str,
+        restart: Option<(i64, bool)>,
+    ) -> Result<i64, HostError> {
+        let missing = || SqlError::new("42P01", format!("relation \"{name}\" does not exist"));
+        let sequence = self.schema.sequence(name).ok_or_else(missing)?;
+        let last = match restart {
+            Some((value, true)) => Some(value),
+            Some((value, false)) => value.checked_sub(sequence.increment),
+            None => match self.read_last_value(name)? {
+                Some(last) => last.checked_add(sequence.increment),
+                None => Some(sequence.start),
+            },
+        };
+        let exhausted = || format!("sequence \"{name}\" has reached the limit of its values");
+        let last = last.ok_or_else(|| SqlError::new("2200H", exhausted()))?;
+        self.sequences.insert(name.to_owned(), last);
+        Ok(last)
+    }
+
+    fn read_last_value(&self, name: &str) -> Result<Option<i64>, DecideError> {
+        if let Some(last) = self.sequences.get(name) {
+            return Ok(Some(*last));
+        }
+        let Some(document) = self.writer.overlay.document(self.open_sequences()?.id, name)? else {
+            return Ok(None);
+        };
+        Ok(match parse_stored(&document)?.get(LAST) {
+            Some(Value::Int(last)) => Some(*last),
+            _ => None,
+        })
+    }
+
+    fn open_sequences(&self) -> Result<TargetCollection, DecideError> {
+        Ok(TargetCollection::of_any(self.writer.overlay, SQL_COLLECTION, "define a sequence")?)
+    }
+
+    /// Stages the sequences that the run has changed.
+    pub(super) fn stage_sequences(&mut self) -> Result<(), DecideError> {
+        for (name, last) in std::mem::take(&mut self.sequences) {
+            let fields = Value::Object(vec![(LAST.to_owned(), Value::Int(last))]).to_bytes();
+            let to = self.open_sequences()?;
+            let existing = self.writer.overlay.document(to.id, &name)?;
+            stage_system_document(self.writer, &to, (name, fields), existing)?;
+        }
+        Ok(())
+    }
+}

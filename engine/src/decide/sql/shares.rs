@@ -1,0 +1,130 @@
+//! The SQL steps that a command may spend, and each caller's share of them.
+//!
+//! SQL cannot be moved off the decide task, so every kind of caller has a token bucket, including
+//! keys and operators. Failed calls are charged too. A small amount for each command and for each
+//! row of its request is free, so ordinary functions and triggers run at any rate.
+
+use std::collections::HashMap;
+
+use aerodb_proto::{Caller, Refusal};
+use aerodb_sql::SqlLimits;
+
+use crate::credential::Principal;
+
+/// The steps of a command, without those for its rows: about 10 ms.
+const COMMAND_STEPS_MAX: u64 = SqlLimits::WRITING.steps_max;
+/// The steps that each row of a native write adds.
+const ROW_STEPS: u64 = 2_000;
+/// The steps of each command that are not charged.
+const FREE_STEPS: u64 = 8_000;
+/// The rate at which a bucket fills: about a tenth of the decide task's time.
+const STEPS_PER_MS: u64 = 4_000;
+/// The time in which an empty bucket fills.
+const REFILL_MS: u64 = 2_500;
+/// A command that exceeds its whole budget is charged this many times its steps.
+const EXCESS_PENALTY: u64 = 10;
+/// The longest time until a bucket is full again.
+const WAIT_MS_MAX: u64 = 10_000;
+
+/// Names the bucket of a caller. Anonymous callers share one, and so do the nodes' own writes.
+pub(super) fn identify<'a>(who: Option<&'a Principal>, caller: Option<&'a Caller>) -> &'a str {
+    match (who, caller) {
+        (Some(Principal::User(user)), _) => &user.id,
+        (Some(Principal::Service), Some(caller)) => &caller.key_id,
+        (Some(Principal::Scoped(_)), Some(caller)) => &caller.client_key_id,
+        // No document ID starts with `_`.
+        (Some(_), _) => "_anonymous",
+        (None, _) => "_node",
+    }
+}
+
+/// The buckets that are not full.
+#[derive(Default)]
+pub(super) struct SqlShares {
+    /// By caller, the time at which the bucket is full again. An entry lasts a bounded multiple of
+    /// the work that caused it, which bounds their number.
+    full_at_ms: HashMap<String, u64>,
+}
+
+impl SqlShares {
+    fn wait_ms(&self, caller: &str, now_ms: u64) -> u64 {
+        let full_at_ms = self.full_at_ms.get(caller).copied().unwrap_or(0);
+        // The clock can be set back.
+        full_at_ms.saturating_sub(now_ms).min(WAIT_MS_MAX)
+    }
+
+    fn charge(&mut self, caller: &str, cost_ms: u64, now_ms: u64) {
+        let wait_ms = (self.wait_ms(caller, now_ms) + cost_ms).min(WAIT_MS_MAX);
+        self.full_at_ms.retain(|_, full_at_ms| *full_at_ms > now_ms);
+        self.full_at_ms.insert(caller.to_owned(), now_ms + wait_ms);
+    }
+}
+
+/// The budget of the command being decided.
+#[derive(Default)]
+pub(super) struct CommandBudget {
+    /// The command is not charged to any bucket.
+    pub(super) is_exempt: bool,
+    /// The time until the caller's bucket was full when the command first ran SQL.
+    wait_ms: Option<u64>,
+    /// The rows of the request that SQL has run for.
+    pub(super) rows: u64,
+    spent: u64,
+    charged_ms: u64,
+}
+
+impl CommandBudget {
+    /// Whether the command has run SQL.
+    pub(super) fn is_used(&self) -> bool {
+        self.wait_ms.is_some()
+    }
+
+    /// The steps that the command may spend in all.
+    fn steps_max(&self) -> u64 {
+        let wait_ms = self.wait_ms.unwrap_or(0);
+        let tokens = REFILL_MS.saturating_sub(wait_ms) * STEPS_PER_MS;
+        // A caller in debt could otherwise keep the leader busy with large failing requests.
+        let rows = if wait_ms > REFILL_MS { 0 } else { self.rows };
+        (tokens + FREE_STEPS).min(COMMAND_STEPS_MAX) + rows * ROW_STEPS
+    }
+
+    /// Returns the steps that are left for the next run.
+    pub(super) fn begin_run(&mut self, shares: &SqlShares, caller: &str, now_ms: u64) -> u64 {
+        if !self.is_used() {
+            self.wait_ms = Some(if self.is_exempt { 0 } else { shares.wait_ms(caller, now_ms) });
+        }
+        self.steps_max().saturating_sub(self.spent)
+    }
+
+    /// Charges the steps of one run. Returns a refusal if they exceeded a budget that the caller's
+    /// earlier commands had reduced, because a retry can then succeed.
+    pub(super) fn charge(
+        &mut self,
+        shares: &mut SqlShares,
+        caller: &str,
+        steps: u64,
+        now_ms: u64,
+    ) -> Option<Refusal> {
+        self.spent += steps;
+        if self.is_exempt {
+            return None;
+        }
+        let is_exceeded = self.spent > self.steps_max();
+        let is_reduced = self.steps_max() < COMMAND_STEPS_MAX + self.rows * ROW_STEPS;
+        let free = FREE_STEPS + if is_exceeded { 0 } else { self.rows * ROW_STEPS };
+        let penalty = if is_exceeded && !is_reduced { EXCESS_PENALTY } else { 1 };
+        let cost_ms = self.spent.saturating_sub(free) * penalty / STEPS_PER_MS;
+        if cost_ms > self.charged_ms {
+            shares.charge(caller, cost_ms - self.charged_ms, now_ms);
+            self.charged_ms = cost_ms;
+        }
+        (is_exceeded && is_reduced).then(|| Refusal {
+            code: "rate_limited".to_owned(),
+            detail: "this caller's recent SQL functions and triggers have used its share of the \
+                     leader's time: retry later, or do less work in each call"
+                .to_owned(),
+            retry_after_ms: shares.wait_ms(caller, now_ms),
+            ..Refusal::default()
+        })
+    }
+}

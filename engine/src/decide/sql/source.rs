@@ -1,0 +1,65 @@
+//! The overlay as the source of SQL scans: applied, pending and staged documents.
+
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::host::OverlayHost;
+use crate::catalog::Catalog;
+use crate::decide::overlay::Overlay;
+use crate::error::Error;
+use crate::kv::KvSnapshot;
+use crate::sql::ScanSource;
+
+/// The applied state and a lower bound of its revision. Lookups by ID never need it. Entries that
+/// are applied after it is taken stay in the overlay until the command ends.
+pub(super) type AppliedState = OnceCell<(u64, Arc<dyn KvSnapshot>)>;
+
+pub(super) struct OverlaySource<'a> {
+    overlay: &'a Overlay,
+    applied: &'a AppliedState,
+}
+
+impl OverlayHost<'_, '_> {
+    pub(super) fn source(&self) -> OverlaySource<'_> {
+        OverlaySource { overlay: self.writer.overlay, applied: &self.applied }
+    }
+}
+
+impl ScanSource for OverlaySource<'_> {
+    fn catalog(&self) -> &Catalog {
+        self.overlay.catalog()
+    }
+
+    fn applied(&self) -> (u64, Arc<dyn KvSnapshot>) {
+        self.applied.get_or_init(|| self.overlay.applied()).clone()
+    }
+
+    fn read_document(&self, collection: u32, id: &str) -> Result<Option<Bytes>, Error> {
+        Ok(self.overlay.document(collection, id)?.map(|document| document.body))
+    }
+
+    fn is_changed(&self, collection: u32, id: &str) -> bool {
+        self.overlay.is_changed(collection, id)
+    }
+
+    fn list_changed_keys(
+        &self,
+        collection: u32,
+        index: Option<u32>,
+        from: &[u8],
+        to: &[u8],
+        reverse: bool,
+        limit: usize,
+    ) -> Result<Vec<Vec<u8>>, Error> {
+        let find = |id: u32| {
+            let mut indexes = self.overlay.catalog().indexes(collection).iter();
+            indexes.find(|index| index.definition.id == id).ok_or_else(|| {
+                Error::Inconsistent(format!("index {id} is missing from collection {collection}"))
+            })
+        };
+        let index = index.map(find).transpose()?;
+        self.overlay.list_changed_keys((collection, index), (from, to), reverse, limit)
+    }
+}

@@ -1,11 +1,10 @@
 //! The SQL functions and triggers that abusers call.
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Cluster, wait_until};
+use cluster_tests::Cluster;
 use serde_json::json;
 
 use super::scenarios::Abuse;
-use crate::product::READY_WITHIN;
 
 /// The abuses that need these definitions.
 pub(super) const SQL_ABUSES: [Abuse; 5] =
@@ -45,12 +44,7 @@ pub(super) async fn define_functions(cluster: &Cluster) -> Result<()> {
         ("rpc/write_recursion", Some("54001")),
         ("rpc/write_cross_join", Some("54000")),
     ] {
-        let send = || async {
-            let response = client.post(&format!("/rest/v1/{path}"), &body).await?;
-            ensure!(response.status != 429, "{response}");
-            Ok(response)
-        };
-        let response = wait_until(READY_WITHIN, "an unthrottled call", send).await?;
+        let response = client.post(&format!("/rest/v1/{path}"), &body).await?;
         ensure!(response.code() == sqlstate, "{path}: expected {sqlstate:?}, got {response}");
     }
     Ok(())

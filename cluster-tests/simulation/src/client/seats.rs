@@ -134,7 +134,7 @@ impl SimClient {
         let command = wrap_operation(build_definitions(catalog_revision), None);
         if let (ObservedWriteEnd::Answered(outcome), _) = self.send_command(&command, 1).await
             && let Some(proto::outcome::Result::Refusal(refusal)) = outcome.result
-            && !["conflict", "already_exists", "upgrade_unfinished"].contains(&&*refusal.code)
+            && !["conflict", "collection_exists", "upgrade_unfinished"].contains(&&*refusal.code)
         {
             self.world.checker.lock().violate(format!("the SQL definitions failed: {refusal:?}"));
         }

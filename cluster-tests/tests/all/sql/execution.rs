@@ -107,23 +107,22 @@ async fn check_limits(client: &TestClient) -> Result<()> {
         as $$ begin perform exceed(); return new; end $$;
         create trigger blow_fuse after insert on fuses for each row execute function blow_fuse();";
     client.query_rows(trigger).await?;
-    for (statement, sqlstate) in [
+    let excesses = [
         ("loop null; end loop", "54000"),
         ("perform descend(0)", "54001"),
         ("perform repeat('x', 100000000)", "53200"),
         ("insert into marks (label) select 'exceeded' from generate_series(1, 5000)", "54000"),
-    ] {
+    ];
+    for (number, (statement, sqlstate)) in excesses.into_iter().enumerate() {
         define(statement).await?;
+        // A new caller, because the earlier failures have used up their caller's share.
+        let key = json!({ "name": format!("limits-{number}"), "kind": "service" });
+        let key = client.post("/admin/api-keys", &key).await?.ok()?.body;
+        let caller = client.with_token(Some(key["key"].as_str().context("no key")?));
         for (path, body) in
             [("/rest/v1/rpc/exceed", json!({})), ("/rest/v1/fuses", json!({ "id": "a" }))]
         {
-            // Earlier failures may have used up the caller's share.
-            let send = || async {
-                let response = client.post(path, &body).await?;
-                ensure!(response.status != 429, "{response}");
-                Ok(response)
-            };
-            let response = cluster_tests::wait_until(SOON, "an unthrottled call", send).await?;
+            let response = caller.post(path, &body).await?;
             expect_sqlstate(&response, sqlstate).with_context(|| format!("{path}: {statement}"))?;
         }
     }

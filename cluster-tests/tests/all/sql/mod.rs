@@ -1,5 +1,6 @@
 //! SQL functions and triggers, observed through HTTP. Related checks share a cluster.
 
+mod api_writes;
 mod execution;
 mod outbound;
 mod persistence;

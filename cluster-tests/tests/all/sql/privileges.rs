@@ -28,7 +28,8 @@ const SCHEMA: &str = "
     create function payload() returns void language plpgsql security definer as $$ begin end $$;
     create function run_payload() returns trigger language plpgsql as $$
     begin perform payload(); return new; end $$;
-    create trigger run_payload after insert on switches for each row execute function run_payload();";
+    create trigger run_payload after insert on switches
+    for each row execute function run_payload();";
 
 struct PrivilegeFixture {
     service: TestClient,

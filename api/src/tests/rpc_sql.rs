@@ -39,7 +39,7 @@ impl TestApi {
         self.done("POST", "/admin/sql", Some(KEY), &json!({ "sql": sql })).await;
     }
 
-    async fn with_shop() -> Self {
+    async fn with_sql_shop() -> Self {
         let api = Self::start().await;
         api.load_rpc_script(SHOP).await;
         api
@@ -65,7 +65,7 @@ fn assert_error(response: &TestResponse, status: u16, code: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sql_functions_return_scalars_rows_and_sets() {
-    let api = TestApi::with_shop().await;
+    let api = TestApi::with_sql_shop().await;
     let no_item = json!({ "id": null, "name": null, "stock": null, "shelf": null });
     for (asked, headers, expected) in [
         (r#"POST plus {"a":1,"b":2}"#, &[][..], json!(3)),
@@ -104,7 +104,7 @@ async fn sql_functions_return_scalars_rows_and_sets() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_sql_calls_change_nothing() {
-    let api = TestApi::with_shop().await;
+    let api = TestApi::with_sql_shop().await;
     let before = api.read_stock().await;
     for (asked, headers, status, code) in [
         (r#"POST plus {"c":1}"#, &[][..], 404, "PGRST202"),
@@ -134,7 +134,7 @@ async fn refused_sql_calls_change_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_sql_calls_write_once_and_respond_alike() {
-    let api = TestApi::with_shop().await;
+    let api = TestApi::with_sql_shop().await;
     for _ in 0..2 {
         let asked = r#"POST take?select=stock {"at_least":6}"#;
         let response = api.call_rpc(asked, &[SINGLE, ("idempotency-key", "k")]).await;
@@ -194,7 +194,7 @@ async fn errors_of_triggers_have_the_format_of_each_api() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sql_definitions_reserve_rpc_names_and_describe_columns() {
-    let api = TestApi::with_shop().await;
+    let api = TestApi::with_sql_shop().await;
     let query = json!({ "query": "items?select=id" }).to_string();
     let refused = api.ask("PUT", "/admin/queries/plus", Some(KEY), &query).await;
     let detail = refused.refused(400, "invalid_parameter")["detail"].to_string();

@@ -88,9 +88,9 @@ impl Catalog {
         self.get(SQL_COLLECTION)?.sql_definitions.as_deref()
     }
 
-    /// Whether columns, checks or triggers apply to this kind of write. It is also true if a trigger
-    /// does not compile, so that the write is refused. Nothing is compiled for a collection without
-    /// triggers.
+    /// Whether columns, checks or triggers apply to this kind of write. It is also true if a
+    /// trigger does not compile, so that the write is refused. Nothing is compiled for a collection
+    /// without triggers.
     pub fn has_sql_behavior(&self, collection: &Collection, operation: RowOperation) -> bool {
         let has_triggers = match &collection.sql_table {
             // A dropped collection is hidden under a system name, and SQL does not know it.

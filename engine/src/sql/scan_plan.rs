@@ -157,7 +157,7 @@ impl ScanPlanner<'_> {
         }))
     }
 
-    /// Whether some scan is likely to have `order`. If the chosen one does not, its rows are sorted.
+    /// Whether some scan is likely to have `order`. If the chosen one lacks it, rows are sorted.
     pub(super) fn can_order(&self, order: &ScanOrder) -> bool {
         let is_fixed = |field: &&IndexedField| {
             let mut fixed = order.fixed_columns.iter();

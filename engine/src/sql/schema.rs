@@ -263,8 +263,8 @@ impl SqlSchema {
         self.catalog.set_default_grantees(roles);
     }
 
-    /// Applies `CREATE` or `DROP` of a function or trigger, `GRANT` or `REVOKE`. It can also replace
-    /// or drop a definition that does not compile.
+    /// Applies `CREATE` or `DROP` of a function or trigger, `GRANT` or `REVOKE`. It can also
+    /// replace or drop a definition that does not compile.
     ///
     /// # Errors
     /// When the statement is invalid, or is not one of these.

@@ -103,9 +103,9 @@ impl SqlSession<'_> {
         run: &mut ProgramRun<'p>,
         statements: &'p [ProgramStatement],
     ) -> SqlResult<ControlFlow<'p>> {
+        self.poll_interrupt()?;
         for statement in statements {
             self.meter.spend(2)?;
-            self.poll_interrupt()?;
             match with_stack(|| self.run_statement(run, &statement.kind))
                 .map_err(|error| error.at(statement.position))?
             {

@@ -14,7 +14,7 @@ fn add_index(leader: &mut TestLeader, name: &str, fields: &str) {
 
 fn typed_leader() -> TestLeader {
     let mut leader = TestLeader::new();
-    let schema = r#"{"properties":{"at":{"type":"string","format":"date-time"}}}"#;
+    let schema = r#"{"properties":{"ts":{"type":"string","format":"date-time"}}}"#;
     accept(&mut leader, &set_schema("c", schema, proto::Validation::Strict));
     while let Some(verdict) = leader.schema_step(10) {
         outcome(verdict);
@@ -22,10 +22,10 @@ fn typed_leader() -> TestLeader {
         leader.apply();
     }
     let row = |n: usize| {
-        let (id, at) =
+        let (id, ts) =
             (format!("r{n:03}"), format!("2026-01-02T{:02}:00:00+0{}:00", n % 24, n % 3));
         let (price, maybe) = (n as f64 / 4.0, (!n.is_multiple_of(7)).then_some(n % 50));
-        json!({ "id": id, "kind": n % 3, "n": n * 7 % ROWS, "price": price, "at": at, "maybe": maybe })
+        json!({ "id": id, "kind": n % 3, "n": n * 7 % ROWS, "price": price, "ts": ts, "maybe": maybe })
     };
     accept(&mut leader, &insert("c", &json!((0..ROWS).map(row).collect::<Vec<_>>()).to_string()));
     let columns = [
@@ -33,12 +33,12 @@ fn typed_leader() -> TestLeader {
         ("kind", "int!"),
         ("n", "int!"),
         ("price", "numeric"),
-        ("at", "timestamptz!"),
+        ("ts", "timestamptz!"),
         ("maybe", "int"),
     ];
     define(&mut leader, None, &[("c", table(&columns, &["id"]))]);
     add_index(&mut leader, "kind_n", r#"["kind","n"]"#);
-    for field in ["n", "price", "at", "maybe"] {
+    for field in ["n", "price", "ts", "maybe"] {
         add_index(&mut leader, field, &format!(r#"["{field}"]"#));
     }
     leader
@@ -70,12 +70,12 @@ fn indexes_do_not_change_results() {
             "n < 290 and n > 2",
             "price = 1.25",
             "price > 70.1",
-            "at = '2026-01-02 03:00:00Z'",
-            "at < '2026-01-02 05:00:00+01'",
+            "ts = '2026-01-02 03:00:00Z'",
+            "ts < '2026-01-02 05:00:00+01'",
             "maybe <= 3",
         ] {
             for order in
-                [("id", "desc"), ("n", "asc"), ("n", "desc"), ("at", "asc"), ("maybe", "asc")]
+                [("id", "desc"), ("n", "asc"), ("n", "desc"), ("ts", "asc"), ("maybe", "asc")]
             {
                 compare_with_full_scan(&leader, condition, order);
             }
@@ -99,7 +99,7 @@ fn indexed_conditions_and_limits_avoid_full_scans() {
         ("select id from c where price = 0.5", r#"[["r002"]]"#),
         ("select n from c order by n desc limit 2", "[[299],[298]]"),
         ("select n from c where kind = 1 order by n limit 2", "[[1],[4]]"),
-        ("select count(*) from c where at > '2027-01-01'", "[[0]]"),
+        ("select count(*) from c where ts > '2027-01-01'", "[[0]]"),
         ("select count(*) from c", "54000"),
         ("select id from c where n + 1 = 2", "54000"),
     ] {

@@ -48,7 +48,7 @@ async fn read_sql_definitions(
         // The node runs a version without SQL.
         Some(404) => {}
         Some(403) => {
-            output.note("warning: SQL definitions are omitted: they need the developer role")
+            output.note("warning: SQL definitions are omitted: this token cannot read them")
         }
         _ => return Err(error.into()),
     }

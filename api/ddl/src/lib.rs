@@ -1,8 +1,13 @@
 //! Translates PostgreSQL's definitions (DDL) into AeroDB collections, indexes, references and
 //! policies. The crate does no I/O.
+//!
+//! `aerodb move` uses [`read_schema`] and [`plan_project`], which accept any dump and report what
+//! is lost. The server uses [`plan_statements`] and [`plan_files`], which run the same translation
+//! and refuse whatever would be lost.
 
 mod definitions;
 mod plan;
+mod server;
 mod tables;
 mod targets;
 
@@ -10,6 +15,11 @@ pub use definitions::{
     CollectionColumn, ColumnKind, collection_columns, document_id, plan_project, read_schema,
 };
 pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+pub use server::{
+    CollectionChange, DefinitionError, DefinitionPlan, ScriptStatement, SqlFile, StatementKind,
+    StoredCatalog, StoredCollection, classify_script, plan_files, plan_statements,
+    render_definitions_file, render_table_file, translate_stored,
+};
 pub use tables::{
     AccessRestriction, DatabaseSchema, DomainType, ForeignKey, PolicyStatement, ROW_OPERATIONS,
     Routine, SchemaGrant, SqlStatement, TableCheck, TableColumn, TableGrant, TableIndex,

@@ -47,6 +47,9 @@ pub struct DatabaseSchema {
     /// It is a dump without any privileges, as `--no-privileges` makes them. Supabase's default
     /// holds.
     pub lacks_grants: bool,
+    /// The server runs these definitions, including their functions and triggers. They are not a
+    /// migration's source.
+    pub runs_in_server: bool,
     /// Roles that users have, other than `authenticated`.
     pub user_roles: BTreeSet<String>,
     /// Statements that nothing was made of: functions, views, triggers.

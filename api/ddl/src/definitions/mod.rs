@@ -7,20 +7,21 @@ mod columns;
 mod defaults;
 mod ids;
 mod indexes;
-mod names;
+pub(crate) mod names;
 mod others;
 mod policies;
 mod project;
 mod queries;
 mod references;
 mod routines;
-mod sql;
+pub(crate) mod sql;
 mod statements;
 #[cfg(test)]
 mod tests;
-mod tokens;
+pub(crate) mod tokens;
 
 pub use columns::{CollectionColumn, ColumnKind, collection_columns};
 pub use ids::document_id;
+pub(crate) use project::COLLECTIONS_MAX;
 pub use project::plan_project;
 pub use statements::read_schema;

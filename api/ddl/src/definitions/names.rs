@@ -42,12 +42,12 @@ const FOREIGN_SCHEMAS: [&str; 30] = [
 ];
 
 /// Whether a schema holds tables of the app.
-pub(super) fn is_app_schema(schema: &str) -> bool {
+pub(crate) fn is_app_schema(schema: &str) -> bool {
     !FOREIGN_SCHEMAS.contains(&schema) && !schema.starts_with("pg_")
 }
 
 /// The tables that become collections, with the names of these.
-pub(super) fn collections(schema: &DatabaseSchema) -> Vec<(&TableSchema, String)> {
+pub(crate) fn collections(schema: &DatabaseSchema) -> Vec<(&TableSchema, String)> {
     let (mut named, mut taken) = (Vec::new(), HashSet::new());
     for table in schema.tables.iter().filter(|table| is_app_schema(&table.schema)) {
         let name = match table.schema.as_str() {
@@ -62,7 +62,7 @@ pub(super) fn collections(schema: &DatabaseSchema) -> Vec<(&TableSchema, String)
 }
 
 /// The name of the collection that a table becomes; `_users` for Supabase's users.
-pub(super) fn collection_of<'n>(
+pub(crate) fn collection_of<'n>(
     collections: &'n [(&TableSchema, String)],
     table: &(String, String),
 ) -> Option<&'n str> {
@@ -74,7 +74,7 @@ pub(super) fn collection_of<'n>(
 }
 
 /// A name for a collection or an index: letters, digits, `_` and `-`, beginning with a letter.
-pub(super) fn free_name(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
+pub(crate) fn free_name(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
     let allowed = |one: char| one.is_ascii_alphanumeric() || one == '_' || one == '-';
     let text: String = name.chars().map(|one| if allowed(one) { one } else { '_' }).collect();
     let text = text.trim_start_matches(|one: char| !one.is_ascii_alphabetic());
@@ -92,7 +92,7 @@ pub(super) fn free_name(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
 
 /// What identifies the rows of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RowKey {
+pub(crate) enum RowKey {
     /// One column of integers.
     Integer,
     /// One other column.
@@ -105,7 +105,7 @@ pub(super) enum RowKey {
 
 impl RowKey {
     /// The key of a table.
-    pub(super) fn of(table: &TableSchema) -> Self {
+    pub(crate) fn of(table: &TableSchema) -> Self {
         match &table.primary_key[..] {
             [] => Self::Absent,
             [name] => match table.columns.iter().find(|column| column.name == *name) {
@@ -120,13 +120,13 @@ impl RowKey {
     }
 
     /// Whether a column is the id.
-    pub(super) fn is_id(self, table: &TableSchema, column: &str) -> bool {
+    pub(crate) fn is_id(self, table: &TableSchema, column: &str) -> bool {
         matches!(self, Self::Integer | Self::Text) && table.primary_key[0] == column
     }
 }
 
 /// What a domain is made of; any other type itself.
-pub(super) fn base_type<'t>(sql_type: &'t str, schema: &'t DatabaseSchema) -> &'t str {
+pub(crate) fn base_type<'t>(sql_type: &'t str, schema: &'t DatabaseSchema) -> &'t str {
     let mut base = sql_type;
     // Domains of domains, which cannot go in circles in a database, but can in a wrong file.
     for _ in 0..8 {
@@ -139,7 +139,7 @@ pub(super) fn base_type<'t>(sql_type: &'t str, schema: &'t DatabaseSchema) -> &'
 }
 
 /// The field that a column becomes.
-pub(super) fn field_of(table: &TableSchema, column: &str) -> String {
+pub(crate) fn field_of(table: &TableSchema, column: &str) -> String {
     fields(table)
         .into_iter()
         .find(|(name, _)| name.name == column)
@@ -149,7 +149,7 @@ pub(super) fn field_of(table: &TableSchema, column: &str) -> String {
 
 /// The columns of a table, with the fields that they become: `id` for a primary key of one column.
 /// Names that AeroDB has for itself are changed.
-pub(super) fn fields(table: &TableSchema) -> Vec<(&TableColumn, String)> {
+pub(crate) fn fields(table: &TableSchema) -> Vec<(&TableColumn, String)> {
     let key = RowKey::of(table);
     let mut taken = vec!["id".to_owned()];
     taken.extend(id_name(table));
@@ -172,7 +172,7 @@ pub(super) fn fields(table: &TableSchema) -> Vec<(&TableColumn, String)> {
 }
 
 /// What rows call the id, where that is not `id`.
-pub(super) fn id_name(table: &TableSchema) -> Option<String> {
+pub(crate) fn id_name(table: &TableSchema) -> Option<String> {
     let name = match RowKey::of(table) {
         RowKey::Integer | RowKey::Text => table.primary_key.first()?,
         _ => return None,

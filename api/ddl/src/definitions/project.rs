@@ -1,5 +1,7 @@
 //! The plan of a whole database.
 
+use std::cell::Cell;
+
 use super::collection::collection;
 use super::names::collections;
 use super::others::others;
@@ -12,7 +14,9 @@ use crate::DatabaseSchema;
 use crate::plan::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 
 /// Collections of a cluster at most.
-const COLLECTIONS_MAX: usize = 1_000;
+pub(crate) const COLLECTIONS_MAX: usize = 1_000;
+/// The expressions that the server evaluates to translate all policies.
+const POLICY_STEPS_MAX: usize = 1_000_000;
 
 /// What a database becomes. `origin` says what it was read from.
 pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
@@ -23,8 +27,13 @@ pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
         collections: collections(schema),
         references,
         functions: database_functions(schema),
-        policy_columns: policy_columns(schema),
+        policy_columns: if schema.runs_in_server {
+            Default::default()
+        } else {
+            policy_columns(schema)
+        },
         user_roles,
+        steps_left: Cell::new(if schema.runs_in_server { POLICY_STEPS_MAX } else { usize::MAX }),
     };
     let mut plan = ProjectPlan { origin, notes: schema.notes.clone(), ..ProjectPlan::default() };
     for (table, name) in &facts.collections {
@@ -77,9 +86,15 @@ pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
     }
     plan.notes.extend(role_notes);
     plan.notes.extend(schema.lacks_grants.then(|| absent_grants(&facts)));
-    let (notes, queries) = others(&facts);
-    plan.notes.extend(notes);
-    plan.queries = queries;
+    if !schema.runs_in_server {
+        let (notes, queries) = others(&facts);
+        plan.notes.extend(notes);
+        plan.queries = queries;
+    } else if facts.steps_left.get() == 0 {
+        let text = format!("translating them exceeds policy_steps_max ({POLICY_STEPS_MAX})");
+        let note = PlanNote::new(NoteKind::Missing, "policies", text);
+        plan.notes.push(note.advise("simplify the policies and the functions that they call"));
+    }
     plan
 }
 

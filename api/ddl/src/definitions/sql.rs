@@ -9,24 +9,24 @@ use sqlparser::tokenizer::{Token, Tokenizer};
 const EXPRESSION_BYTES_MAX: usize = 16 << 10;
 
 /// A name as PostgreSQL has it: in small letters unless it is quoted.
-pub(super) fn name_of(ident: &Ident) -> String {
+pub(crate) fn name_of(ident: &Ident) -> String {
     if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() }
 }
 
 /// The parts of a name, such as `["auth", "uid"]`.
-pub(super) fn parts_of(name: &ObjectName) -> Vec<String> {
+pub(crate) fn parts_of(name: &ObjectName) -> Vec<String> {
     name.0.iter().filter_map(|part| part.as_ident()).map(name_of).collect()
 }
 
 /// The schema and the name of a table or type; `public` where no schema is named.
-pub(super) fn table_name(name: &ObjectName) -> (String, String) {
+pub(crate) fn table_name(name: &ObjectName) -> (String, String) {
     let mut parts = parts_of(name);
     let last = parts.pop().unwrap_or_default();
     (parts.pop().unwrap_or_else(|| "public".to_owned()), last)
 }
 
 /// A type as PostgreSQL prints it.
-pub(super) fn type_text(data_type: &DataType) -> String {
+pub(crate) fn type_text(data_type: &DataType) -> String {
     match data_type {
         DataType::Array(
             ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::AngleBracket(element),
@@ -159,7 +159,7 @@ fn normal_type(text: &str) -> String {
 }
 
 /// Reads an expression. `Err` says in words why it cannot be read.
-pub(super) fn parse_expression(text: &str) -> Result<Expr, String> {
+pub(crate) fn parse_expression(text: &str) -> Result<Expr, String> {
     if text.len() > EXPRESSION_BYTES_MAX {
         return Err(format!("the expression exceeds {EXPRESSION_BYTES_MAX} bytes"));
     }
@@ -173,7 +173,7 @@ pub(super) fn parse_expression(text: &str) -> Result<Expr, String> {
 }
 
 /// An expression without parentheses around it.
-pub(super) fn bare(mut expression: &Expr) -> &Expr {
+pub(crate) fn bare(mut expression: &Expr) -> &Expr {
     while let Expr::Nested(inner) = expression {
         expression = inner;
     }
@@ -181,7 +181,7 @@ pub(super) fn bare(mut expression: &Expr) -> &Expr {
 }
 
 /// An expression without parentheses and casts around it.
-pub(super) fn uncast(expression: &Expr) -> &Expr {
+pub(crate) fn uncast(expression: &Expr) -> &Expr {
     match bare(expression) {
         Expr::Cast { expr, .. } => uncast(expr),
         other => other,
@@ -190,7 +190,7 @@ pub(super) fn uncast(expression: &Expr) -> &Expr {
 
 /// An expression as notes show it: without quotes that its names do not need, and types in small
 /// letters.
-pub(super) fn readable(sql: &str) -> String {
+pub(crate) fn readable(sql: &str) -> String {
     let tokens = Tokenizer::new(&PostgreSqlDialect {}, sql).with_unescape(false).tokenize();
     let Ok(tokens) = tokens else { return sql.to_owned() };
     let is_small =
@@ -212,7 +212,7 @@ pub(super) fn readable(sql: &str) -> String {
 }
 
 /// The text of a literal.
-pub(super) fn text_of(value: &Value) -> Option<&str> {
+pub(crate) fn text_of(value: &Value) -> Option<&str> {
     match value {
         Value::SingleQuotedString(text)
         | Value::EscapedStringLiteral(text)

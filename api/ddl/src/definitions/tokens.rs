@@ -3,7 +3,7 @@
 
 /// What a token is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TokenKind {
+pub(crate) enum TokenKind {
     /// A keyword, a number or an unquoted name, in lowercase.
     Word,
     /// A quoted name, without its quotes.
@@ -14,33 +14,35 @@ pub(super) enum TokenKind {
     Symbol,
 }
 
-/// A token, and where it starts in its source.
+/// A token and its byte range in the source.
 #[derive(Clone, Debug)]
-pub(super) struct SqlToken {
-    pub(super) kind: TokenKind,
-    pub(super) text: String,
-    pub(super) offset: usize,
+pub(crate) struct SqlToken {
+    pub(crate) kind: TokenKind,
+    pub(crate) text: String,
+    pub(crate) offset: usize,
+    pub(crate) end: usize,
 }
 
 impl SqlToken {
     /// Whether it is this keyword or symbol.
-    pub(super) fn is(&self, text: &str) -> bool {
+    pub(crate) fn is(&self, text: &str) -> bool {
         matches!(self.kind, TokenKind::Word | TokenKind::Symbol) && self.text == text
     }
 
     /// The name that it spells, if it can be one.
-    pub(super) fn name(&self) -> Option<&str> {
+    pub(crate) fn name(&self) -> Option<&str> {
         matches!(self.kind, TokenKind::Word | TokenKind::Quoted).then_some(&self.text)
     }
 }
 
 /// Splits SQL into tokens, without comments. A placeholder of `format()`, such as `%I`, is part of
 /// a word.
-pub(super) fn tokenize(sql: &str) -> Vec<SqlToken> {
+pub(crate) fn tokenize(sql: &str) -> Vec<SqlToken> {
     let (mut tokens, mut rest) = (Vec::new(), sql.trim_start());
     while let Some(first) = rest.chars().next() {
         let offset = sql.len() - rest.len();
-        let mut push = |kind, text: String| tokens.push(SqlToken { kind, text, offset });
+        let mut found = None;
+        let mut push = |kind, text: String| found = Some((kind, text));
         let is_word = |one: char| one.is_alphanumeric() || matches!(one, '_' | '%' | '$');
         rest = if rest.starts_with("--") {
             rest.split_once('\n').map_or("", |(_, after)| after)
@@ -64,8 +66,10 @@ pub(super) fn tokenize(sql: &str) -> Vec<SqlToken> {
         } else {
             push(TokenKind::Symbol, first.to_string());
             &rest[first.len_utf8()..]
-        }
-        .trim_start();
+        };
+        let end = sql.len() - rest.len();
+        tokens.extend(found.map(|(kind, text)| SqlToken { kind, text, offset, end }));
+        rest = rest.trim_start();
     }
     tokens
 }
@@ -112,35 +116,35 @@ fn split_quoted(sql: &str, quote: char, has_escapes: bool) -> (String, &str) {
 
 /// A name with the schema that is written before it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct WrittenName {
-    pub(super) schema: Option<String>,
-    pub(super) name: String,
+pub(crate) struct WrittenName {
+    pub(crate) schema: Option<String>,
+    pub(crate) name: String,
 }
 
 impl WrittenName {
     /// The schema and the name; `public` where no schema is written.
-    pub(super) fn resolve(self) -> (String, String) {
+    pub(crate) fn resolve(self) -> (String, String) {
         (self.schema.unwrap_or_else(|| "public".to_owned()), self.name)
     }
 
     /// Whether a part of it is computed at run time.
-    pub(super) fn is_dynamic(&self) -> bool {
+    pub(crate) fn is_dynamic(&self) -> bool {
         self.schema.iter().chain([&self.name]).any(|part| part.contains('%'))
     }
 }
 
 /// The tokens that are still to be read. A `phrase` is keywords and symbols between spaces.
 #[derive(Clone, Copy)]
-pub(super) struct TokenCursor<'t>(pub(super) &'t [SqlToken]);
+pub(crate) struct TokenCursor<'t>(pub(crate) &'t [SqlToken]);
 
 impl<'t> TokenCursor<'t> {
-    pub(super) fn starts_with(self, phrase: &str) -> bool {
+    pub(crate) fn starts_with(self, phrase: &str) -> bool {
         let mut tokens = self.0.iter();
         phrase.split(' ').all(|word| tokens.next().is_some_and(|token| token.is(word)))
     }
 
     /// Consumes the phrase if it comes next.
-    pub(super) fn eat(&mut self, phrase: &str) -> bool {
+    pub(crate) fn eat(&mut self, phrase: &str) -> bool {
         let is_next = self.starts_with(phrase);
         if is_next {
             self.0 = &self.0[phrase.split(' ').count()..];
@@ -149,26 +153,26 @@ impl<'t> TokenCursor<'t> {
     }
 
     /// Consumes the first of the phrases that comes next.
-    pub(super) fn eat_any(&mut self, phrases: &[&str]) -> bool {
+    pub(crate) fn eat_any(&mut self, phrases: &[&str]) -> bool {
         phrases.iter().any(|phrase| self.eat(phrase))
     }
 
     /// A cursor at each token.
-    pub(super) fn positions(self) -> impl Iterator<Item = Self> {
+    pub(crate) fn positions(self) -> impl Iterator<Item = Self> {
         (0..self.0.len()).map(move |at| Self(&self.0[at..]))
     }
 
     /// A cursor after each occurrence of the phrase.
-    pub(super) fn after_each(self, phrase: &str) -> impl Iterator<Item = Self> {
+    pub(crate) fn after_each(self, phrase: &str) -> impl Iterator<Item = Self> {
         self.positions().filter_map(move |mut cursor| cursor.eat(phrase).then_some(cursor))
     }
 
-    pub(super) fn contains(self, phrase: &str) -> bool {
+    pub(crate) fn contains(self, phrase: &str) -> bool {
         self.positions().any(|cursor| cursor.starts_with(phrase))
     }
 
     /// Consumes and returns everything before the first of `words` outside of parentheses.
-    pub(super) fn take_until(&mut self, words: &[&str]) -> Self {
+    pub(crate) fn take_until(&mut self, words: &[&str]) -> Self {
         let mut depth = 0_usize;
         let end = self.0.iter().position(|token| {
             let is_end = depth == 0 && words.iter().any(|word| token.is(word));
@@ -181,7 +185,7 @@ impl<'t> TokenCursor<'t> {
     }
 
     /// The items of a list that `separator` divides.
-    pub(super) fn split(mut self, separator: &str) -> Vec<Self> {
+    pub(crate) fn split(mut self, separator: &str) -> Vec<Self> {
         let mut items = Vec::new();
         while !self.0.is_empty() {
             items.push(self.take_until(&[separator]));
@@ -191,21 +195,21 @@ impl<'t> TokenCursor<'t> {
     }
 
     /// Consumes a list in parentheses, if one comes next.
-    pub(super) fn parenthesized(&mut self) -> Option<Vec<Self>> {
+    pub(crate) fn parenthesized(&mut self) -> Option<Vec<Self>> {
         let items = self.eat("(").then(|| self.take_until(&[")"]))?;
         self.eat(")");
         Some(items.split(","))
     }
 
     /// Consumes a name of one part.
-    pub(super) fn name(&mut self) -> Option<&'t str> {
+    pub(crate) fn name(&mut self) -> Option<&'t str> {
         let name = self.0.first()?.name()?;
         self.0 = &self.0[1..];
         Some(name)
     }
 
     /// Consumes a name that may have a schema.
-    pub(super) fn qualified_name(&mut self) -> Option<WrittenName> {
+    pub(crate) fn qualified_name(&mut self) -> Option<WrittenName> {
         let (mut schema, mut name) = (None, self.name()?);
         // At most `database.schema.name`.
         for _ in 0..2 {
@@ -217,19 +221,19 @@ impl<'t> TokenCursor<'t> {
     }
 
     /// The first name of each item of a list.
-    pub(super) fn names(self) -> Vec<String> {
+    pub(crate) fn names(self) -> Vec<String> {
         let first_name = |mut item: Self| item.name().map(str::to_owned);
         self.split(",").into_iter().filter_map(first_name).collect()
     }
 
     /// The contents of all string literals.
-    pub(super) fn literals(self) -> impl Iterator<Item = &'t str> {
+    pub(crate) fn literals(self) -> impl Iterator<Item = &'t str> {
         let literals = self.0.iter().filter(|token| token.kind == TokenKind::Literal);
         literals.map(|token| token.text.as_str())
     }
 
     /// The names that are followed by a parenthesis.
-    pub(super) fn calls(self) -> impl Iterator<Item = WrittenName> {
+    pub(crate) fn calls(self) -> impl Iterator<Item = WrittenName> {
         let mut is_after_dot = false;
         self.positions().filter_map(move |mut cursor| {
             if std::mem::replace(&mut is_after_dot, cursor.starts_with(".")) {
@@ -240,7 +244,7 @@ impl<'t> TokenCursor<'t> {
     }
 
     /// The names that follow `FROM` or `JOIN`.
-    pub(super) fn read_tables(self) -> impl Iterator<Item = WrittenName> {
+    pub(crate) fn read_tables(self) -> impl Iterator<Item = WrittenName> {
         self.after_each("from").chain(self.after_each("join")).filter_map(|mut cursor| {
             while cursor.eat_any(&["(", "only"]) {}
             cursor.qualified_name()

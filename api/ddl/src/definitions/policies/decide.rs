@@ -20,6 +20,7 @@ impl RuleScope<'_> {
         wanted: bool,
         row: usize,
     ) -> Result<Formula, Refusal> {
+        self.facts.spend(1)?;
         if let Some(decided) = self.decide_coalesced(expression, wanted, row) {
             return decided;
         }

@@ -91,6 +91,7 @@ impl DenialSearch<'_> {
 
     /// Names in a function body are resolved at each call, which requires `USAGE` on their schemas.
     fn in_sql(&mut self, sql: &str, is_body: bool, depth: usize) -> Option<String> {
+        self.facts.spend(1 + sql.len() / 64).ok()?;
         let (schema, role, tokens) = (self.facts.schema, self.role, tokenize(sql));
         let lacks_usage = |name: &str| {
             (is_body && !may_use_schema(schema, name, role)).then(|| {

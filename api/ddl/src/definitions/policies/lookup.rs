@@ -41,6 +41,7 @@ impl<'s> RuleScope<'s> {
         &self,
         function: &Function,
     ) -> Result<Option<(RuleScope<'s>, &'s Query)>, Refusal> {
+        self.facts.spend(1)?;
         let Some(given) = arguments(function) else { return Ok(None) };
         let known = called_function(&self.facts.functions, &function.name, given.len());
         let Some(known) = known.filter(|_| self.depth < DEPTH_MAX) else { return Ok(None) };

@@ -44,7 +44,7 @@ use updates::readable_updates;
 use super::sql::parse_expression;
 use super::statements::USE_DUMP;
 use crate::plan::{NoteKind, PlanNote};
-use crate::{DatabaseSchema, PolicyStatement, TableSchema};
+use crate::{DatabaseSchema, PolicyStatement, ROW_OPERATIONS, TableSchema};
 
 /// Bytes of a policy's name at most.
 const NAME_BYTES_MAX: usize = 64;
@@ -76,8 +76,14 @@ pub(super) fn policies(
         for caller in callers(policy, &mut notes) {
             let role = caller.role().to_owned();
             let translated = translated(facts, table, policy, &caller).unwrap_or_else(|refusal| {
+                let is_reachable = ROW_OPERATIONS.iter().any(|operation| {
+                    ["all", *operation].contains(&policy.operation.as_str())
+                        && access.allows(&role, operation)
+                });
                 // One note for all roles.
                 match refused.iter_mut().find(|(known, _)| known.text == refusal.text) {
+                    // Privileges deny the operation before the policy is evaluated.
+                    _ if facts.schema.runs_in_server && !is_reachable => {}
                     Some((_, roles)) => roles.push(role.clone()),
                     None => refused.push((refusal, vec![role.clone()])),
                 }
@@ -107,7 +113,13 @@ pub(super) fn policies(
                 None => rules.push((vec![role], translated)),
             }
         }
-        notes.extend(refused.iter().map(|(refusal, roles)| lost(policy, refusal, roles)));
+        notes.extend(refused.iter().map(|(refusal, roles)| {
+            if facts.schema.runs_in_server {
+                note(policy, &refusal.text, &refusal.advice)
+            } else {
+                lost(policy, refusal, roles)
+            }
+        }));
         for (roles, rules) in rules {
             for rule in rules {
                 let name = free_name(&policy.name, &bodies);

@@ -50,6 +50,7 @@ pub(in crate::definitions) struct ColumnOperand {
 
 impl RuleScope<'_> {
     pub(super) fn operand(&self, expression: &Expr) -> Result<PolicyOperand, Refusal> {
+        self.facts.spend(1)?;
         let unknown = || Refusal::new(expression, "the expression has no policy equivalent");
         if let Some(claim) = self.claim(expression) {
             return claim;

@@ -38,11 +38,14 @@ pub(in crate::definitions) fn restricted_access(
         found.extend(guard_checks(table));
     }
     access.restrictions.extend(found);
-    let notes = table.notes.iter().cloned().chain(access.restrictions.iter().map(note)).collect();
+    // The server passes only restrictions that PostgreSQL enforces too, so nothing is missing.
+    let kind = if schema.runs_in_server { NoteKind::Differs } else { NoteKind::Missing };
+    let restricted = access.restrictions.iter().map(|restriction| note(restriction, kind));
+    let notes = table.notes.iter().cloned().chain(restricted).collect();
     (access, notes)
 }
 
-fn note(restriction: &AccessRestriction) -> PlanNote {
+fn note(restriction: &AccessRestriction, kind: NoteKind) -> PlanNote {
     let operations = match &restriction.operations[..] {
         all if all.len() == ROW_OPERATIONS.len() => "all operations are".to_owned(),
         [one] => format!("{one} is"),
@@ -50,7 +53,7 @@ fn note(restriction: &AccessRestriction) -> PlanNote {
     };
     let callers = restriction.role.as_deref().map_or("the app's callers".into(), describe_callers);
     PlanNote {
-        kind: NoteKind::Missing,
+        kind,
         subject: restriction.subject.clone(),
         place: restriction.place.clone(),
         text: format!("{}, so {operations} denied to {callers}", restriction.reason),

@@ -1,5 +1,6 @@
 //! Where an expression of a policy stands: who asks, and which rows its columns are of.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use sqlparser::ast::{AccessExpr, Expr, Subscript, Value as Literal};
@@ -26,9 +27,20 @@ pub(in crate::definitions) struct DatabaseFacts<'s> {
     pub(in crate::definitions) policy_columns: BTreeSet<(String, String)>,
     /// Roles of users for whom policies for `authenticated` do not hold.
     pub(in crate::definitions) user_roles: BTreeSet<String>,
+    /// The work that remains for translating policies. Inlining functions can be exponential.
+    pub(in crate::definitions) steps_left: Cell<usize>,
 }
 
 impl DatabaseFacts<'_> {
+    /// Counts work, and fails once none remains.
+    pub(super) fn spend(&self, steps: usize) -> Result<(), Refusal> {
+        self.steps_left.set(self.steps_left.get().saturating_sub(steps));
+        if self.steps_left.get() == 0 {
+            return Err(Refusal::of("policy", "the policies are too complex"));
+        }
+        Ok(())
+    }
+
     pub(super) fn collection_of(&self, table: &(String, String)) -> Option<String> {
         collection_of(&self.collections, table).map(str::to_owned)
     }
@@ -168,6 +180,7 @@ impl<'s> RuleScope<'s> {
             // Here a document has what its writer says.
             return None;
         }
+        self.facts.spend(row.table.columns.len().pow(2) / 256).ok()?;
         let fields = columns_with(row.table, self.facts.schema, &self.facts.references);
         let field = fields.into_iter().nth(at)?;
         Some(PolicyOperand::Column(ColumnOperand {

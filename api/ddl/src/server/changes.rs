@@ -1,0 +1,298 @@
+//! Validates the wanted definitions, and compares them with the stored ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_proto::{SqlDefinitions, SqlTableSchema};
+use aerodb_sql::SqlError;
+
+use super::cursor::{advise, exceed, refuse};
+use super::load::{load_native, load_stored, read_sources};
+use super::model::{
+    DefinitionModel, ModelTable, ObjectKey, StatementOrigin, describe_key, name_collection,
+};
+use super::reader::DefinitionReader;
+use super::records::{describe_definitions, describe_native, describe_table};
+use super::render::{render_definitions, render_table};
+use super::rewrites::{TableVersion, describe_rewrite};
+use super::translate::translate_model;
+use super::validate::{bind_expressions, check_storage};
+use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog};
+use crate::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+
+/// The size of all rendered definitions, besides functions and triggers.
+const SOURCES_BYTES_MAX: usize = 4 << 20;
+
+/// The stored definitions in each of their forms.
+pub(super) struct StoredState<'s> {
+    pub(super) stored: &'s StoredCatalog,
+    pub(super) model: DefinitionModel,
+    pub(super) compiled: SqlSchema,
+    pub(super) plan: ProjectPlan,
+}
+
+impl<'s> StoredState<'s> {
+    pub(super) fn load(stored: &'s StoredCatalog) -> Result<Self, DefinitionError> {
+        let mut reader = DefinitionReader::new(load_stored(stored)?);
+        let compiled = reader.compile()?.clone();
+        let plan = translate_model(&reader.model, &compiled);
+        Ok(Self { stored, model: reader.model, compiled, plan })
+    }
+
+    fn find_record(&self, collection: &str) -> Option<&'s SqlTableSchema> {
+        self.stored.collections.iter().find(|it| it.name == collection)?.table.as_ref()
+    }
+}
+
+/// The wanted definitions.
+struct WantedState {
+    compiled: SqlSchema,
+    records: BTreeMap<String, (ObjectKey, SqlTableSchema)>,
+    definitions: SqlDefinitions,
+}
+
+fn attribute(origin: StatementOrigin) -> impl Fn(SqlError) -> DefinitionError {
+    move |error| DefinitionError { error, statement: origin, file: None }
+}
+
+/// The changes from `old` to the definitions that `reader` has read. With `is_incremental`, a table
+/// that the statements created replaces a stored one of the same name.
+pub(super) fn plan_changes(
+    old: &StoredState<'_>,
+    mut reader: DefinitionReader,
+    is_incremental: bool,
+) -> Result<DefinitionPlan, DefinitionError> {
+    let wanted = describe_wanted(old, &mut reader)?;
+    let plan = translate_model(&reader.model, &wanted.compiled);
+    review_notes(&old.plan, &plan, &mut reader)?;
+    let strip = |plan: &CollectionPlan| CollectionPlan { notes: Vec::new(), ..plan.clone() };
+    let mut collections = Vec::new();
+    for after in &plan.collections {
+        let Some((key, record)) = wanted.records.get(&after.name) else { continue };
+        let Some(table) = reader.model.tables.get(key) else { continue };
+        let before = old.plan.collections.iter().find(|it| it.name == after.name);
+        let mut change = CollectionChange {
+            name: after.name.clone(),
+            before: before.map(strip),
+            after: Some(strip(after)),
+            table: Some(record.clone()),
+            is_recreated: before.is_some(),
+            requires_empty: None,
+        };
+        let (old_table, old_record) = (old.model.tables.get(key), old.find_record(&after.name));
+        if let (Some(before), Some(old_table), Some(old_record)) = (before, old_table, old_record)
+            && !(is_incremental && table.is_new)
+        {
+            let from = TableVersion { model: &old.model, table: old_table, record: old_record };
+            let to = TableVersion { model: &reader.model, table, record };
+            change.requires_empty = describe_rewrite(key, from, to, &wanted.compiled);
+            let differs =
+                |member: &&str| before.definition.get(*member) != after.definition.get(*member);
+            change.is_recreated = ["ids", "id_name"].iter().any(differs);
+            if old_record == record && is_same(before, after) && change.requires_empty.is_none() {
+                continue;
+            }
+        } else if before.is_some() && !is_incremental {
+            // Another table maps to the same collection, whose rows a file must not discard.
+            change.requires_empty = Some(format!("collection {} must be empty", after.name));
+        }
+        let known = old_table.filter(|_| !change.is_recreated);
+        for (level, message) in list_table_notices(&reader.model, key, known, table) {
+            reader.notify(level, message);
+        }
+        collections.push(change);
+    }
+    let unchanged = |name: &str| CollectionChange { name: name.to_owned(), ..Default::default() };
+    for name in reader.model.native_collections.keys() {
+        let table = describe_native(&reader.model, name);
+        if table != describe_native(&old.model, name) {
+            collections.push(CollectionChange { table, ..unchanged(name) });
+        }
+    }
+    let dropped = old.plan.collections.iter().filter(|it| !wanted.records.contains_key(&it.name));
+    collections.extend(
+        dropped.rev().map(|it| CollectionChange { before: Some(strip(it)), ..unchanged(&it.name) }),
+    );
+    add_routine_notices(old, &wanted, &mut reader);
+    Ok(DefinitionPlan {
+        collections,
+        definitions: Some(wanted.definitions).filter(|it| *it != old.stored.definitions),
+        file_policies_before: old.plan.file_policies.clone(),
+        file_policies_after: plan.file_policies,
+        notices: reader.notices,
+    })
+}
+
+fn is_same(before: &CollectionPlan, after: &CollectionPlan) -> bool {
+    before.definition == after.definition
+        && before.indexes == after.indexes
+        && before.references == after.references
+        && before.policies == after.policies
+}
+
+/// Validates the model, and builds its records.
+fn describe_wanted(
+    old: &StoredState<'_>,
+    reader: &mut DefinitionReader,
+) -> Result<WantedState, DefinitionError> {
+    for table in reader.model.tables.values_mut() {
+        // The order in which `source` lists them decides which of two equal indexes is created.
+        table.indexes.sort_by_key(|index| !index.is_constraint);
+    }
+    let is_affected = |has_drops: bool, table: &ModelTable| has_drops || table.origin.is_some();
+    for table in reader.model.tables.values().filter(|it| is_affected(reader.has_drops, it)) {
+        check_storage(&reader.model, table).map_err(attribute(table.origin))?;
+    }
+    let may_use = |role: &str| reader.model.schema_usage.contains(&("public".into(), role.into()));
+    if !(may_use("public") || may_use("anon") && may_use("authenticated")) {
+        let alternative = "Revoke the privileges on its tables and functions.";
+        return Err(refuse("revoking USAGE on schema public from clients", alternative).into());
+    }
+    reader.is_stale = true;
+    let compiled = reader.compile()?.clone();
+    compiled.check_against(&old.compiled).map_err(|mut error| {
+        error.position = None;
+        error
+    })?;
+    let (model, mut records) = (&reader.model, BTreeMap::new());
+    for (key, table) in &model.tables {
+        let source = render_table(model, key, table);
+        let record = SqlTableSchema { source, ..describe_table(model, key, table) };
+        if is_affected(reader.has_drops, table) {
+            bind_expressions(&compiled, key, table, &record).map_err(attribute(table.origin))?;
+        }
+        records.insert(name_collection(key), (key.clone(), record));
+    }
+    let mut definitions =
+        SqlDefinitions { source: render_definitions(model), ..describe_definitions(model) };
+    // The order of functions means nothing, and must not look like a change.
+    definitions.functions.sort_by(|a, b| a.source.cmp(&b.source));
+    definitions.service_triggers.sort();
+    let wanted = WantedState { compiled, records, definitions };
+    check_round_trip(old.stored, &wanted)?;
+    Ok(wanted)
+}
+
+/// Later statements start from `source`, so one that does not read back must never be stored.
+fn check_round_trip(stored: &StoredCatalog, wanted: &WantedState) -> Result<(), DefinitionError> {
+    let tables = wanted.records.iter().map(|(name, (_, it))| SqlFile { name, content: &it.source });
+    let shared = SqlFile { name: "_sql", content: &wanted.definitions.source };
+    let sources: Vec<_> = tables.chain([shared]).collect();
+    if sources.iter().map(|file| file.content.len()).sum::<usize>() > SOURCES_BYTES_MAX {
+        return Err(exceed("sources_bytes_max", SOURCES_BYTES_MAX).into());
+    }
+    let model = read_sources(load_native(stored), &sources)?;
+    let is_equal = |(key, record): &(ObjectKey, SqlTableSchema)| {
+        model.tables.get(key).is_some_and(|it| render_table(&model, key, it) == record.source)
+    };
+    if wanted.records.values().all(is_equal) && render_definitions(&model) == shared.content {
+        return Ok(());
+    }
+    let what = "a definition that does not read back from its stored form";
+    Err(refuse(what, "Use plain names and standard string literals.").into())
+}
+
+fn list_notes(plan: &ProjectPlan) -> impl Iterator<Item = (&str, &PlanNote)> {
+    let tables = plan.collections.iter();
+    let tables = tables.flat_map(|it| it.notes.iter().map(move |note| (it.source.as_str(), note)));
+    let files = plan.file_notes.iter().map(|note| ("storage.objects", note));
+    tables.chain(files).chain(plan.notes.iter().map(|note| ("", note)))
+}
+
+/// Fails if something new has no native form, and reports new harmless differences.
+fn review_notes(
+    old: &ProjectPlan,
+    new: &ProjectPlan,
+    reader: &mut DefinitionReader,
+) -> Result<(), DefinitionError> {
+    let known: BTreeSet<_> = list_notes(old).map(|(at, it)| (at, &it.subject, &it.text)).collect();
+    for (table, note) in list_notes(new) {
+        // These describe the import of rows; `list_table_notices` replaces them.
+        let is_about_rows =
+            ["table ", "column ", "schema "].iter().any(|it| note.subject.starts_with(it));
+        let is_known = known.contains(&(table, &note.subject, &note.text));
+        if is_about_rows || (is_known && note.place.is_empty()) {
+            continue;
+        }
+        let place = if table.is_empty() { String::new() } else { format!(" on {table}") };
+        let (subject, text) = (format!("{}{place}", note.subject), &note.text);
+        if note.kind != NoteKind::Missing {
+            if !is_known {
+                reader.notify("notice", format!("{subject}: {text}"));
+            }
+        } else if note.subject.starts_with("index ") {
+            // An index that is not unique cannot change a result.
+            if !is_known {
+                reader
+                    .notify("warning", format!("{subject} is not built: {text}; {}", note.advice));
+            }
+        } else {
+            let mut error = refuse(&subject, "Use conditions on columns, claims and one lookup.");
+            error.message = format!("{}: {text}", error.message);
+            let error = if note.advice.is_empty() { error } else { advise(error, &note.advice) };
+            return Err(attribute(note.place.parse().ok())(error));
+        }
+    }
+    Ok(())
+}
+
+/// What is newly true of a table, and may surprise its author.
+fn list_table_notices(
+    model: &DefinitionModel,
+    key: &ObjectKey,
+    old: Option<&ModelTable>,
+    new: &ModelTable,
+) -> Vec<(&'static str, String)> {
+    let name = describe_key(key);
+    let list = |table: &ModelTable| {
+        let mut notices = Vec::new();
+        let roles: BTreeSet<_> = table.grants.iter().map(|(role, _)| role.as_str()).collect();
+        let roles = roles.into_iter().collect::<Vec<_>>().join(" and ");
+        if key.0 != "public" {
+            let message = format!(
+                "table {name} is the collection {}, which only security definer functions, \
+                 operators and the service key can access",
+                name_collection(key)
+            );
+            notices.push(("notice", message));
+        } else if !table.has_row_security && !roles.is_empty() {
+            let message = format!(
+                "row-level security is disabled on table {name}, so all its rows are open to {roles}"
+            );
+            notices.push(("warning", message));
+        }
+        if model.find_integer_id(table).is_some_and(|id| id.source.sequence().is_none()) {
+            let message = format!(
+                "the keys of table {name} are sequential IDs; only the service key can set one \
+                 that has not been assigned yet"
+            );
+            notices.push(("notice", message));
+        }
+        notices
+    };
+    let known = old.map(list).unwrap_or_default();
+    list(new).into_iter().filter(|notice| !known.contains(notice)).collect()
+}
+
+fn add_routine_notices(old: &StoredState<'_>, wanted: &WantedState, reader: &mut DefinitionReader) {
+    let known: BTreeSet<_> = old.model.functions.iter().map(|it| it.source.as_str()).collect();
+    let catalog = wanted.compiled.catalog();
+    for function in catalog.functions().filter(|function| !known.contains(function.source())) {
+        for missing in catalog.list_missing_calls(function) {
+            let name = function.name().1;
+            reader.notify(
+                "warning",
+                format!("function {name} calls {missing}, which does not exist"),
+            );
+        }
+    }
+    for (schema, name) in std::mem::take(&mut reader.dropped_sequences) {
+        let has_it = |definitions: &SqlDefinitions| {
+            definitions.sequences.iter().any(|it| it.schema == schema && it.name == name)
+        };
+        if has_it(&old.stored.definitions) && has_it(&wanted.definitions) {
+            let message = format!("sequence {name} continues from its last value; use setval");
+            reader.notify("warning", message);
+        }
+    }
+}

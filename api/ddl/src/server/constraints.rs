@@ -1,0 +1,361 @@
+//! Constraints and indexes.
+
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::cursor::{StatementCursor, exceed, refuse};
+use super::model::{IndexKey, ModelCheck, ModelIndex, ObjectKey, choose_name, describe_key};
+use super::reader::{DefinitionReader, report_duplicate_relation, report_missing_relation};
+use super::tables::{USE_COLLECTION_API, read_row_expression};
+use crate::ForeignKey;
+use crate::definitions::tokens::tokenize;
+
+/// The constraints and indexes of one table or domain.
+pub(super) const CONSTRAINTS_MAX: usize = 256;
+/// The columns of one key or index, as in PostgreSQL.
+const KEY_COLUMNS_MAX: usize = 32;
+const USE_INDEX_API: &str = "Use `aerodb index create`, or POST /admin/collections/NAME/indexes.";
+
+impl DefinitionReader {
+    /// Reads a constraint of the table, or of one `column`.
+    pub(super) fn add_constraint(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        column: Option<&str>,
+    ) -> SqlResult<()> {
+        self.check_constraint_count(key)?;
+        let name = cursor.eat("constraint").then(|| cursor.read_name()).transpose()?;
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        if let Some(name) = name.as_ref().filter(|name| table.has_constraint(name)) {
+            let message =
+                format!("constraint \"{name}\" for relation \"{}\" already exists", key.1);
+            return Err(SqlError::new("42710", message));
+        }
+        let reference = if column.is_some() { "references" } else { "foreign key" };
+        match cursor.eat_any(&["primary key", "unique", "check", reference]) {
+            Some("check") => self.add_check(cursor, key, name)?,
+            Some(kind @ ("primary key" | "unique")) => {
+                self.add_key(cursor, key, (name, column), kind == "primary key")?;
+            }
+            Some(_) => self.add_foreign_key(cursor, key, (name, column))?,
+            None if cursor.is_at("exclude") => {
+                return Err(cursor.refuse_next("Check for conflicts in a BEFORE trigger."));
+            }
+            None => return Err(cursor.refuse_next("Remove this clause.")),
+        }
+        // Constraints are checked after each statement, and nothing can defer them.
+        while cursor.eat_any(&["not deferrable", "deferrable", "initially immediate"]).is_some() {}
+        if cursor.is_at("initially deferred") {
+            return Err(cursor.refuse_next("Order the writes so that each statement is valid."));
+        }
+        // Existing rows are always checked against a foreign key.
+        cursor.eat("not valid");
+        Ok(())
+    }
+
+    fn check_constraint_count(&mut self, key: &ObjectKey) -> SqlResult<()> {
+        self.spend_search()?;
+        let table = self.edit_table(key, USE_INDEX_API)?;
+        if table.indexes.len() + table.checks.len() + table.foreign_keys.len() >= CONSTRAINTS_MAX {
+            return Err(exceed("constraints_max", CONSTRAINTS_MAX));
+        }
+        Ok(())
+    }
+
+    fn add_check(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        name: Option<String>,
+    ) -> SqlResult<()> {
+        let expression = read_row_expression(cursor)?;
+        cursor.eat("no inherit");
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        let name = name.unwrap_or_else(|| {
+            let tokens = tokenize(&expression);
+            let names: std::collections::BTreeSet<_> =
+                tokens.iter().filter_map(|token| token.name()).collect();
+            let mut used = table.columns.iter().filter(|it| names.contains(it.name.as_str()));
+            let stem = match (used.next(), used.next()) {
+                (Some(only), None) => format!("{}_{}", key.1, only.name),
+                _ => key.1.clone(),
+            };
+            choose_name(&stem, "check", |name| table.has_constraint(name))
+        });
+        table.checks.push(ModelCheck { name, expression, is_unvalidated: cursor.eat("not valid") });
+        Ok(())
+    }
+
+    /// Reads the column list of a table constraint, or takes the column of a column constraint.
+    fn read_columns(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        column: Option<&str>,
+    ) -> SqlResult<Vec<String>> {
+        let names = match column {
+            Some(column) => vec![column.to_owned()],
+            None => cursor.read_group(StatementCursor::read_name)?,
+        };
+        if names.len() > KEY_COLUMNS_MAX {
+            return Err(exceed("key_columns_max", KEY_COLUMNS_MAX));
+        }
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        names.iter().try_for_each(|name| table.require_column(name).map(drop))?;
+        Ok(names)
+    }
+
+    fn add_key(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        (mut name, column): (Option<String>, Option<&str>),
+        is_primary: bool,
+    ) -> SqlResult<()> {
+        read_null_treatment(cursor)?;
+        let columns = if cursor.eat("using index") {
+            let index = cursor.read_name()?;
+            let columns = self.take_unique_index(key, &index)?;
+            name.get_or_insert(index);
+            columns
+        } else {
+            self.read_columns(cursor, key, column)?
+        };
+        skip_index_options(cursor)?;
+        let name = match name {
+            Some(name) => self.claim_index_name(key, name)?,
+            None if is_primary => self.choose_index_name(key, &key.1, "pkey"),
+            None => self.choose_index_name(key, &format!("{}_{}", key.1, columns.join("_")), "key"),
+        };
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        if !is_primary {
+            let keys = columns.into_iter().map(|source| IndexKey { source, ..Default::default() });
+            table.indexes.push(ModelIndex {
+                name,
+                keys: keys.collect(),
+                is_unique: true,
+                is_constraint: true,
+                method: "btree".to_owned(),
+                condition: None,
+                origin: table.origin,
+            });
+            return Ok(());
+        }
+        if !table.primary_key.is_empty() {
+            let message = format!("multiple primary keys for table \"{}\" are not allowed", key.1);
+            return Err(SqlError::new("42P16", message));
+        }
+        for column in &mut table.columns {
+            column.is_not_null |= columns.contains(&column.name);
+        }
+        (table.primary_key, table.primary_key_name) = (columns, name);
+        self.is_stale = true;
+        Ok(())
+    }
+
+    /// Removes the index of `USING INDEX`, and returns its columns.
+    fn take_unique_index(&mut self, key: &ObjectKey, name: &str) -> SqlResult<Vec<String>> {
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        let Some(at) = table.indexes.iter().position(|index| index.name == name) else {
+            return Err(SqlError::new("42704", format!("index \"{name}\" does not exist")));
+        };
+        let index = table.indexes.remove(at);
+        let is_plain = index.keys.iter().all(|it| !it.is_expression && !it.is_descending);
+        if !index.is_unique || index.is_constraint || index.condition.is_some() || !is_plain {
+            let message =
+                format!("index \"{name}\" cannot back a primary key or unique constraint");
+            return Err(SqlError::new("42809", message));
+        }
+        Ok(index.keys.into_iter().map(|key| key.source).collect())
+    }
+
+    fn claim_index_name(&self, table: &ObjectKey, name: String) -> SqlResult<String> {
+        let key = (table.0.clone(), name);
+        if self.model.has_relation(&key) { Err(report_duplicate_relation(&key)) } else { Ok(key.1) }
+    }
+
+    pub(super) fn choose_index_name(&self, table: &ObjectKey, stem: &str, label: &str) -> String {
+        choose_name(stem, label, |name| {
+            self.model.has_relation(&(table.0.clone(), name.to_owned()))
+                || self.model.tables.get(table).is_some_and(|it| it.has_constraint(name))
+        })
+    }
+
+    /// The target is checked after the last statement, so that files can be in any order.
+    fn add_foreign_key(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        (name, column): (Option<String>, Option<&str>),
+    ) -> SqlResult<()> {
+        let columns = self.read_columns(cursor, key, column)?;
+        if column.is_none() {
+            cursor.expect("references")?;
+        }
+        let target = cursor.read_key()?;
+        let referred = cursor.is_at("(").then(|| cursor.read_group(StatementCursor::read_name));
+        let referred = referred.transpose()?.unwrap_or_default();
+        cursor.eat_any(&["match simple", "match full"]);
+        let mut on_delete = "no action";
+        while let Some(event) = cursor.eat_any(&["on delete", "on update"]) {
+            let action = cursor.eat_any(&["no action", "restrict", "cascade", "set null"]);
+            let action = action.ok_or_else(|| cursor.refuse_next("Use SET NULL or a trigger."))?;
+            // `ON UPDATE` never applies, because the ID of a document cannot change.
+            if event == "on delete" {
+                on_delete = action;
+            }
+        }
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        let stem = format!("{}_{}", key.1, columns.join("_"));
+        let name =
+            name.unwrap_or_else(|| choose_name(&stem, "fkey", |it| table.has_constraint(it)));
+        let on_delete = on_delete.to_owned();
+        table.foreign_keys.push(ForeignKey { name, columns, table: target, referred, on_delete });
+        Ok(())
+    }
+
+    pub(super) fn validate_constraint(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        let (name, table) = (cursor.read_name()?, self.edit_table(key, USE_COLLECTION_API)?);
+        for check in table.checks.iter_mut().filter(|check| check.name == name) {
+            check.is_unvalidated = false;
+        }
+        if table.has_constraint(&name) {
+            Ok(())
+        } else {
+            Err(report_missing_constraint(&name, key))
+        }
+    }
+
+    pub(super) fn drop_constraint(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        let (is_optional, name) = (cursor.eat("if exists"), cursor.read_name()?);
+        let cascades = cursor.read_cascade();
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        if !table.has_constraint(&name) {
+            return self.fail_unless(is_optional, report_missing_constraint(&name, key));
+        }
+        table.checks.retain(|check| check.name != name);
+        table.foreign_keys.retain(|foreign_key| foreign_key.name != name);
+        table.indexes.retain(|index| !index.is_constraint || index.name != name);
+        if table.primary_key_name == name {
+            self.drop_primary_key(key, cascades)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn create_index(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        is_unique: bool,
+    ) -> SqlResult<()> {
+        cursor.eat("concurrently");
+        let is_optional = cursor.eat("if not exists");
+        let name = (!cursor.is_at("on")).then(|| cursor.read_name()).transpose()?;
+        cursor.expect("on")?;
+        cursor.eat("only");
+        let key = cursor.read_key()?;
+        self.check_constraint_count(&key)?;
+        let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
+        let keys = cursor.read_group(read_index_key)?;
+        if keys.len() > KEY_COLUMNS_MAX {
+            return Err(exceed("key_columns_max", KEY_COLUMNS_MAX));
+        }
+        skip_index_options(cursor)?;
+        let condition = cursor.eat("where").then(|| cursor.read_expression(&[])).transpose()?;
+        let name = match name.map(|name| self.claim_index_name(&key, name)) {
+            Some(Ok(name)) => name,
+            Some(Err(error)) => return self.fail_unless(is_optional, error),
+            None => {
+                let parts =
+                    keys.iter().map(|it| if it.is_expression { "expr" } else { &it.source });
+                let stem = format!("{}_{}", key.1, parts.collect::<Vec<_>>().join("_"));
+                self.choose_index_name(&key, &stem, "idx")
+            }
+        };
+        let table = self.edit_table(&key, USE_INDEX_API)?;
+        for column in keys.iter().filter(|it| !it.is_expression) {
+            table.require_column(&column.source)?;
+        }
+        let (method, origin) = (method.unwrap_or_else(|| "btree".to_owned()), table.origin);
+        let is_constraint = false;
+        let index = ModelIndex { name, keys, is_unique, is_constraint, method, condition, origin };
+        table.indexes.push(index);
+        Ok(())
+    }
+
+    pub(super) fn drop_index(&mut self, key: &ObjectKey, is_optional: bool) -> SqlResult<()> {
+        let mut tables = self.model.tables.iter_mut();
+        let Some((_, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1)) else {
+            let mut error = report_missing_relation(key);
+            error.code = "42704".to_owned();
+            return self.fail_unless(is_optional, error);
+        };
+        if table.has_constraint(&key.1) {
+            let message = format!("cannot drop index {} because a constraint requires it", key.1);
+            return Err(SqlError::new("2BP01", message));
+        }
+        table.indexes.retain(|index| index.name != key.1);
+        table.origin = self.origin;
+        Ok(())
+    }
+}
+
+fn report_missing_constraint(name: &str, table: &ObjectKey) -> SqlError {
+    let table = describe_key(table);
+    SqlError::new("42704", format!("constraint \"{name}\" of relation \"{table}\" does not exist"))
+}
+
+fn read_index_key(cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
+    let mut ahead = *cursor;
+    let is_call = ahead.read_key().is_ok() && ahead.is_at("(");
+    let (source, is_expression) = if cursor.is_at("(") {
+        (cursor.read_enclosed()?, true)
+    } else if is_call {
+        ahead.take_group()?;
+        let length = cursor.tokens.0.len() - ahead.tokens.0.len();
+        let mut call = StatementCursor::new(cursor.text, &cursor.tokens.0[..length]);
+        *cursor = ahead;
+        (call.read_expression(&[])?, true)
+    } else {
+        (cursor.read_name()?, false)
+    };
+    if cursor.is_at("collate") {
+        return Err(cursor.refuse_next("Remove it: strings are ordered by code point."));
+    }
+    // Operator classes and the order of nulls only decide which queries use the index.
+    if ![",", ")", "asc", "desc", "nulls"].iter().any(|word| cursor.is_at(word)) {
+        cursor.read_key()?;
+    }
+    let is_descending = cursor.eat_any(&["asc", "desc"]) == Some("desc");
+    cursor.eat_any(&["nulls first", "nulls last"]);
+    Ok(IndexKey { source, is_expression, is_descending })
+}
+
+fn read_null_treatment(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+    if cursor.is_at("nulls not distinct") {
+        let alternative = "Make the columns NOT NULL, with a default that stands for no value.";
+        return Err(cursor.locate(refuse("NULLS NOT DISTINCT", alternative)));
+    }
+    cursor.eat("nulls distinct");
+    Ok(())
+}
+
+/// Skips the options that only tune PostgreSQL.
+fn skip_index_options(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+    if cursor.eat("include") {
+        cursor.take_group()?;
+    }
+    read_null_treatment(cursor)?;
+    if cursor.eat("with") {
+        cursor.take_group()?;
+    }
+    cursor.eat("tablespace pg_default");
+    Ok(())
+}

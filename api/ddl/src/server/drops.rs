@@ -1,0 +1,264 @@
+//! `DROP`, and the objects that depend on a dropped one.
+
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::cursor::{StatementCursor, advise};
+use super::model::{ObjectKey, ValueSource, describe_key, mentions, name_collection};
+use super::reader::{DefinitionReader, refuse_object, report_missing_relation};
+use super::routines::find_signature;
+use super::tables::USE_COLLECTION_API;
+use super::types::report_missing_type;
+use crate::PolicyStatement;
+use crate::definitions::tokens::{TokenCursor, tokenize};
+
+impl DefinitionReader {
+    pub(super) fn drop_objects(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        if cursor.is_at("trigger") {
+            return self.define_routine(cursor);
+        }
+        if cursor.eat("function") {
+            let cascades = cursor.tokens.0.last().is_some_and(|last| last.is("cascade"));
+            cursor.tokens = TokenCursor(&[]);
+            return self.drop_functions(cursor.text, cascades);
+        }
+        if cursor.eat("policy") {
+            return self.drop_policy(cursor);
+        }
+        let kinds = [
+            "table",
+            "index concurrently",
+            "index",
+            "type",
+            "domain",
+            "sequence",
+            "schema",
+            "extension",
+            "view",
+        ];
+        let kind = cursor.eat_any(&kinds).ok_or_else(|| refuse_object(cursor))?;
+        let is_optional = cursor.eat("if exists");
+        let keys = cursor.read_list(StatementCursor::read_key)?;
+        let cascades = cursor.read_cascade();
+        if kind == "table" {
+            return self.drop_tables(&keys, is_optional, cascades);
+        }
+        for key in &keys {
+            self.spend_search()?;
+            match kind {
+                "type" | "domain" => self.drop_type(key, is_optional, cascades)?,
+                "sequence" => self.drop_sequence(key, is_optional, cascades)?,
+                "schema" => self.drop_schema(&key.1, is_optional, cascades)?,
+                "view" => self.fail_unless(is_optional, report_missing_relation(key))?,
+                "extension" => {
+                    self.notify("notice", "built-in functions stay available".to_owned())
+                }
+                _ => self.drop_index(key, is_optional)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if objects depended on the dropped one, unless the statement has `CASCADE`.
+    pub(super) fn report_dependents(
+        &mut self,
+        object: &str,
+        dependents: Vec<String>,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        if let Some(first) = dependents.first().filter(|_| !cascades) {
+            let message = format!("cannot drop {object} because {first} depends on it");
+            return Err(advise(
+                SqlError::new("2BP01", message),
+                "Drop the dependent object first.",
+            ));
+        }
+        for dependent in dependents {
+            self.notify("notice", format!("drop cascades to {dependent}"));
+        }
+        Ok(())
+    }
+
+    /// Removes the policies with a dependent condition, and describes them.
+    pub(super) fn remove_policies(
+        &mut self,
+        is_dependent: impl Fn(&ObjectKey, TokenCursor<'_>) -> bool,
+    ) -> SqlResult<Vec<String>> {
+        let (objects, mut removed) = (("storage".to_owned(), "objects".to_owned()), Vec::new());
+        let mut bytes = 0;
+        let tables = self.model.tables.iter_mut().map(|(key, table)| (key, &mut table.policies));
+        for (key, policies) in tables.chain([(&objects, &mut self.model.file_policies)]) {
+            let depends = |policy: &mut PolicyStatement| {
+                policy.using.iter().chain(&policy.check).any(|condition| {
+                    bytes += condition.len();
+                    is_dependent(key, TokenCursor(&tokenize(condition)))
+                })
+            };
+            let table = describe_key(key);
+            let dependents = policies.extract_if(.., depends);
+            removed.extend(dependents.map(|it| format!("policy \"{}\" on table {table}", it.name)));
+        }
+        self.spend(bytes / 128).map(|()| removed)
+    }
+
+    /// Removes the foreign keys that reference a table, and describes them.
+    fn remove_references(&mut self, target: &ObjectKey) -> Vec<String> {
+        let mut removed = Vec::new();
+        for (key, table) in &mut self.model.tables {
+            let dependents = table.foreign_keys.extract_if(.., |it| it.table == *target);
+            removed
+                .extend(dependents.map(|it| format!("constraint {} on table {}", it.name, key.1)));
+        }
+        removed
+    }
+
+    fn drop_tables(
+        &mut self,
+        keys: &[ObjectKey],
+        is_optional: bool,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        self.collect_routines();
+        let mut dropped = Vec::new();
+        for key in keys {
+            if !self.has_table(key) {
+                self.fail_unless(is_optional, report_missing_relation(key))?;
+                continue;
+            }
+            self.edit_table(key, "Use `aerodb collection`, or DELETE /admin/collections/NAME.")?;
+            self.model.tables.remove(key);
+            self.model.triggers.remove(&name_collection(key));
+            self.drop_owned_sequences(key, None);
+            self.is_stale = true;
+            dropped.push(key);
+        }
+        for key in dropped {
+            let mut dependents = self.remove_references(key);
+            dependents.extend(self.remove_policies(|_, condition| reads_table(condition, key))?);
+            dependents.extend(self.remove_broken_functions(&key.1)?);
+            self.report_dependents(&format!("table {}", describe_key(key)), dependents, cascades)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn drop_primary_key(&mut self, key: &ObjectKey, cascades: bool) -> SqlResult<()> {
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        table.primary_key.clear();
+        let object = format!("constraint {}", std::mem::take(&mut table.primary_key_name));
+        self.is_stale = true;
+        let dependents = self.remove_references(key);
+        self.report_dependents(&object, dependents, cascades)
+    }
+
+    pub(super) fn drop_column(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        cursor.eat("column");
+        let (is_optional, name) = (cursor.eat("if exists"), cursor.read_name()?);
+        let cascades = cursor.read_cascade();
+        match self.edit_table(key, USE_COLLECTION_API)?.require_column(&name).map(drop) {
+            Ok(()) => self.remove_column(key, &name, cascades),
+            Err(error) => self.fail_unless(is_optional, error),
+        }
+    }
+
+    fn remove_column(&mut self, key: &ObjectKey, name: &str, cascades: bool) -> SqlResult<()> {
+        self.spend(self.measure_model())?;
+        let object = format!("column {name} of table {}", describe_key(key));
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        table.columns.retain(|column| column.name != name);
+        table.rewritten_columns.insert(name.to_owned());
+        table.checks.retain(|check| !mentions(&check.expression, name));
+        table.foreign_keys.retain(|key| key.columns.iter().all(|column| column != name));
+        table.indexes.retain(|index| {
+            let is_used = index.keys.iter().any(|key| {
+                if key.is_expression { mentions(&key.source, name) } else { key.source == name }
+            });
+            !is_used && !index.condition.as_ref().is_some_and(|it| mentions(it, name))
+        });
+        let generated = table.columns.iter().filter(|column| {
+            matches!(&column.source, ValueSource::Generated(source) if mentions(source, name))
+        });
+        let mut blockers: Vec<_> = generated.map(|it| format!("column {}", it.name)).collect();
+        if table.primary_key.iter().any(|column| column == name) {
+            self.drop_primary_key(key, cascades)?;
+        }
+        self.drop_owned_sequences(key, Some(name));
+        self.is_stale = true;
+        let has_name =
+            |condition: TokenCursor<'_>| condition.0.iter().any(|token| token.name() == Some(name));
+        let dependents = self.remove_policies(|table, condition| {
+            table == key && has_name(condition) && !condition.contains("from")
+        })?;
+        self.report_dependents(&object, dependents, cascades)?;
+        // In a subquery, the name may be another table's column, so `CASCADE` must not guess.
+        blockers.extend(self.remove_policies(|table, condition| {
+            has_name(condition) && (table == key || reads_table(condition, key))
+        })?);
+        self.report_dependents(&object, blockers, false)
+    }
+
+    fn drop_type(&mut self, key: &ObjectKey, is_optional: bool, cascades: bool) -> SqlResult<()> {
+        if !self.model.has_type(key) {
+            return self.fail_unless(is_optional, report_missing_type(key));
+        }
+        let object = format!("type {}", describe_key(key));
+        let domains = self.model.domains.iter().filter(|(_, it)| it.base.named() == Some(key));
+        let domains = domains.map(|(name, _)| format!("domain {}", name.1)).collect();
+        self.report_dependents(&object, domains, false)?;
+        let mut columns = Vec::new();
+        for (name, table) in &self.model.tables {
+            let typed = table.columns.iter().filter(|it| it.column_type.named() == Some(key));
+            columns.extend(typed.map(|column| (name.clone(), column.name.clone())));
+        }
+        for (table, column) in columns {
+            let dependent = format!("column {column} of table {}", describe_key(&table));
+            self.report_dependents(&object, vec![dependent], cascades)?;
+            self.remove_column(&table, &column, true)?;
+        }
+        self.model.enums.remove(key);
+        self.model.domains.remove(key);
+        (self.is_stale, self.has_drops) = (true, true);
+        let functions = self.remove_broken_functions(&key.1)?;
+        self.report_dependents(&object, functions, cascades)
+    }
+
+    fn drop_schema(&mut self, name: &str, is_optional: bool, cascades: bool) -> SqlResult<()> {
+        if let Err(error) = self.require_known_schema(name) {
+            return self.fail_unless(is_optional, error);
+        }
+        if !self.model.schemas.remove(name) {
+            return Err(SqlError::new("42501", format!("schema {name} cannot be dropped")));
+        }
+        let functions = self.compile()?.catalog().functions().filter(|it| it.name().0 == name);
+        let functions: Vec<_> = functions.map(|it| find_signature(it.source())).collect();
+        let model = &self.model;
+        let select = |keys: Vec<&ObjectKey>| -> Vec<ObjectKey> {
+            keys.into_iter().filter(|key| key.0 == name).cloned().collect()
+        };
+        let tables = select(model.tables.keys().collect());
+        let sequences = select(model.sequences.keys().collect());
+        let types = select(model.domains.keys().chain(model.enums.keys()).collect());
+        let objects = tables.iter().chain(&sequences).chain(&types).map(describe_key);
+        let dependents = objects.chain(functions.iter().cloned()).collect();
+        self.report_dependents(&format!("schema {name}"), dependents, cascades)?;
+        for signature in functions {
+            self.drop_functions(&format!("drop function {signature} cascade"), true)?;
+        }
+        self.drop_tables(&tables, false, true)?;
+        for key in &sequences {
+            if self.model.sequences.contains_key(key) {
+                self.drop_sequence(key, false, true)?;
+            }
+        }
+        types.iter().try_for_each(|key| self.drop_type(key, false, true))?;
+        self.model.schema_usage.retain(|(schema, _)| schema != name);
+        self.model.default_privileges.retain(|(schema, ..)| schema != name);
+        Ok(())
+    }
+}
+
+fn reads_table(condition: TokenCursor<'_>, key: &ObjectKey) -> bool {
+    condition.read_tables().any(|table| table.resolve() == *key)
+}

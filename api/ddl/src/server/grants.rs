@@ -1,0 +1,247 @@
+//! `GRANT`, `REVOKE` and `ALTER DEFAULT PRIVILEGES`.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::SqlResult;
+
+use super::cursor::{StatementCursor, exceed, refuse};
+use super::model::{API_ROLES, ObjectKey, is_key};
+use super::reader::{DefinitionReader, report_missing_relation};
+use crate::ROW_OPERATIONS;
+use crate::definitions::names::is_app_schema;
+
+/// The roles in one statement.
+const ROLES_MAX: usize = 64;
+const PRIVILEGES: [&str; 13] = [
+    "all privileges",
+    "all",
+    "select",
+    "insert",
+    "update",
+    "delete",
+    "truncate",
+    "references",
+    "trigger",
+    "maintain",
+    "usage",
+    "create",
+    "execute",
+];
+
+/// The privileges and roles of a statement.
+struct PrivilegeChange {
+    privileges: Vec<&'static str>,
+    roles: Vec<String>,
+    is_granted: bool,
+}
+
+impl PrivilegeChange {
+    /// Reads the statement up to its objects.
+    fn read(cursor: &mut StatementCursor<'_>, is_granted: bool) -> SqlResult<Self> {
+        let privileges = cursor.read_list(|cursor| {
+            let alternative = "Grant privileges on objects directly to each role.";
+            let privilege = cursor.eat_any(&PRIVILEGES);
+            let privilege = privilege.ok_or_else(|| cursor.refuse_next(alternative))?;
+            if cursor.is_at("(") {
+                let alternative = "Protect the columns with a trigger, or move them to a table.";
+                return Err(cursor.locate(refuse("a privilege on columns", alternative)));
+            }
+            Ok(privilege)
+        })?;
+        cursor.expect("on")?;
+        Ok(Self { privileges, roles: Vec::new(), is_granted })
+    }
+
+    /// Reads the rest of the statement. No request runs as one of Supabase's internal roles.
+    fn read_grantees(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        cursor.expect(if self.is_granted { "to" } else { "from" })?;
+        self.roles = read_roles(cursor)?;
+        self.roles.retain(|role| {
+            !role.starts_with("supabase_")
+                && !["postgres", "authenticator", "dashboard_user"].contains(&role.as_str())
+        });
+        cursor.eat_any(&["with grant option", "cascade", "restrict"]);
+        Ok(())
+    }
+
+    fn includes(&self, privilege: &str) -> bool {
+        self.privileges.iter().any(|it| *it == privilege || it.starts_with("all"))
+    }
+
+    /// The pairs of a role and an operation on rows.
+    fn list_table_grants(&self) -> Vec<(String, &'static str)> {
+        let operations = ROW_OPERATIONS.into_iter().filter(|operation| self.includes(operation));
+        let roles = || self.roles.iter().filter(|role| *role != "service_role");
+        operations.flat_map(|operation| roles().map(move |it| (it.clone(), operation))).collect()
+    }
+
+    fn apply<T: Ord>(&self, granted: &mut BTreeSet<T>, entries: impl IntoIterator<Item = T>) {
+        for entry in entries {
+            if self.is_granted {
+                granted.insert(entry);
+            } else {
+                granted.remove(&entry);
+            }
+        }
+    }
+}
+
+impl DefinitionReader {
+    pub(super) fn change_privileges(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        is_granted: bool,
+    ) -> SqlResult<()> {
+        let mut change = PrivilegeChange::read(cursor, is_granted)?;
+        if ["function", "routine", "all functions", "all routines"]
+            .iter()
+            .any(|it| cursor.is_at(it))
+        {
+            return self.define_routine(cursor);
+        }
+        let kinds = [
+            "all tables in schema",
+            "all sequences in schema",
+            "schema",
+            "sequence",
+            "type",
+            "domain",
+            "table",
+        ];
+        let kind = cursor.eat_any(&kinds).unwrap_or("table");
+        let mut objects = cursor.read_list(StatementCursor::read_key)?;
+        change.read_grantees(cursor)?;
+        if kind.ends_with("schema") {
+            objects.iter().try_for_each(|(_, schema)| self.require_known_schema(schema))?;
+        }
+        match kind {
+            "schema" => return self.change_schema_usage(&objects, &change),
+            "all tables in schema" => objects = self.list_tables(&objects, &change)?,
+            "table" => objects.retain(|key| !self.model.sequences.contains_key(key)),
+            _ => {
+                let is_missing = |key: &&ObjectKey| !self.model.sequences.contains_key(*key);
+                if let Some(missing) =
+                    objects.iter().find(is_missing).filter(|_| kind == "sequence")
+                {
+                    return Err(report_missing_relation(missing));
+                }
+                self.warn_of_unenforced(&change);
+                return Ok(());
+            }
+        }
+        let grants = change.list_table_grants();
+        self.spend(objects.len() * (1 + grants.len()) / 8)?;
+        if !is_granted && change.roles.iter().any(|role| role == "service_role") {
+            self.notify("warning", "the service key keeps its access to all tables".to_owned());
+        }
+        // Callers already have every privilege on files, subject to policies.
+        for key in objects.iter().filter(|key| !is_granted || !is_key(key, "storage", "objects")) {
+            let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;
+            change.apply(&mut table.grants, grants.iter().cloned());
+        }
+        Ok(())
+    }
+
+    fn warn_of_unenforced(&mut self, change: &PrivilegeChange) {
+        if !change.is_granted && !change.roles.is_empty() {
+            let message = "privileges on sequences and types are not enforced; clients reach them \
+                           only through tables and functions";
+            self.notify("warning", message.to_owned());
+        }
+    }
+
+    /// The tables of `ALL TABLES IN SCHEMA`.
+    fn list_tables(
+        &mut self,
+        schemas: &[ObjectKey],
+        change: &PrivilegeChange,
+    ) -> SqlResult<Vec<ObjectKey>> {
+        let schemas: BTreeSet<_> = schemas.iter().map(|(_, schema)| schema.as_str()).collect();
+        if !change.roles.is_empty() {
+            schemas.iter().try_for_each(|schema| self.require_own_schema(schema))?;
+        }
+        if schemas.contains("public") && !self.model.native_collections.is_empty() {
+            let message = "privileges do not apply to collections that SQL did not create; their \
+                           policies control access";
+            self.notify("warning", message.to_owned());
+        }
+        Ok(self
+            .model
+            .tables
+            .keys()
+            .filter(|key| schemas.contains(key.0.as_str()))
+            .cloned()
+            .collect())
+    }
+
+    fn change_schema_usage(
+        &mut self,
+        schemas: &[ObjectKey],
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        self.spend(schemas.len() * change.roles.len())?;
+        for (_, schema) in schemas.iter().filter(|_| change.includes("usage")) {
+            if !is_app_schema(schema) && !change.is_granted && !change.roles.is_empty() {
+                self.require_own_schema(schema)?;
+            } else if is_app_schema(schema) {
+                let roles = change.roles.iter().filter(|role| *role != "service_role");
+                let usage = roles.map(|role| (schema.clone(), role.clone()));
+                change.apply(&mut self.model.schema_usage, usage);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn alter_default_privileges(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<()> {
+        let (mut schemas, mut applies) = (vec![String::new()], true);
+        while let Some(option) = cursor.eat_any(&["for role", "for user", "in schema"]) {
+            if option == "in schema" {
+                schemas = cursor.read_list(StatementCursor::read_name)?;
+                schemas.iter().try_for_each(|schema| self.require_known_schema(schema))?;
+            } else {
+                // No other role creates objects.
+                applies = read_roles(cursor)?.iter().any(|role| role == "postgres");
+            }
+        }
+        let verb = cursor.eat_any(&["grant", "revoke"]);
+        let verb = verb.ok_or_else(|| cursor.reject("GRANT or REVOKE"))?;
+        let mut change = PrivilegeChange::read(cursor, verb == "grant")?;
+        let kind = cursor.eat_any(&["tables", "functions", "routines", "sequences", "types"]);
+        let kind = kind.ok_or_else(|| cursor.refuse_next("Grant on each object."))?;
+        change.read_grantees(cursor)?;
+        // A table's or function's file resets these roles, and so cannot depend on the defaults.
+        if let Some(role) = change.roles.iter().find(|role| !API_ROLES.contains(&role.as_str())) {
+            let what = format!("a default privilege for the role {role}");
+            return Err(refuse(&what, "Grant on each object."));
+        }
+        let grants = match kind {
+            "tables" => change.list_table_grants(),
+            "functions" | "routines" if change.includes("execute") => {
+                change.roles.iter().map(|role| (role.clone(), "execute")).collect()
+            }
+            _ => {
+                self.warn_of_unenforced(&change);
+                Vec::new()
+            }
+        };
+        self.spend(schemas.len() * grants.len())?;
+        for schema in schemas.iter().filter(|schema| applies && is_app_schema(schema)) {
+            let entries = grants.iter().map(|(role, it)| (schema.clone(), role.clone(), *it));
+            change.apply(&mut self.model.default_privileges, entries);
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn read_roles(cursor: &mut StatementCursor<'_>) -> SqlResult<Vec<String>> {
+    let roles = cursor.read_list(|cursor| {
+        match cursor.eat_any(&["current_user", "current_role", "session_user"]) {
+            Some(_) => Ok("postgres".to_owned()),
+            None => cursor.read_name(),
+        }
+    })?;
+    if roles.len() > ROLES_MAX { Err(exceed("roles_max", ROLES_MAX)) } else { Ok(roles) }
+}

@@ -1,0 +1,101 @@
+//! Reads scripts whose order means nothing: stored definitions and project files.
+
+use super::model::{DefinitionModel, name_collection};
+use super::reader::DefinitionReader;
+use super::render::render_table_head;
+use super::script::{ScriptStatement, classify_script};
+use super::{DefinitionError, SqlFile, StoredCatalog, StoredCollection};
+use crate::definitions::tokens::{TokenCursor, tokenize};
+
+/// A statement, and the file that contains it.
+pub(super) type FileStatement<'s> = (&'s str, ScriptStatement<'s>);
+
+/// The statements of all files, ordered so that each object precedes those that need it.
+pub(super) fn order_statements<'s>(
+    files: &[SqlFile<'s>],
+) -> Result<Vec<FileStatement<'s>>, DefinitionError> {
+    let mut statements = Vec::new();
+    for file in files {
+        let locate =
+            |error| DefinitionError { error, statement: None, file: Some(file.name.into()) };
+        let script = classify_script(file.content).map_err(locate)?;
+        statements.extend(script.into_iter().map(|statement| (file.name, statement)));
+    }
+    statements.sort_by_cached_key(|(file, statement)| (rank_statement(statement), *file));
+    Ok(statements)
+}
+
+/// Statements about one kind of object keep their order within a file.
+fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
+    let (verb, object) = statement.command.split_once(' ').unwrap_or((&statement.command, ""));
+    match (verb, object) {
+        (_, "SCHEMA" | "EXTENSION") => 0,
+        (_, "DEFAULT PRIVILEGES") => 1,
+        (_, "TYPE") | ("DO", _) => 2,
+        (_, "DOMAIN") => 3,
+        ("CREATE" | "DROP", "TABLE") => 4,
+        ("CREATE" | "DROP", "SEQUENCE") => 5,
+        (_, "TABLE" | "INDEX") => 6,
+        (_, "SEQUENCE") => 7,
+        ("CREATE" | "DROP", "FUNCTION") => 8,
+        ("GRANT" | "REVOKE", _) if TokenCursor(&tokenize(statement.text)).contains("in schema") => {
+            9
+        }
+        _ => 10,
+    }
+}
+
+/// Whether SQL created the collection. A copy under another name keeps a `source` that describes
+/// the original, and counts as a native collection.
+fn is_sql_table(collection: &StoredCollection) -> bool {
+    collection.table.as_ref().is_some_and(|table| {
+        let schema = if table.schema.is_empty() { "public" } else { &table.schema };
+        let name = if table.name.is_empty() { &collection.name } else { &table.name };
+        let key = (schema.to_owned(), name.clone());
+        name_collection(&key) == collection.name && table.source.contains(&render_table_head(&key))
+    })
+}
+
+/// The model of a project that has only the native collections of `stored`.
+pub(super) fn load_native(stored: &StoredCatalog) -> DefinitionModel {
+    let native = stored.collections.iter().filter(|collection| !is_sql_table(collection));
+    let native_collections = native.map(|it| (it.name.clone(), it.has_integer_ids)).collect();
+    DefinitionModel { native_collections, ..DefinitionModel::new() }
+}
+
+pub(super) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, DefinitionError> {
+    let mut model = load_native(stored);
+    let mut files = vec![SqlFile { name: "_sql", content: &stored.definitions.source }];
+    for collection in &stored.collections {
+        let Some(table) = &collection.table else { continue };
+        if is_sql_table(collection) {
+            files.push(SqlFile { name: &collection.name, content: &table.source });
+        } else if !table.columns.is_empty() {
+            continue;
+        }
+        model.triggers.insert(collection.name.clone(), table.triggers.clone());
+    }
+    model.functions.clone_from(&stored.definitions.functions);
+    model.service_triggers.clone_from(&stored.definitions.service_triggers);
+    let mut model = read_sources(model, &files)?;
+    for table in model.tables.values_mut() {
+        table.is_new = false;
+    }
+    Ok(model)
+}
+
+/// Applies rendered `source` fields to `model`.
+pub(super) fn read_sources(
+    model: DefinitionModel,
+    sources: &[SqlFile<'_>],
+) -> Result<DefinitionModel, DefinitionError> {
+    let mut reader = DefinitionReader::new(model);
+    for (name, statement) in order_statements(sources)? {
+        reader.apply(statement.text).map_err(|mut error| {
+            error.message = format!("the definition of {name} is invalid: {}", error.message);
+            error.position = None;
+            DefinitionError::from(error)
+        })?;
+    }
+    Ok(reader.model)
+}

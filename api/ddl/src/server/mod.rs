@@ -1,0 +1,200 @@
+//! Plans the server's DDL: from the stored definitions and new statements to the wanted state.
+//!
+//! The stored `source` of each table is read into a model, the statements change the model, and
+//! the translation maps it to collections before and after. Nothing is skipped or approximated:
+//! what has no exact native form is an error.
+
+mod changes;
+mod constraints;
+mod cursor;
+mod drops;
+mod grants;
+mod load;
+mod model;
+mod policies;
+mod reader;
+mod records;
+mod render;
+mod rewrites;
+mod routines;
+mod script;
+mod sequences;
+mod tables;
+#[cfg(test)]
+mod tests;
+mod translate;
+mod types;
+mod validate;
+
+use std::collections::BTreeMap;
+
+use aerodb_proto::{SqlDefinitions, SqlNotice, SqlTableSchema};
+use aerodb_sql::{SqlError, SqlResult, contain_panics};
+use serde_json::Value;
+
+pub use render::{render_definitions_file, render_table_file};
+pub use script::{ScriptStatement, StatementKind, classify_script};
+
+use crate::CollectionPlan;
+use changes::{StoredState, plan_changes};
+use reader::DefinitionReader;
+
+/// The stack for planning. The interpreter's parser bounds the depth of every expression, and the
+/// translation nests only a few of them. Untouched pages cost no memory.
+const PLANNER_STACK_BYTES: usize = 256 << 20;
+
+/// The SQL definitions of a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct StoredCatalog {
+    /// Those that belong to no collection.
+    pub definitions: SqlDefinitions,
+    /// All user collections, including those that SQL did not create.
+    pub collections: Vec<StoredCollection>,
+}
+
+/// A user collection.
+#[derive(Clone, Debug, Default)]
+pub struct StoredCollection {
+    /// Its name.
+    pub name: String,
+    /// What SQL adds to it.
+    pub table: Option<SqlTableSchema>,
+    /// Whether its IDs are integers.
+    pub has_integer_ids: bool,
+}
+
+/// A project file.
+#[derive(Clone, Copy, Debug)]
+pub struct SqlFile<'s> {
+    /// The name by which errors refer to it.
+    pub name: &'s str,
+    /// Its statements.
+    pub content: &'s str,
+}
+
+/// Why definitions are refused.
+#[derive(Clone, Debug)]
+pub struct DefinitionError {
+    /// The error. Its position is in the script or file.
+    pub error: SqlError,
+    /// The index of the statement, for [`plan_statements`].
+    pub statement: Option<usize>,
+    /// The file, for [`plan_files`].
+    pub file: Option<String>,
+}
+
+impl From<SqlError> for DefinitionError {
+    fn from(error: SqlError) -> Self {
+        Self { error, statement: None, file: None }
+    }
+}
+
+/// The difference between the stored and the wanted definitions.
+#[derive(Clone, Debug, Default)]
+pub struct DefinitionPlan {
+    /// The collections that change. Referenced ones come first, and dropped ones last.
+    pub collections: Vec<CollectionChange>,
+    /// The new definitions that belong to no collection, if they change.
+    pub definitions: Option<SqlDefinitions>,
+    /// The policies of `_objects` that SQL defines now.
+    pub file_policies_before: Vec<Value>,
+    /// The policies of `_objects` that SQL defines afterwards.
+    pub file_policies_after: Vec<Value>,
+    /// Skipped statements, cascades, and harmless differences from PostgreSQL.
+    pub notices: Vec<SqlNotice>,
+}
+
+/// The change of one collection. If only the triggers of a native collection change, `before` and
+/// `after` are both `None`.
+#[derive(Clone, Debug, Default)]
+pub struct CollectionChange {
+    /// The collection.
+    pub name: String,
+    /// Its current native form, as far as SQL defines it. `None` if it is created.
+    pub before: Option<CollectionPlan>,
+    /// Its wanted native form. `None` if it is dropped.
+    pub after: Option<CollectionPlan>,
+    /// Its wanted record.
+    pub table: Option<SqlTableSchema>,
+    /// It has to be dropped and created again.
+    pub is_recreated: bool,
+    /// The error message for a collection with documents, if the change needs an empty one.
+    pub requires_empty: Option<String>,
+}
+
+/// Plans statements that change the stored definitions, in their order.
+pub fn plan_statements(
+    stored: &StoredCatalog,
+    statements: &[ScriptStatement<'_>],
+) -> Result<DefinitionPlan, DefinitionError> {
+    run_guarded(|| {
+        let old = StoredState::load(stored)?;
+        let mut reader = DefinitionReader::new(old.model.clone());
+        reader.compiled = Some(old.compiled.clone());
+        apply_statements(&mut reader, statements.iter())
+            .and_then(|()| plan_changes(&old, reader, true))
+            .map_err(|mut failure| {
+                // The last statement completes the state that is refused.
+                failure.statement = failure.statement.or(statements.len().checked_sub(1));
+                if let Some(statement) = failure.statement.and_then(|at| statements.get(at)) {
+                    failure.error = statement.locate_error(failure.error);
+                }
+                failure
+            })
+    })
+}
+
+/// Plans the replacement of all stored definitions by those in `files`, which can be in any order.
+pub fn plan_files(
+    stored: &StoredCatalog,
+    files: &[SqlFile<'_>],
+) -> Result<DefinitionPlan, DefinitionError> {
+    run_guarded(|| {
+        let old = StoredState::load(stored)?;
+        let mut statements = load::order_statements(files)?;
+        // All files are applied atomically anyway.
+        statements
+            .retain(|(_, it)| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
+        let mut reader = DefinitionReader::new(load::load_native(stored));
+        (reader.compiled, reader.is_stale) = (Some(old.compiled.clone()), true);
+        apply_statements(&mut reader, statements.iter().map(|(_, statement)| statement))
+            .and_then(|()| plan_changes(&old, reader, false))
+            .map_err(|mut failure| {
+                if let Some((file, at)) = failure.statement.take().and_then(|at| statements.get(at))
+                {
+                    failure.error = at.locate_error(failure.error);
+                    failure.file = Some((*file).to_owned());
+                }
+                failure
+            })
+    })
+}
+
+/// The native form of each table that SQL created, by collection. The entry `_objects` has the
+/// policies of files.
+pub fn translate_stored(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, CollectionPlan>> {
+    run_guarded(|| {
+        let plan = StoredState::load(stored)?.plan;
+        let (name, policies) = ("_objects".to_owned(), plan.file_policies);
+        let objects = CollectionPlan { name, policies, ..CollectionPlan::default() };
+        Ok(plan.collections.into_iter().chain([objects]).map(|it| (it.name.clone(), it)).collect())
+    })
+    .map_err(|failure| failure.error)
+}
+
+fn apply_statements<'s>(
+    reader: &mut DefinitionReader,
+    statements: impl Iterator<Item = &'s ScriptStatement<'s>>,
+) -> Result<(), DefinitionError> {
+    for (index, statement) in statements.enumerate() {
+        reader.origin = Some(index);
+        let locate = |error| DefinitionError { error, statement: Some(index), file: None };
+        reader.apply(statement.text).map_err(locate)?;
+    }
+    Ok(())
+}
+
+/// Runs the planner on a stack of its own, and turns a panic into an error.
+fn run_guarded<T>(plan: impl FnOnce() -> Result<T, DefinitionError>) -> Result<T, DefinitionError> {
+    stacker::grow(PLANNER_STACK_BYTES, || contain_panics(|| Ok(plan())))?
+}

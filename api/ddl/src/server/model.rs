@@ -1,0 +1,279 @@
+//! The definitions that DDL statements change. Functions and triggers are kept as their source.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_proto::SqlFunctionSource;
+use aerodb_sql::{SqlError, SqlResult};
+
+use crate::definitions::tokens::tokenize;
+use crate::{ForeignKey, PolicyStatement, ROW_OPERATIONS};
+
+/// PostgreSQL truncates longer names.
+const NAME_BYTES_MAX: usize = 63;
+/// The roles that default privileges can name.
+pub(super) const API_ROLES: [&str; 4] = ["public", "anon", "authenticated", "service_role"];
+
+/// A schema and a name.
+pub(super) type ObjectKey = (String, String);
+/// The index of the statement that last changed an object. `None` for a stored one.
+pub(super) type StatementOrigin = Option<usize>;
+/// A schema, which is empty for all schemas, a role and a privilege.
+pub(super) type DefaultPrivilege = (String, String, &'static str);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct DefinitionModel {
+    /// The schemas besides `public`.
+    pub(super) schemas: BTreeSet<String>,
+    /// Pairs of a schema and a role with `USAGE` on it.
+    pub(super) schema_usage: BTreeSet<(String, String)>,
+    pub(super) default_privileges: BTreeSet<DefaultPrivilege>,
+    pub(super) enums: BTreeMap<ObjectKey, Vec<String>>,
+    pub(super) domains: BTreeMap<ObjectKey, ModelDomain>,
+    pub(super) sequences: BTreeMap<ObjectKey, ModelSequence>,
+    pub(super) tables: BTreeMap<ObjectKey, ModelTable>,
+    /// The collections that SQL did not create, and whether their IDs are integers.
+    pub(super) native_collections: BTreeMap<String, bool>,
+    /// The policies of `storage.objects`.
+    pub(super) file_policies: Vec<PolicyStatement>,
+    pub(super) functions: Vec<SqlFunctionSource>,
+    /// `CREATE TRIGGER` statements by collection.
+    pub(super) triggers: BTreeMap<String, Vec<String>>,
+    pub(super) service_triggers: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct ColumnType {
+    pub(super) element: ElementType,
+    pub(super) is_array: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum ElementType {
+    /// As PostgreSQL prints it.
+    BuiltIn(String),
+    /// An enum or a domain.
+    Named(ObjectKey),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ModelDomain {
+    pub(super) base: ColumnType,
+    pub(super) is_not_null: bool,
+    pub(super) default: Option<String>,
+    pub(super) checks: Vec<ModelCheck>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ModelSequence {
+    pub(super) start: i64,
+    pub(super) increment: i64,
+    /// The table and the column with which it is dropped.
+    pub(super) owner: Option<(ObjectKey, String)>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct ModelTable {
+    pub(super) columns: Vec<ModelColumn>,
+    pub(super) primary_key: Vec<String>,
+    pub(super) primary_key_name: String,
+    pub(super) foreign_keys: Vec<ForeignKey>,
+    pub(super) indexes: Vec<ModelIndex>,
+    pub(super) checks: Vec<ModelCheck>,
+    pub(super) has_row_security: bool,
+    pub(super) policies: Vec<PolicyStatement>,
+    /// Pairs of a role and an operation.
+    pub(super) grants: BTreeSet<(String, &'static str)>,
+    pub(super) origin: StatementOrigin,
+    /// One of the current statements created it.
+    pub(super) is_new: bool,
+    /// The columns whose stored values the current statements discard or convert.
+    pub(super) rewritten_columns: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ModelColumn {
+    pub(super) name: String,
+    pub(super) column_type: ColumnType,
+    pub(super) is_not_null: bool,
+    pub(super) source: ValueSource,
+}
+
+/// What fills a column.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum ValueSource {
+    Plain,
+    Default(String),
+    /// A default that is just `nextval`.
+    Sequence(ObjectKey),
+    Identity {
+        sequence: ObjectKey,
+        is_always: bool,
+    },
+    Generated(String),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ModelCheck {
+    pub(super) name: String,
+    pub(super) expression: String,
+    /// `NOT VALID`: existing rows need not satisfy it.
+    pub(super) is_unvalidated: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct ModelIndex {
+    pub(super) name: String,
+    pub(super) keys: Vec<IndexKey>,
+    pub(super) is_unique: bool,
+    /// It belongs to a `UNIQUE` constraint.
+    pub(super) is_constraint: bool,
+    pub(super) method: String,
+    pub(super) condition: Option<String>,
+    pub(super) origin: StatementOrigin,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct IndexKey {
+    /// A column's name, or an expression.
+    pub(super) source: String,
+    pub(super) is_expression: bool,
+    pub(super) is_descending: bool,
+}
+
+impl DefinitionModel {
+    /// The state of a new Supabase project.
+    pub(super) fn new() -> Self {
+        let mut model = Self::default();
+        let mut grant = |schema: &str, role: &str, privilege| {
+            model.default_privileges.insert((schema.to_owned(), role.to_owned(), privilege));
+        };
+        grant("", "public", "execute");
+        grant("public", "service_role", "execute");
+        for role in ["anon", "authenticated"] {
+            for privilege in ROW_OPERATIONS.into_iter().chain(["execute"]) {
+                grant("public", role, privilege);
+            }
+        }
+        let usage = ["public", "anon", "authenticated"].map(|role| ("public".into(), role.into()));
+        model.schema_usage.extend(usage);
+        model
+    }
+
+    /// The roles and privileges that a new object in `schema` gets.
+    pub(super) fn list_defaults(&self, schema: &str) -> Vec<(String, &'static str)> {
+        let own = self.default_privileges.iter().filter(|it| it.0.is_empty() || it.0 == schema);
+        own.map(|(_, role, privilege)| (role.clone(), *privilege)).collect()
+    }
+
+    pub(super) fn is_native(&self, key: &ObjectKey) -> bool {
+        key.0 == "public" && self.native_collections.contains_key(&key.1)
+    }
+
+    /// Whether a table, sequence or index has this name.
+    pub(super) fn has_relation(&self, key: &ObjectKey) -> bool {
+        self.tables.contains_key(key)
+            || self.sequences.contains_key(key)
+            || self.is_native(key)
+            || self.tables.iter().any(|(table, it)| table.0 == key.0 && it.has_index(&key.1))
+    }
+
+    pub(super) fn has_type(&self, key: &ObjectKey) -> bool {
+        self.enums.contains_key(key) || self.domains.contains_key(key)
+    }
+
+    pub(super) fn find_domain(&self, column_type: &ColumnType) -> Option<&ModelDomain> {
+        column_type.named().and_then(|key| self.domains.get(key))
+    }
+
+    /// A domain's base type, or any other type itself.
+    pub(super) fn resolve_type<'m>(&'m self, column_type: &'m ColumnType) -> &'m ColumnType {
+        self.find_domain(column_type).map_or(column_type, |domain| &domain.base)
+    }
+
+    /// The column that is stored as the collection's integer ID.
+    pub(super) fn find_integer_id<'t>(&self, table: &'t ModelTable) -> Option<&'t ModelColumn> {
+        let [name] = &table.primary_key[..] else { return None };
+        table.find_column(name).filter(|it| self.resolve_type(&it.column_type).is_integer())
+    }
+}
+
+impl ColumnType {
+    pub(super) fn named(&self) -> Option<&ObjectKey> {
+        if let ElementType::Named(key) = &self.element { Some(key) } else { None }
+    }
+
+    pub(super) fn is_integer(&self) -> bool {
+        matches!(&self.element, ElementType::BuiltIn(name)
+            if !self.is_array && matches!(name.as_str(), "smallint" | "integer" | "bigint"))
+    }
+}
+
+impl ValueSource {
+    pub(super) fn sequence(&self) -> Option<&ObjectKey> {
+        match self {
+            Self::Sequence(sequence) | Self::Identity { sequence, .. } => Some(sequence),
+            _ => None,
+        }
+    }
+}
+
+impl ModelTable {
+    pub(super) fn find_column(&self, name: &str) -> Option<&ModelColumn> {
+        self.columns.iter().find(|column| column.name == name)
+    }
+
+    pub(super) fn require_column(&mut self, name: &str) -> SqlResult<&mut ModelColumn> {
+        let column = self.columns.iter_mut().find(|column| column.name == name);
+        column.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" does not exist")))
+    }
+
+    pub(super) fn has_index(&self, name: &str) -> bool {
+        self.primary_key_name == name || self.indexes.iter().any(|index| index.name == name)
+    }
+
+    pub(super) fn has_constraint(&self, name: &str) -> bool {
+        self.primary_key_name == name
+            || self.indexes.iter().any(|index| index.is_constraint && index.name == name)
+            || self.foreign_keys.iter().any(|key| key.name == name)
+            || self.checks.iter().any(|check| check.name == name)
+    }
+}
+
+/// The collection of a table.
+pub(super) fn name_collection((schema, name): &ObjectKey) -> String {
+    if schema == "public" { name.clone() } else { format!("{schema}_{name}") }
+}
+
+/// A name as messages show it.
+pub(super) fn describe_key((schema, name): &ObjectKey) -> String {
+    if schema == "public" { name.clone() } else { format!("{schema}.{name}") }
+}
+
+pub(super) fn is_key(key: &ObjectKey, schema: &str, name: &str) -> bool {
+    key.0 == schema && key.1 == name
+}
+
+/// Whether an expression contains a name.
+pub(super) fn mentions(expression: &str, name: &str) -> bool {
+    tokenize(expression).iter().any(|token| token.name() == Some(name))
+}
+
+/// Shortens a name so that `reserved_bytes` fit after it.
+pub(super) fn truncate_name(name: &str, reserved_bytes: usize) -> &str {
+    &name[..name.floor_char_boundary(NAME_BYTES_MAX - reserved_bytes)]
+}
+
+/// A name like those that PostgreSQL generates, such as `todos_title_key1`.
+pub(super) fn choose_name(stem: &str, label: &str, is_taken: impl Fn(&str) -> bool) -> String {
+    let suffixes = (0_u32..).map(|number| match number {
+        0 => format!("_{label}"),
+        _ => format!("_{label}{number}"),
+    });
+    let mut names = suffixes.map(|end| format!("{}{end}", truncate_name(stem, end.len())));
+    names.find(|name| !is_taken(name)).unwrap_or_default()
+}
+
+/// The `place` of a policy or note, which the translation passes through.
+pub(super) fn format_origin(origin: StatementOrigin) -> String {
+    origin.map(|index| index.to_string()).unwrap_or_default()
+}

@@ -1,0 +1,128 @@
+//! `CREATE`, `ALTER` and `DROP POLICY`.
+
+use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlStatement};
+
+use super::cursor::{StatementCursor, exceed};
+use super::grants::read_roles;
+use super::model::{ObjectKey, describe_key, format_origin, is_key};
+use super::reader::DefinitionReader;
+use crate::PolicyStatement;
+
+/// The SQL policies of one table. The translation limits the native policies that they become.
+const TABLE_POLICIES_MAX: usize = 256;
+
+impl DefinitionReader {
+    fn edit_policies(&mut self, key: &ObjectKey) -> SqlResult<&mut Vec<PolicyStatement>> {
+        if is_key(key, "storage", "objects") {
+            return Ok(&mut self.model.file_policies);
+        }
+        let alternative = "Use `aerodb policy`, or /admin/collections/NAME/policies.";
+        Ok(&mut self.edit_table(key, alternative)?.policies)
+    }
+
+    pub(super) fn create_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (name, key) = read_policy_name(cursor)?;
+        let kind = cursor.eat_any(&["as permissive", "as restrictive"]);
+        let operation = if cursor.eat("for") {
+            let operation = cursor.eat_any(&["all", "select", "insert", "update", "delete"]);
+            operation.ok_or_else(|| cursor.reject("ALL, SELECT, INSERT, UPDATE or DELETE"))?
+        } else {
+            "all"
+        };
+        let mut policy = PolicyStatement {
+            name,
+            operation: operation.to_owned(),
+            restrictive: kind == Some("as restrictive"),
+            place: format_origin(self.origin),
+            ..PolicyStatement::default()
+        };
+        read_policy_clauses(cursor, &mut policy)?;
+        let policies = self.edit_policies(&key)?;
+        require_free_name(policies, &policy.name, &key)?;
+        if policies.len() >= TABLE_POLICIES_MAX {
+            return Err(exceed("table_policies_max", TABLE_POLICIES_MAX));
+        }
+        policies.push(policy);
+        Ok(())
+    }
+
+    pub(super) fn alter_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let ((name, key), place) = (read_policy_name(cursor)?, format_origin(self.origin));
+        let policies = self.edit_policies(&key)?;
+        let at = policies.iter().position(|policy| policy.name == name);
+        let at = at.ok_or_else(|| report_missing_policy(&name, &key))?;
+        policies[at].place = place;
+        if !cursor.eat("rename to") {
+            return read_policy_clauses(cursor, &mut policies[at]);
+        }
+        let name = cursor.read_name()?;
+        require_free_name(policies, &name, &key)?;
+        policies[at].name = name;
+        Ok(())
+    }
+
+    pub(super) fn drop_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (is_optional, (name, key)) = (cursor.eat("if exists"), read_policy_name(cursor)?);
+        cursor.read_cascade();
+        let dropped = if is_optional && !self.has_table(&key) {
+            None
+        } else {
+            self.edit_policies(&key)?.extract_if(.., |policy| policy.name == name).next()
+        };
+        match dropped {
+            Some(_) => Ok(()),
+            None => self.fail_unless(is_optional, report_missing_policy(&name, &key)),
+        }
+    }
+}
+
+fn read_policy_name(cursor: &mut StatementCursor<'_>) -> SqlResult<(String, ObjectKey)> {
+    let name = cursor.read_name()?;
+    cursor.expect("on")?;
+    Ok((name, cursor.read_key()?))
+}
+
+fn read_policy_clauses(
+    cursor: &mut StatementCursor<'_>,
+    policy: &mut PolicyStatement,
+) -> SqlResult<()> {
+    if cursor.eat("to") {
+        policy.roles = read_roles(cursor)?;
+    }
+    if cursor.is_at("using") && policy.operation == "insert" {
+        return Err(cursor.reject("WITH CHECK, the only condition of an INSERT policy"));
+    }
+    if cursor.eat("using") {
+        policy.using = Some(read_condition(cursor)?);
+    }
+    if cursor.is_at("with check") && matches!(policy.operation.as_str(), "select" | "delete") {
+        return Err(cursor.reject("USING, the only condition of a SELECT or DELETE policy"));
+    }
+    if cursor.eat("with check") {
+        policy.check = Some(read_condition(cursor)?);
+    }
+    Ok(())
+}
+
+/// A condition becomes a filter, so the interpreter need not support it. Its parser still checks
+/// the syntax, and bounds the nesting and backtracking before the translation parses it again.
+fn read_condition(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
+    let (start, condition) = (*cursor, cursor.take_group()?);
+    match SqlStatement::parse(&format!("select ({condition})")) {
+        Err(error) if error.kind != ErrorKind::Unsupported => Err(start.locate(error)),
+        _ => Ok(condition.to_owned()),
+    }
+}
+
+fn require_free_name(policies: &[PolicyStatement], name: &str, key: &ObjectKey) -> SqlResult<()> {
+    if policies.iter().all(|policy| policy.name != name) {
+        return Ok(());
+    }
+    let table = describe_key(key);
+    Err(SqlError::new("42710", format!("policy \"{name}\" for table \"{table}\" already exists")))
+}
+
+fn report_missing_policy(name: &str, key: &ObjectKey) -> SqlError {
+    let table = describe_key(key);
+    SqlError::new("42704", format!("policy \"{name}\" for table \"{table}\" does not exist"))
+}

@@ -1,0 +1,436 @@
+//! Applies statements to the model, with PostgreSQL's errors.
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_proto::SqlNotice;
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::cursor::{StatementCursor, advise, exceed, refuse};
+use super::model::{DefinitionModel, ModelTable, ObjectKey, StatementOrigin, describe_key, is_key};
+use super::script::{
+    START, advance_position, clears_search_path, find_definition_block, shift_error,
+};
+use crate::definitions::names::is_app_schema;
+use crate::definitions::tokens::tokenize;
+
+/// The size of one statement.
+const STATEMENT_BYTES_MAX: usize = 1 << 20;
+/// The work for one list of statements. A step visits one column, function or table.
+const DEFINITION_STEPS_MAX: usize = 5_000_000;
+/// The notices of one plan.
+const NOTICES_MAX: usize = 200;
+
+/// Settings that cannot change what a definition means.
+const INERT_SETTINGS: [&str; 11] = [
+    "check_function_bodies",
+    "client_min_messages",
+    "default_table_access_method",
+    "default_tablespace",
+    "default_with_oids",
+    "idle_in_transaction_session_timeout",
+    "lock_timeout",
+    "row_security",
+    "statement_timeout",
+    "transaction_timeout",
+    "xmloption",
+];
+const BUILT_IN_EXTENSIONS: [&str; 6] =
+    ["moddatetime", "pg_net", "pgcrypto", "plpgsql", "uuid-ossp", "vector"];
+/// Every dump of a Supabase project creates these, whether or not the app uses them.
+const PREINSTALLED_EXTENSIONS: [&str; 5] =
+    ["pg_graphql", "pg_stat_statements", "pgjwt", "pgsodium", "supabase_vault"];
+/// The exception names that a definition block can ignore.
+const CONDITIONS: [(&str, &str); 9] = [
+    ("duplicate_column", "42701"),
+    ("duplicate_function", "42723"),
+    ("duplicate_object", "42710"),
+    ("duplicate_schema", "42P06"),
+    ("duplicate_table", "42P07"),
+    ("undefined_column", "42703"),
+    ("undefined_function", "42883"),
+    ("undefined_object", "42704"),
+    ("undefined_table", "42P01"),
+];
+
+pub(super) struct DefinitionReader {
+    pub(super) model: DefinitionModel,
+    /// The interpreter's catalog.
+    pub(super) compiled: Option<SqlSchema>,
+    /// `compiled` has newer functions or triggers than `model`.
+    pub(super) has_new_routines: bool,
+    /// A table or type has changed since `compiled` was built.
+    pub(super) is_stale: bool,
+    pub(super) origin: StatementOrigin,
+    pub(super) notices: Vec<SqlNotice>,
+    /// A function or sequence was dropped, which an unchanged table may still use.
+    pub(super) has_drops: bool,
+    /// The stored sequences that were dropped.
+    pub(super) dropped_sequences: Vec<ObjectKey>,
+    steps: usize,
+}
+
+impl DefinitionReader {
+    pub(super) fn new(model: DefinitionModel) -> Self {
+        Self {
+            model,
+            compiled: None,
+            has_new_routines: false,
+            is_stale: false,
+            origin: None,
+            notices: Vec::new(),
+            has_drops: false,
+            dropped_sequences: Vec::new(),
+            steps: 0,
+        }
+    }
+
+    pub(super) fn spend(&mut self, steps: usize) -> SqlResult<()> {
+        self.steps += steps;
+        if self.steps > DEFINITION_STEPS_MAX {
+            return Err(exceed("definition_steps_max", DEFINITION_STEPS_MAX));
+        }
+        Ok(())
+    }
+
+    /// Counts a search through all relations.
+    pub(super) fn spend_search(&mut self) -> SqlResult<()> {
+        let indexes: usize = self.model.tables.values().map(|it| 1 + it.indexes.len()).sum();
+        self.spend(1 + (indexes + self.model.sequences.len()) / 64)
+    }
+
+    pub(super) fn notify(&mut self, level: &str, message: String) {
+        let notice = SqlNotice { level: level.to_owned(), message };
+        if self.notices.len() < NOTICES_MAX && !self.notices.contains(&notice) {
+            self.notices.push(notice);
+        }
+    }
+
+    /// Fails, or only reports the error if the statement has `IF [NOT] EXISTS`.
+    pub(super) fn fail_unless(&mut self, is_optional: bool, error: SqlError) -> SqlResult<()> {
+        if !is_optional {
+            return Err(error);
+        }
+        self.notify("notice", format!("{}, skipping", error.message));
+        Ok(())
+    }
+
+    /// Applies one statement. The position of an error is relative to `text`.
+    pub(super) fn apply(&mut self, text: &str) -> SqlResult<()> {
+        if text.len() > STATEMENT_BYTES_MAX {
+            return Err(exceed("statement_bytes_max", STATEMENT_BYTES_MAX));
+        }
+        match find_definition_block(text) {
+            Some(body) => self
+                .apply_block(&text[body.clone()])
+                .map_err(|error| shift_error(error, advance_position(START, &text[..body.start]))),
+            None => self.apply_plain(text),
+        }
+    }
+
+    fn apply_plain(&mut self, text: &str) -> SqlResult<()> {
+        self.spend_search()?;
+        let tokens = tokenize(text);
+        let cursor = &mut StatementCursor::new(text, &tokens);
+        if clears_search_path(cursor.tokens) {
+            return Ok(());
+        }
+        let verbs =
+            ["create", "alter", "drop", "grant", "revoke", "comment on", "set", "reset", "analyze"];
+        match cursor.eat_any(&verbs) {
+            Some("create") => self.create_object(cursor)?,
+            Some("alter") => self.alter_object(cursor)?,
+            Some("drop") => self.drop_objects(cursor)?,
+            Some("comment on") => self.accept_comment(cursor)?,
+            Some("set") => accept_setting(cursor)?,
+            Some("reset" | "analyze") => drop(cursor.take_until(&[])),
+            Some(verb) => self.change_privileges(cursor, verb == "grant")?,
+            // PostgREST reloads its schema cache on this signal. Definitions apply at once here.
+            None if cursor.eat("notify pgrst") => drop(cursor.take_until(&[])),
+            None => return Err(cursor.refuse_next("Only definitions are allowed here.")),
+        }
+        cursor.expect_end()
+    }
+
+    fn create_object(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let replaces = cursor.eat("or replace");
+        if cursor.eat("function") {
+            return self.create_function(cursor);
+        }
+        if cursor.is_at("trigger") {
+            return self.define_routine(cursor);
+        }
+        let kinds = [
+            "table",
+            "unlogged table",
+            "index",
+            "unique index",
+            "policy",
+            "type",
+            "domain",
+            "sequence",
+            "schema",
+            "extension",
+        ];
+        match if replaces { None } else { cursor.eat_any(&kinds) } {
+            Some("table" | "unlogged table") => self.create_table(cursor),
+            Some("policy") => self.create_policy(cursor),
+            Some("type") => self.create_enum(cursor),
+            Some("domain") => self.create_domain(cursor),
+            Some("sequence") => self.create_sequence(cursor),
+            Some("schema") => self.create_schema(cursor),
+            Some("extension") => self.accept_extension(cursor),
+            Some(kind) => self.create_index(cursor, kind != "index"),
+            None => Err(refuse_object(cursor)),
+        }
+    }
+
+    fn alter_object(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let kinds = [
+            "table",
+            "policy",
+            "type",
+            "domain",
+            "sequence",
+            "function",
+            "schema",
+            "default privileges",
+            "publication",
+        ];
+        match cursor.eat_any(&kinds) {
+            Some("table") => self.alter_table(cursor),
+            Some("policy") => self.alter_policy(cursor),
+            Some("type" | "domain") => self.alter_type(cursor),
+            Some("sequence") => self.alter_sequence(cursor),
+            Some("function") => self.alter_function(cursor),
+            Some("default privileges") => self.alter_default_privileges(cursor),
+            Some("schema") => {
+                self.require_known_schema(&cursor.read_name()?)?;
+                read_owner(cursor)
+            }
+            Some(_) => self.accept_publication(cursor),
+            None => Err(refuse_object(cursor)),
+        }
+    }
+
+    /// Applies `BEGIN definitions [EXCEPTION WHEN conditions THEN NULL;] END`, which migration
+    /// tools use to make statements repeatable.
+    fn apply_block(&mut self, body: &str) -> SqlResult<()> {
+        let tokens = tokenize(body);
+        let mut cursor = StatementCursor::new(body, &tokens);
+        cursor.expect("begin")?;
+        let (mut statements, mut ignored) = (Vec::new(), Vec::new());
+        while !cursor.is_at("end") && !cursor.is_at("exception") {
+            statements.push((cursor.offset(), cursor.take_until(&[";"])));
+            cursor.expect(";")?;
+        }
+        cursor.eat("exception");
+        while cursor.eat_any(&["when", "or"]).is_some() {
+            let advice = "Ignore duplicate_* or undefined_* conditions with THEN NULL.";
+            let condition = CONDITIONS.iter().find(|(name, _)| cursor.eat(name));
+            ignored.push(condition.ok_or_else(|| cursor.refuse_next(advice))?.1);
+            if !cursor.is_at("or") && !cursor.eat("then null ;") {
+                return Err(cursor.refuse_next(advice));
+            }
+        }
+        cursor.expect("end")?;
+        cursor.eat(";");
+        cursor.expect_end()?;
+        self.collect_routines();
+        self.spend(self.measure_model())?;
+        let saved = self.model.clone();
+        for (offset, statement) in statements {
+            match self.apply_plain(statement) {
+                Ok(()) => {}
+                Err(error) if ignored.contains(&error.code.as_str()) => {
+                    (self.model, self.has_new_routines, self.is_stale) = (saved, false, true);
+                    return self.fail_unless(true, error);
+                }
+                Err(error) => {
+                    return Err(shift_error(error, advance_position(START, &body[..offset])));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn create_schema(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (is_optional, name) = (cursor.eat("if not exists"), cursor.read_name()?);
+        if cursor.eat("authorization") {
+            read_owner_role(cursor)?;
+        }
+        if self.require_known_schema(&name).is_ok() {
+            let error = SqlError::new("42P06", format!("schema \"{name}\" already exists"));
+            return self.fail_unless(is_optional, error);
+        }
+        self.model.schemas.insert(name);
+        Ok(())
+    }
+
+    /// Fails unless the schema is the app's or one of Supabase's.
+    pub(super) fn require_known_schema(&self, name: &str) -> SqlResult<()> {
+        if name == "public" || !is_app_schema(name) || self.model.schemas.contains(name) {
+            return Ok(());
+        }
+        Err(SqlError::new("3F000", format!("schema \"{name}\" does not exist")))
+    }
+
+    /// Fails unless objects can be created in the schema.
+    pub(super) fn require_own_schema(&self, name: &str) -> SqlResult<()> {
+        if !is_app_schema(name) {
+            let error = SqlError::new("42501", format!("permission denied for schema {name}"));
+            return Err(advise(error, "Use public, or create a schema."));
+        }
+        self.require_known_schema(name)
+    }
+
+    /// Whether SQL can name this table, whoever created it.
+    pub(super) fn has_table(&self, key: &ObjectKey) -> bool {
+        self.model.tables.contains_key(key)
+            || self.model.is_native(key)
+            || is_key(key, "auth", "users")
+            || is_key(key, "storage", "objects")
+    }
+
+    /// A table that SQL created, which the statement is about to change. `alternative` says how
+    /// to make the same change to a native collection.
+    pub(super) fn edit_table(
+        &mut self,
+        key: &ObjectKey,
+        alternative: &str,
+    ) -> SqlResult<&mut ModelTable> {
+        let name = describe_key(key);
+        if self.model.is_native(key) {
+            let what = format!("this statement on \"{name}\", which SQL did not create,");
+            return Err(refuse(&what, alternative));
+        }
+        if !is_app_schema(&key.0) {
+            let alternative = "Only triggers on auth.users and storage.objects, and policies on \
+                               storage.objects, can be defined in Supabase's schemas.";
+            return Err(refuse(&format!("this statement on {name}"), alternative));
+        }
+        let table = self.model.tables.get_mut(key).ok_or_else(|| report_missing_relation(key))?;
+        table.origin = self.origin;
+        Ok(table)
+    }
+
+    /// Comments are not stored.
+    fn accept_comment(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        if cursor.eat("table") {
+            let key = cursor.read_key()?;
+            if !self.has_table(&key) {
+                return Err(report_missing_relation(&key));
+            }
+        }
+        if !cursor.is_at("is") {
+            cursor.take_until(&["is"]);
+        }
+        cursor.expect("is")?;
+        cursor.take_until(&[]);
+        Ok(())
+    }
+
+    fn accept_extension(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        cursor.eat("if not exists");
+        let name = cursor.read_name()?;
+        if PREINSTALLED_EXTENSIONS.contains(&name.as_str()) {
+            self.notify("warning", format!("the functions of extension {name} are not available"));
+        } else if !BUILT_IN_EXTENSIONS.contains(&name.as_str()) {
+            let alternative =
+                format!("Remove it. Built in are {}.", BUILT_IN_EXTENSIONS.join(", "));
+            return Err(refuse(&format!("extension \"{name}\""), &alternative));
+        }
+        // The schema and the version do not matter for built-in functions.
+        cursor.take_until(&[]);
+        Ok(())
+    }
+
+    /// Realtime serves every collection, subject to its policies.
+    fn accept_publication(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let name = cursor.read_name()?;
+        if name != "supabase_realtime" {
+            return Err(SqlError::new("42704", format!("publication \"{name}\" does not exist")));
+        }
+        let Some(action) = cursor.eat_any(&["add table", "set table", "drop table"]) else {
+            return read_owner(cursor);
+        };
+        let tables = cursor.read_list(|cursor| {
+            cursor.eat_any(&["table only", "table", "only"]);
+            cursor.read_key()
+        })?;
+        if let Some(missing) = tables.iter().find(|key| !self.has_table(key)) {
+            return Err(report_missing_relation(missing));
+        }
+        if action != "add table" {
+            let message = "realtime serves every table to the callers that its policies allow";
+            self.notify("warning", message.to_owned());
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn report_missing_relation(key: &ObjectKey) -> SqlError {
+    SqlError::new("42P01", format!("relation \"{}\" does not exist", describe_key(key)))
+}
+
+pub(super) fn report_duplicate_relation(key: &ObjectKey) -> SqlError {
+    SqlError::new("42P07", format!("relation \"{}\" already exists", describe_key(key)))
+}
+
+/// Refuses a kind of object.
+pub(super) fn refuse_object(cursor: &StatementCursor<'_>) -> SqlError {
+    let is_any = |kinds: &[&str]| kinds.iter().any(|kind| cursor.is_at(kind));
+    cursor.refuse_next(if is_any(&["view", "materialized", "recursive"]) {
+        "Use a function that returns a table, or a stored query."
+    } else if is_any(&["role", "user", "group"]) {
+        "Roles need no definition: set a user's role, and name it in policies and grants."
+    } else if is_any(&["procedure", "aggregate", "operator", "cast"]) {
+        "Use a function."
+    } else if is_any(&["rule", "constraint", "event"]) {
+        "Use a row trigger."
+    } else if is_any(&["temp", "temporary"]) {
+        "Use a CTE or an ordinary table."
+    } else if is_any(&["index", "trigger"]) {
+        "Drop it and create it again."
+    } else {
+        "Define tables, indexes, policies, enums, domains, sequences, functions or triggers."
+    })
+}
+
+/// Reads `OWNER TO`, the only change that remains possible at this point.
+pub(super) fn read_owner(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+    if !cursor.eat("owner to") {
+        return Err(cursor.refuse_next("Drop the object and create it again."));
+    }
+    read_owner_role(cursor)
+}
+
+/// Another owner would change the rights of `security definer` functions.
+fn read_owner_role(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+    let (start, role) = (*cursor, cursor.read_name()?);
+    let owners =
+        ["postgres", "supabase_admin", "pg_database_owner", "current_user", "session_user"];
+    if owners.contains(&role.as_str()) {
+        return Ok(());
+    }
+    Err(start.locate(refuse(&format!("the owner {role}"), "All objects belong to postgres.")))
+}
+
+fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+    cursor.eat_any(&["local", "session"]);
+    let (start, name) = (*cursor, cursor.read_name()?);
+    cursor.eat_any(&["to", "="]);
+    let values = cursor.tokens.0.iter().flat_map(|token| token.text.split(','));
+    let values: Vec<_> = values.map(|value| value.trim().to_lowercase()).collect();
+    let allowed: &[&str] = match name.as_str() {
+        "search_path" => &["", "$user", "default", "extensions", "pg_catalog", "pg_temp", "public"],
+        "client_encoding" => &["utf8"],
+        "standard_conforming_strings" => &["on"],
+        _ => &[],
+    };
+    let is_default = !allowed.is_empty() && values.iter().all(|it| allowed.contains(&it.as_str()));
+    if !is_default && !INERT_SETTINGS.contains(&name.as_str()) {
+        let alternative = "Remove it, and qualify names that are not in public.";
+        return Err(start.locate(refuse(&format!("this SET {name}"), alternative)));
+    }
+    cursor.take_until(&[]);
+    Ok(())
+}

@@ -1,0 +1,175 @@
+//! The catalog records from which the engine compiles tables, types and routines.
+
+use aerodb_proto::{
+    Collection, SqlCheck, SqlColumn, SqlColumnSource, SqlDefinitions, SqlEnum, SqlSequence,
+    SqlTableSchema,
+};
+
+use super::model::{
+    DefinitionModel, ModelColumn, ModelTable, ObjectKey, ValueSource, name_collection,
+};
+use super::render::{quote_always, render_next_value, render_type};
+use crate::definitions::names::free_name;
+use crate::definitions::tokens::tokenize;
+
+/// The characters of a field in the name of its reference's index.
+const REFERENCE_FIELD_CHARS_MAX: usize = 48;
+
+/// All collections, as far as the interpreter's catalog needs them.
+pub(super) fn list_collections(model: &DefinitionModel) -> Vec<Collection> {
+    let tables = model.tables.iter().map(|(key, table)| Collection {
+        name: name_collection(key),
+        integer_ids: model.find_integer_id(table).is_some(),
+        id_name: match &table.primary_key[..] {
+            [name] if name != "id" => name.clone(),
+            _ => String::new(),
+        },
+        sql_table: Some(Box::new(describe_table(model, key, table))),
+        ..Collection::default()
+    });
+    let native = model.native_collections.iter().map(|(name, integer_ids)| Collection {
+        name: name.clone(),
+        integer_ids: *integer_ids,
+        sql_table: describe_native(model, name).map(Box::new),
+        ..Collection::default()
+    });
+    tables.chain(native).zip(1..).map(|(collection, id)| Collection { id, ..collection }).collect()
+}
+
+/// The record of a native collection, which exists only while it has triggers.
+pub(super) fn describe_native(model: &DefinitionModel, name: &str) -> Option<SqlTableSchema> {
+    let triggers = model.triggers.get(name).filter(|triggers| !triggers.is_empty())?.clone();
+    Some(SqlTableSchema { triggers, ..SqlTableSchema::default() })
+}
+
+/// The record of the definitions that belong to no collection, without its `source`.
+pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
+    let enums = model.enums.iter().map(|((schema, name), labels)| SqlEnum {
+        schema: schema.clone(),
+        name: name.clone(),
+        labels: labels.clone(),
+    });
+    let sequences = model.sequences.iter().filter(|(key, _)| !is_id_counter(model, key));
+    let sequences = sequences.map(|((schema, name), sequence)| SqlSequence {
+        schema: schema.clone(),
+        name: name.clone(),
+        start: sequence.start,
+        increment: sequence.increment,
+    });
+    SqlDefinitions {
+        enums: enums.collect(),
+        sequences: sequences.collect(),
+        functions: model.functions.clone(),
+        service_triggers: model.service_triggers.clone(),
+        source: String::new(),
+    }
+}
+
+/// Whether a collection's own counter of integer IDs stands for the sequence.
+pub(super) fn is_id_counter(model: &DefinitionModel, key: &ObjectKey) -> bool {
+    let Some(sequence) = model.sequences.get(key) else { return false };
+    let id = sequence.owner.as_ref().and_then(|(table, column)| {
+        model.find_integer_id(model.tables.get(table)?).filter(|id| id.name == *column)
+    });
+    (sequence.start, sequence.increment) == (1, 1)
+        && id.is_some_and(|id| id.source.sequence() == Some(key))
+}
+
+/// Whether the IDs of a table or native collection are integers.
+pub(super) fn has_integer_ids(model: &DefinitionModel, key: &ObjectKey) -> bool {
+    match model.tables.get(key) {
+        Some(table) => model.find_integer_id(table).is_some(),
+        None => key.0 == "public" && model.native_collections.get(&key.1) == Some(&true),
+    }
+}
+
+/// The record of a table, without its `source`.
+pub(super) fn describe_table(
+    model: &DefinitionModel,
+    key: &ObjectKey,
+    table: &ModelTable,
+) -> SqlTableSchema {
+    let (schema, name) = if key.0 == "public" { Default::default() } else { key.clone() };
+    let checks = table.checks.iter();
+    let mut checks: Vec<_> = checks
+        .map(|it| SqlCheck { name: it.name.clone(), expression: it.expression.clone() })
+        .collect();
+    for column in &table.columns {
+        let domain = model.find_domain(&column.column_type);
+        checks.extend(domain.iter().flat_map(|domain| &domain.checks).map(|check| SqlCheck {
+            name: check.name.clone(),
+            expression: substitute_value(&check.expression, &column.name),
+        }));
+    }
+    let key_index = (table.primary_key.len() > 1)
+        .then(|| (free_name(&format!("{}_pkey", key.1), |_| false), &table.primary_key_name));
+    let indexes = table.indexes.iter().map(|it| (free_name(&it.name, |_| false), &it.name));
+    let references = table.foreign_keys.iter().filter_map(|foreign_key| {
+        let column = foreign_key.columns.first()?;
+        let field = if is_id(table, column) { "id" } else { column.as_str() };
+        let plain = |it: char| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' };
+        let stem: String = field.chars().take(REFERENCE_FIELD_CHARS_MAX).map(plain).collect();
+        Some((format!("_ref_{stem}"), &foreign_key.name))
+    });
+    let names = indexes.chain(key_index).chain(references).filter(|(native, name)| native != *name);
+    SqlTableSchema {
+        schema,
+        name,
+        columns: table.columns.iter().map(|it| describe_column(model, table, it)).collect(),
+        primary_key: table.primary_key.clone(),
+        checks,
+        triggers: model.triggers.get(&name_collection(key)).cloned().unwrap_or_default(),
+        source: String::new(),
+        constraint_names: names.map(|(native, name)| (native, name.clone())).collect(),
+        primary_key_name: table.primary_key_name.clone(),
+    }
+}
+
+fn is_id(table: &ModelTable, column: &str) -> bool {
+    table.primary_key == [column]
+}
+
+fn describe_column(model: &DefinitionModel, table: &ModelTable, column: &ModelColumn) -> SqlColumn {
+    let domain = model.find_domain(&column.column_type);
+    let (base, is_id) = (model.resolve_type(&column.column_type), is_id(table, &column.name));
+    let next_value = |sequence: &ObjectKey| {
+        let is_native = is_id && is_id_counter(model, sequence);
+        if is_native { String::new() } else { render_next_value(sequence) }
+    };
+    let (source, expression) = match &column.source {
+        ValueSource::Plain => match domain.and_then(|domain| domain.default.clone()) {
+            Some(default) => (SqlColumnSource::Default, default),
+            None => (SqlColumnSource::Plain, String::new()),
+        },
+        ValueSource::Default(expression) => (SqlColumnSource::Default, expression.clone()),
+        ValueSource::Generated(expression) => (SqlColumnSource::Generated, expression.clone()),
+        ValueSource::Identity { sequence, is_always: true } => {
+            (SqlColumnSource::Identity, next_value(sequence))
+        }
+        ValueSource::Identity { sequence, .. } | ValueSource::Sequence(sequence) => {
+            (SqlColumnSource::Default, next_value(sequence))
+        }
+    };
+    let mut targets = table.foreign_keys.iter().filter(|key| key.columns == [column.name.as_str()]);
+    SqlColumn {
+        name: column.name.clone(),
+        sql_type: render_type(base),
+        not_null: column.is_not_null || domain.is_some_and(|domain| domain.is_not_null),
+        source: source.into(),
+        expression,
+        field: if is_id { "id".to_owned() } else { String::new() },
+        stores_integer_id: base.is_integer()
+            && (is_id || targets.any(|key| has_integer_ids(model, &key.table))),
+    }
+}
+
+/// A domain's check as a check of one column.
+fn substitute_value(expression: &str, column: &str) -> String {
+    let (mut substituted, mut copied) = (String::new(), 0);
+    for token in tokenize(expression).iter().filter(|token| token.is("value")) {
+        substituted.push_str(&expression[copied..token.offset]);
+        substituted.push_str(&quote_always(column));
+        copied = token.end;
+    }
+    substituted + &expression[copied..]
+}

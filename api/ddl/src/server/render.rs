@@ -1,0 +1,282 @@
+//! Renders definitions as canonical SQL, which reads back to the same definitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_proto::{SqlDefinitions, SqlTableSchema};
+
+use super::model::{
+    API_ROLES, ColumnType, DefinitionModel, ElementType, IndexKey, ModelCheck, ModelColumn,
+    ModelIndex, ModelSequence, ModelTable, ObjectKey, ValueSource,
+};
+use super::routines::find_signature;
+use crate::{PolicyStatement, ROW_OPERATIONS};
+
+/// PostgreSQL's reserved words, and others that start a clause where a name can stand.
+const RESERVED_WORDS: &str = "all analyse analyze and any array as asc asymmetric authorization \
+    between binary both case cast check collate collation column compression concurrently \
+    constraint create cross current_catalog current_date current_role current_schema current_time \
+    current_timestamp current_user default deferrable desc distinct do domain else end except \
+    exclude false fetch for foreign freeze from full function generated grant group having if \
+    ilike in initially inner intersect into is isnull join lateral leading left like limit \
+    localtime localtimestamp natural none not notnull null offset on only or order outer overlaps \
+    placing primary references returning right routine schema select sequence session_user \
+    similar some storage symmetric table tablesample then to trailing true union unique user \
+    using variadic verbose when where window with";
+
+pub(super) fn quote_name(name: &str) -> String {
+    let is_plain = name.starts_with(|first: char| first.is_ascii_lowercase() || first == '_')
+        && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
+        && !RESERVED_WORDS.split(' ').any(|word| word == name);
+    if is_plain { name.to_owned() } else { quote_always(name) }
+}
+
+pub(super) fn quote_always(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+pub(super) fn quote_key((schema, name): &ObjectKey) -> String {
+    format!("{}.{}", quote_name(schema), quote_name(name))
+}
+
+fn quote_string(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+fn list_names<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
+    names.into_iter().map(|name| quote_name(name)).collect::<Vec<_>>().join(", ")
+}
+
+fn join_statements(statements: &[String]) -> String {
+    statements.iter().flat_map(|statement| [statement.as_str(), ";\n"]).collect()
+}
+
+pub(super) fn render_type(column_type: &ColumnType) -> String {
+    let element = match &column_type.element {
+        ElementType::BuiltIn(name) => name.clone(),
+        ElementType::Named(key) => quote_key(key),
+    };
+    if column_type.is_array { element + "[]" } else { element }
+}
+
+pub(super) fn render_next_value(sequence: &ObjectKey) -> String {
+    format!("nextval({})", quote_string(&quote_key(sequence)))
+}
+
+/// The project file of a table, or of a native collection's triggers.
+pub fn render_table_file(table: &SqlTableSchema) -> String {
+    table.source.clone() + &join_statements(&table.triggers)
+}
+
+/// The project file of the definitions that belong to no collection.
+pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
+    let mut sections = vec![definitions.source.clone()];
+    for function in &definitions.functions {
+        let signature = find_signature(&function.source);
+        let mut statements = vec![
+            function.source.clone(),
+            format!("revoke all on function {signature} from {}", API_ROLES.join(", ")),
+        ];
+        if !function.grantees.is_empty() {
+            let roles = list_names(&function.grantees);
+            statements.push(format!("grant execute on function {signature} to {roles}"));
+        }
+        sections.push(join_statements(&statements));
+    }
+    sections.push(join_statements(&definitions.service_triggers));
+    sections.retain(|section| !section.is_empty());
+    sections.join("\n")
+}
+
+/// The start of the statement that creates a table.
+pub(super) fn render_table_head(key: &ObjectKey) -> String {
+    format!("create table {} (", quote_key(key))
+}
+
+/// A table with its sequences, indexes, privileges and policies.
+pub(super) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) -> String {
+    let name = quote_key(key);
+    let (mut statements, mut ownerships) = (Vec::new(), Vec::new());
+    for (sequence_key, sequence) in &model.sequences {
+        let Some((_, column)) = sequence.owner.as_ref().filter(|it| it.0 == *key) else { continue };
+        let is_identity = table.find_column(column).is_some_and(|column| {
+            matches!(&column.source, ValueSource::Identity { sequence, .. }
+                if sequence == sequence_key)
+        });
+        if !is_identity {
+            let (sequence_name, column) = (quote_key(sequence_key), quote_name(column));
+            statements.push(format!("create sequence {sequence_name}{}", render_steps(sequence)));
+            ownerships.push(format!("alter sequence {sequence_name} owned by {name}.{column}"));
+        }
+    }
+    let columns = table.columns.iter().map(|column| render_column(model, column));
+    let elements: Vec<_> = columns.chain(render_constraints(table)).collect();
+    statements.push(format!("{}\n  {}\n)", render_table_head(key), elements.join(",\n  ")));
+    statements.extend(ownerships);
+    let indexes = table.indexes.iter().filter(|index| !index.is_constraint);
+    statements.extend(indexes.map(|index| render_index(index, &name)));
+    statements.push(format!("revoke all on table {name} from public, anon, authenticated"));
+    let grants = group_grants(table.grants.iter().map(|(role, it)| (role, *it)));
+    statements
+        .extend(grants.map(|(what, roles)| format!("grant {what} on table {name} to {roles}")));
+    if table.has_row_security {
+        statements.push(format!("alter table {name} enable row level security"));
+    }
+    statements.extend(table.policies.iter().map(|policy| render_policy(policy, &name)));
+    join_statements(&statements)
+}
+
+/// Lists of privileges, each with the list of the roles that have exactly these.
+fn group_grants<'g>(
+    grants: impl Iterator<Item = (&'g String, &'static str)>,
+) -> impl Iterator<Item = (String, String)> {
+    let mut by_role = BTreeMap::<_, BTreeSet<_>>::new();
+    for (role, privilege) in grants {
+        by_role.entry(role).or_default().insert(privilege);
+    }
+    let mut by_privileges = BTreeMap::<_, Vec<_>>::new();
+    for (role, privileges) in by_role {
+        let ordered: Vec<_> =
+            ROW_OPERATIONS.into_iter().filter(|it| privileges.contains(it)).collect();
+        by_privileges.entry(ordered.join(", ")).or_default().push(role);
+    }
+    by_privileges.into_iter().map(|(privileges, roles)| (privileges, list_names(roles)))
+}
+
+fn render_steps(sequence: &ModelSequence) -> String {
+    let options = [("start with", sequence.start), ("increment by", sequence.increment)];
+    let options = options.into_iter().filter(|(_, value)| *value != 1);
+    options.map(|(option, value)| format!(" {option} {value}")).collect::<Vec<_>>().concat()
+}
+
+fn render_column(model: &DefinitionModel, column: &ModelColumn) -> String {
+    let source = match &column.source {
+        ValueSource::Plain => String::new(),
+        ValueSource::Default(expression) => format!(" default {expression}"),
+        ValueSource::Sequence(sequence) => format!(" default {}", render_next_value(sequence)),
+        ValueSource::Generated(expression) => format!(" generated always as ({expression}) stored"),
+        ValueSource::Identity { sequence, is_always } => format!(
+            " generated {} as identity (sequence name {}{})",
+            if *is_always { "always" } else { "by default" },
+            quote_key(sequence),
+            model.sequences.get(sequence).map(render_steps).unwrap_or_default(),
+        ),
+    };
+    let not_null = if column.is_not_null { " not null" } else { "" };
+    format!("{} {}{not_null}{source}", quote_name(&column.name), render_type(&column.column_type))
+}
+
+fn render_constraints(table: &ModelTable) -> Vec<String> {
+    let mut constraints = Vec::new();
+    let mut add = |name: &str, definition: String| {
+        constraints.push(format!("constraint {} {definition}", quote_name(name)));
+    };
+    if !table.primary_key.is_empty() {
+        add(&table.primary_key_name, format!("primary key ({})", list_names(&table.primary_key)));
+    }
+    for index in table.indexes.iter().filter(|index| index.is_constraint) {
+        add(&index.name, format!("unique ({})", render_keys(&index.keys)));
+    }
+    for key in &table.foreign_keys {
+        let (columns, target) = (list_names(&key.columns), quote_key(&key.table));
+        let mut definition = format!("foreign key ({columns}) references {target}");
+        if !key.referred.is_empty() {
+            definition += &format!(" ({})", list_names(&key.referred));
+        }
+        if key.on_delete != "no action" {
+            definition += &format!(" on delete {}", key.on_delete);
+        }
+        add(&key.name, definition);
+    }
+    constraints.extend(table.checks.iter().map(render_check));
+    constraints
+}
+
+fn render_check(check: &ModelCheck) -> String {
+    let validity = if check.is_unvalidated { " not valid" } else { "" };
+    format!("constraint {} check ({}){validity}", quote_name(&check.name), check.expression)
+}
+
+fn render_keys(keys: &[IndexKey]) -> String {
+    let render = |key: &IndexKey| {
+        let order = if key.is_descending { " desc" } else { "" };
+        if key.is_expression {
+            format!("({}){order}", key.source)
+        } else {
+            quote_name(&key.source) + order
+        }
+    };
+    keys.iter().map(render).collect::<Vec<_>>().join(", ")
+}
+
+fn render_index(index: &ModelIndex, table: &str) -> String {
+    let kind = if index.is_unique { "unique index" } else { "index" };
+    let mut statement = format!("create {kind} {} on {table}", quote_name(&index.name));
+    if index.method != "btree" {
+        statement += &format!(" using {}", quote_name(&index.method));
+    }
+    statement += &format!(" ({})", render_keys(&index.keys));
+    statement.extend(index.condition.iter().map(|condition| format!(" where {condition}")));
+    statement
+}
+
+fn render_policy(policy: &PolicyStatement, table: &str) -> String {
+    let kind = if policy.restrictive { " as restrictive" } else { "" };
+    let name = quote_name(&policy.name);
+    let mut statement = format!("create policy {name} on {table}{kind} for {}", policy.operation);
+    if !policy.roles.is_empty() {
+        statement += &format!(" to {}", list_names(&policy.roles));
+    }
+    statement.extend(policy.using.iter().map(|condition| format!("\n  using ({condition})")));
+    statement.extend(policy.check.iter().map(|condition| format!("\n  with check ({condition})")));
+    statement
+}
+
+/// Schemas, default privileges, types, unowned sequences and the policies of files.
+pub(super) fn render_definitions(model: &DefinitionModel) -> String {
+    let schemas = model.schemas.iter();
+    let mut statements: Vec<_> =
+        schemas.map(|schema| format!("create schema {}", quote_name(schema))).collect();
+    statements.extend(render_privileges(model));
+    for (key, labels) in &model.enums {
+        let labels = labels.iter().map(|label| quote_string(label)).collect::<Vec<_>>().join(", ");
+        statements.push(format!("create type {} as enum ({labels})", quote_key(key)));
+    }
+    for (key, domain) in &model.domains {
+        let base = render_type(&domain.base);
+        let mut statement = format!("create domain {} as {base}", quote_key(key));
+        statement.extend(domain.is_not_null.then_some(" not null"));
+        statement.extend(domain.default.iter().map(|default| format!(" default {default}")));
+        statement.extend(domain.checks.iter().map(|check| format!("\n  {}", render_check(check))));
+        statements.push(statement);
+    }
+    for (key, sequence) in model.sequences.iter().filter(|(_, it)| it.owner.is_none()) {
+        statements.push(format!("create sequence {}{}", quote_key(key), render_steps(sequence)));
+    }
+    statements.extend(model.file_policies.iter().map(|it| render_policy(it, "storage.objects")));
+    join_statements(&statements)
+}
+
+/// The statements that turn the privileges of a new project into those of `model`.
+fn render_privileges(model: &DefinitionModel) -> Vec<String> {
+    let (initial, mut statements) = (DefinitionModel::new(), Vec::new());
+    for (verb, preposition, first, second) in
+        [("revoke", "from", &initial, model), ("grant", "to", model, &initial)]
+    {
+        for (schema, role) in first.schema_usage.difference(&second.schema_usage) {
+            let (schema, role) = (quote_name(schema), quote_name(role));
+            statements.push(format!("{verb} usage on schema {schema} {preposition} {role}"));
+        }
+        let defaults = first.default_privileges.difference(&second.default_privileges);
+        for (schema, role, privilege) in defaults {
+            let scope = match schema.as_str() {
+                "" => String::new(),
+                schema => format!(" in schema {}", quote_name(schema)),
+            };
+            let kind = if *privilege == "execute" { "functions" } else { "tables" };
+            statements.push(format!(
+                "alter default privileges{scope} {verb} {privilege} on {kind} {preposition} {role}"
+            ));
+        }
+    }
+    statements
+}

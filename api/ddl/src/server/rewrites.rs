@@ -1,0 +1,148 @@
+//! Finds the changes that would have to rewrite or validate existing rows.
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
+use aerodb_sql::SqlValue;
+
+use super::model::{DefinitionModel, ModelTable, ObjectKey, describe_key, mentions};
+use super::render::{quote_always, quote_name};
+use super::validate::run_probe;
+use crate::definitions::tokens::tokenize;
+
+/// A table before or after the statements.
+#[derive(Clone, Copy)]
+pub(super) struct TableVersion<'t> {
+    pub(super) model: &'t DefinitionModel,
+    pub(super) table: &'t ModelTable,
+    pub(super) record: &'t SqlTableSchema,
+}
+
+impl<'t> TableVersion<'t> {
+    fn find_column(self, name: &str) -> Option<&'t SqlColumn> {
+        self.record.columns.iter().find(|column| column.name == name)
+    }
+
+    /// The checks that all rows satisfy.
+    fn list_valid_checks(self) -> impl Iterator<Item = &'t SqlCheck> {
+        self.record.checks.iter().filter(move |check| {
+            !self.table.checks.iter().any(|it| it.is_unvalidated && it.name == check.name)
+        })
+    }
+
+    fn find_labels(self, column: &str) -> &'t [String] {
+        let column_type = self.table.find_column(column).map(|it| &it.column_type);
+        let key = column_type.and_then(|it| self.model.resolve_type(it).named());
+        key.and_then(|key| self.model.enums.get(key)).map_or(&[], Vec::as_slice)
+    }
+}
+
+/// The message for a change that is valid only while the table is empty.
+pub(super) fn describe_rewrite(
+    key: &ObjectKey,
+    old: TableVersion<'_>,
+    new: TableVersion<'_>,
+    compiled: &SqlSchema,
+) -> Option<String> {
+    const COPY: &str = "create a new table and copy the rows";
+    let (change, alternative) = if old.record.primary_key != new.record.primary_key {
+        ("changing the primary key".to_owned(), COPY)
+    } else if let Some(change) = find_changed_column(old, new) {
+        change
+    } else if let Some(column) = new.record.columns.iter().find(|column| {
+        old.find_column(&column.name).is_none()
+            && (column.not_null || column.source() != SqlColumnSource::Plain)
+    }) {
+        (
+            format!("adding column {} with a default, an expression or NOT NULL", column.name),
+            "add a nullable column, then set its default in another request and update the rows",
+        )
+    } else {
+        let known: Vec<_> = old.list_valid_checks().map(|it| normalize(&it.expression)).collect();
+        let check = new.list_valid_checks().find(|check| {
+            !known.contains(&normalize(&check.expression))
+                && !holds_for_new_columns(key, check, old, new, compiled)
+        })?;
+        (
+            format!("validating check {}", check.name),
+            "add it as NOT VALID, which checks only writes",
+        )
+    };
+    Some(format!(
+        "{change} requires table {} to be empty, because existing rows are not rewritten or \
+         validated; {alternative}",
+        describe_key(key)
+    ))
+}
+
+fn find_changed_column(
+    old: TableVersion<'_>,
+    new: TableVersion<'_>,
+) -> Option<(String, &'static str)> {
+    const REPLACE: &str = "add a new column and copy the values";
+    old.record.columns.iter().find_map(|before| {
+        let name = &before.name;
+        let Some(after) = new.find_column(name) else {
+            return Some((format!("dropping column {name}"), "set it to NULL and stop using it"));
+        };
+        let labels: std::collections::BTreeSet<_> = new.find_labels(name).iter().collect();
+        let is_generated = |column: &SqlColumn| column.source() == SqlColumnSource::Generated;
+        if new.table.rewritten_columns.contains(name)
+            || !is_widened(&before.sql_type, &after.sql_type)
+            || old.find_labels(name).iter().any(|label| !labels.contains(label))
+        {
+            Some((format!("replacing column {name} or changing its type"), REPLACE))
+        } else if before.stores_integer_id != after.stores_integer_id {
+            Some((format!("adding or dropping the integer foreign key on {name}"), REPLACE))
+        } else if is_generated(after)
+            && !(is_generated(before)
+                && normalize(&before.expression) == normalize(&after.expression))
+        {
+            Some((format!("computing column {name}"), "fill an ordinary column with a trigger"))
+        } else if after.not_null && !before.not_null {
+            let alternative = "add CHECK (column IS NOT NULL) NOT VALID, which checks only writes";
+            Some((format!("setting column {name} to NOT NULL"), alternative))
+        } else {
+            None
+        }
+    })
+}
+
+/// Whether every value of one type is stored in the same way as a value of the other.
+fn is_widened(from: &str, to: &str) -> bool {
+    let length = |name: &str| match name.strip_prefix("character varying") {
+        Some("") => Some(u64::MAX),
+        Some(modifier) => modifier.strip_prefix('(')?.strip_suffix(')')?.parse().ok(),
+        None => (name == "text").then_some(u64::MAX),
+    };
+    from == to
+        || matches!((from, to), ("smallint", "integer") | ("smallint" | "integer", "bigint"))
+        || length(from).zip(length(to)).is_some_and(|(from, to)| from <= to)
+}
+
+/// An expression without its white space and comments.
+fn normalize(expression: &str) -> Vec<&str> {
+    tokenize(expression).iter().map(|token| &expression[token.offset..token.end]).collect()
+}
+
+/// Whether a check reads only new columns, and accepts the nulls that existing rows have there.
+fn holds_for_new_columns(
+    key: &ObjectKey,
+    check: &SqlCheck,
+    old: TableVersion<'_>,
+    new: TableVersion<'_>,
+    compiled: &SqlSchema,
+) -> bool {
+    let added = new.record.columns.iter().filter(|it| old.find_column(&it.name).is_none());
+    let nulls: Vec<_> = added
+        .filter(|column| mentions(&check.expression, &column.name))
+        .map(|column| format!("null::{} as {}", column.sql_type, quote_always(&column.name)))
+        .collect();
+    // The query fails if the check also reads an old column.
+    let (expression, table) = (&check.expression, quote_name(&key.1));
+    let query =
+        format!("select ({expression}) is not false from (select {}) {table}", nulls.join(", "));
+    !nulls.is_empty()
+        && run_probe(compiled, &query).is_ok_and(|result| {
+            matches!(result.rows.first().and_then(|row| row.first()), Some(SqlValue::Bool(true)))
+        })
+}

@@ -1,0 +1,217 @@
+//! Functions, triggers and their privileges, which the interpreter's catalog keeps.
+
+use std::collections::BTreeSet;
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::cursor::StatementCursor;
+use super::model::{ObjectKey, mentions, name_collection};
+use super::reader::{DefinitionReader, read_owner};
+use super::records::{describe_definitions, list_collections};
+use crate::definitions::tokens::{TokenCursor, tokenize};
+
+impl DefinitionReader {
+    /// The steps that one pass over all definitions takes.
+    pub(super) fn measure_model(&self) -> usize {
+        let model = &self.model;
+        let policies = model.tables.values().flat_map(|table| &table.policies);
+        let conditions = policies.chain(&model.file_policies).flat_map(|it| [&it.using, &it.check]);
+        let tables = model.tables.values();
+        let checks = tables.clone().flat_map(|table| &table.checks).map(|it| &it.expression);
+        let functions = model.functions.iter().map(|function| &function.source);
+        let sources = conditions.flatten().chain(checks).chain(functions);
+        sources.map(|source| 1 + source.len() / 1024).sum::<usize>()
+            + tables.map(|table| 1 + table.columns.len()).sum::<usize>()
+            + model.enums.values().map(|labels| 1 + labels.len() / 16).sum::<usize>()
+            + model.native_collections.len()
+    }
+
+    /// Copies new functions and triggers from the catalog to the model.
+    pub(super) fn collect_routines(&mut self) {
+        let has_new = std::mem::take(&mut self.has_new_routines);
+        let Some(compiled) = self.compiled.as_ref().filter(|_| has_new) else { return };
+        let (definitions, model) = (compiled.definitions(), &mut self.model);
+        (model.functions, model.service_triggers) =
+            (definitions.functions, definitions.service_triggers);
+        let names = model.tables.keys().map(name_collection);
+        let names = names.chain(model.native_collections.keys().cloned());
+        model.triggers =
+            names.map(|name| (name.clone(), compiled.trigger_sources(&name))).collect();
+    }
+
+    /// The interpreter's catalog for the current definitions.
+    pub(super) fn compile(&mut self) -> SqlResult<&mut SqlSchema> {
+        if self.is_stale || self.compiled.is_none() {
+            self.collect_routines();
+            self.spend(self.measure_model())?;
+        }
+        let is_stale = std::mem::take(&mut self.is_stale);
+        let compiled = match self.compiled.take() {
+            Some(compiled) if !is_stale => compiled,
+            previous => SqlSchema::compile(
+                &list_collections(&self.model),
+                &describe_definitions(&self.model),
+                previous.as_ref(),
+            ),
+        };
+        Ok(self.compiled.insert(compiled))
+    }
+
+    fn define(&mut self, source: &str) -> SqlResult<()> {
+        let compiled = self.compile()?;
+        compiled.define(source)?;
+        let count = compiled.catalog().functions().count();
+        self.has_new_routines = true;
+        self.spend(count / 4)
+    }
+
+    /// Passes the whole statement to the interpreter's catalog.
+    pub(super) fn define_routine(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        cursor.tokens = TokenCursor(&[]);
+        self.define(cursor.text)
+    }
+
+    pub(super) fn create_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (schema, _) = cursor.read_key()?;
+        self.require_own_schema(&schema)?;
+        let defaults = self.model.list_defaults(&schema).into_iter();
+        let roles = defaults.filter(|(_, privilege)| *privilege == "execute").map(|(role, _)| role);
+        self.compile()?.set_default_grantees(roles.collect());
+        self.define_routine(cursor)
+    }
+
+    /// Applies `DROP FUNCTION`, and finds the policies that call a name that no longer exists.
+    pub(super) fn drop_functions(&mut self, statement: &str, cascades: bool) -> SqlResult<()> {
+        let before = self.list_function_names()?;
+        self.define(statement)?;
+        self.has_drops = true;
+        for key in before.difference(&self.list_function_names()?) {
+            let is_dependent = |_: &ObjectKey, condition: TokenCursor<'_>| {
+                condition.calls().any(|called| called.resolve() == *key)
+            };
+            let dependents = self.remove_policies(is_dependent)?;
+            self.report_dependents(&format!("function {}", key.1), dependents, cascades)?;
+        }
+        Ok(())
+    }
+
+    fn list_function_names(&mut self) -> SqlResult<BTreeSet<ObjectKey>> {
+        let names = self.compile()?.catalog().functions().map(|function| function.name());
+        Ok(names.map(|(schema, name)| (schema.to_owned(), name.to_owned())).collect())
+    }
+
+    /// Removes the functions whose signatures need a type or table that was dropped.
+    pub(super) fn remove_broken_functions(&mut self, name: &str) -> SqlResult<Vec<String>> {
+        let functions = self.compile()?.catalog().functions();
+        let valid: BTreeSet<_> = functions.map(|function| function.source().to_owned()).collect();
+        let broken = self.model.functions.extract_if(.., |function| {
+            !valid.contains(&function.source) && mentions(&function.source, name)
+        });
+        let broken: Vec<_> =
+            broken.map(|it| format!("function {}", find_signature(&it.source))).collect();
+        self.is_stale |= !broken.is_empty();
+        Ok(broken)
+    }
+
+    /// Changes the owner, the security mode or the search path, by rewriting the source.
+    pub(super) fn alter_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let mut source = self.select_function(read_signature(cursor)?)?;
+        if cursor.is_at("owner to") {
+            return read_owner(cursor);
+        }
+        while !cursor.is_done() {
+            let Some((kind, option)) = read_option(cursor) else {
+                return Err(cursor.refuse_next("Use CREATE OR REPLACE FUNCTION."));
+            };
+            self.spend(source.len() / 64)?;
+            source = replace_option(&source, kind, option)?;
+        }
+        self.define(&source).map_err(|error| cursor.locate(error))
+    }
+
+    /// The source of the function that a signature selects. Only `DROP` resolves signatures, so
+    /// this drops it from a copy of the catalog.
+    fn select_function(&mut self, signature: &str) -> SqlResult<String> {
+        let count = self.compile()?.catalog().functions().count();
+        self.spend(count)?;
+        let compiled = self.compile()?;
+        let mut copy = compiled.clone();
+        copy.define(&format!("drop function {signature} cascade"))?;
+        let kept: BTreeSet<_> = copy.catalog().functions().map(|it| it.source()).collect();
+        let mut sources = compiled.catalog().functions().map(|function| function.source());
+        let source = sources.find(|source| !kept.contains(source)).map(str::to_owned);
+        source.ok_or_else(|| SqlError::new("42883", format!("function {signature} does not exist")))
+    }
+}
+
+fn read_signature<'t>(cursor: &mut StatementCursor<'t>) -> SqlResult<&'t str> {
+    let start = *cursor;
+    cursor.read_key()?;
+    if cursor.is_at("(") {
+        cursor.take_group()?;
+    }
+    Ok(slice_between(start, cursor))
+}
+
+/// The source of the tokens that were read since `start`.
+fn slice_between<'t>(start: StatementCursor<'t>, cursor: &StatementCursor<'t>) -> &'t str {
+    let read = &start.tokens.0[..start.tokens.0.len() - cursor.tokens.0.len()];
+    read.last().map_or("", |last| &start.text[start.offset()..last.end])
+}
+
+/// The name and the parameters in a `CREATE FUNCTION` statement.
+pub(super) fn find_signature(source: &str) -> String {
+    let tokens = tokenize(source);
+    let mut cursor = StatementCursor::new(source, &tokens);
+    cursor.eat_any(&["create or replace function", "create function"]);
+    read_signature(&mut cursor).unwrap_or_default().to_owned()
+}
+
+/// Reads an option that `ALTER FUNCTION` can change, and returns its kind and its source.
+fn read_option<'t>(cursor: &mut StatementCursor<'t>) -> Option<(&'static str, &'t str)> {
+    let (start, mut ahead) = (*cursor, *cursor);
+    let kind = if ahead.eat_any(&["security definer", "security invoker"]).is_some() {
+        "security"
+    } else if ahead.eat("set") && ahead.read_name().is_ok_and(|name| name == "search_path") {
+        ahead.eat_any(&["to", "="])?;
+        ahead.read_list(|item| item.read_string().or_else(|_| item.read_name())).ok()?;
+        "search_path"
+    } else {
+        return None;
+    };
+    *cursor = ahead;
+    Some((kind, slice_between(start, cursor)))
+}
+
+fn replace_option(source: &str, kind: &str, option: &str) -> SqlResult<String> {
+    let tokens = tokenize(source);
+    let mut cursor = StatementCursor::new(source, &tokens);
+    cursor.eat_any(&["create or replace function", "create function"]);
+    let (mut replaced, mut copied) = ("create or replace function ".to_owned(), cursor.offset());
+    read_signature(&mut cursor)?;
+    while !cursor.is_done() && !cursor.is_at("return") {
+        let start = cursor.offset();
+        match read_option(&mut cursor) {
+            Some((found, _)) if found == kind => {
+                replaced.push_str(&source[copied..start]);
+                copied = cursor.offset();
+            }
+            Some(_) => {}
+            None => cursor.tokens.0 = &cursor.tokens.0[1..],
+        }
+    }
+    replaced.push_str(&source[copied..cursor.offset()]);
+    let altered = format!("{}\n{option} {}", replaced.trim_end(), &source[cursor.offset()..]);
+    Ok(altered.trim_end().to_owned())
+}
+
+/// The schemas of a function's `SET search_path`.
+pub(super) fn list_search_path(source: &str) -> Vec<String> {
+    let tokens = tokenize(source);
+    let options = TokenCursor(&tokens).positions().filter_map(|tokens| {
+        read_option(&mut StatementCursor { text: source, tokens })
+            .filter(|(kind, _)| *kind == "search_path")
+    });
+    options.flat_map(|(_, option)| tokenize(option)).skip(3).map(|token| token.text).collect()
+}

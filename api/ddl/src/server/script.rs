@@ -1,0 +1,133 @@
+//! Splits a script into statements and classifies them.
+
+use aerodb_sql::{SourcePosition, SqlError, SqlResult, split_script};
+
+use crate::definitions::tokens::{TokenCursor, tokenize};
+
+/// The first words of the statements that a definition block can contain.
+const BLOCK_VERBS: [&str; 6] = ["create", "alter", "drop", "grant", "revoke", "comment"];
+/// The position of a script's first character.
+pub(super) const START: SourcePosition = SourcePosition { line: 1, column: 1 };
+
+/// What runs a statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StatementKind {
+    /// DDL, a session setting, or a `DO` block that contains only DDL.
+    Definition,
+    /// Any other statement, which the interpreter runs or refuses.
+    Data,
+    /// `BEGIN` or `START TRANSACTION`.
+    Begin,
+    /// `COMMIT` or `END`.
+    Commit,
+    /// `ROLLBACK` or `ABORT`.
+    Rollback,
+}
+
+/// One statement of a script.
+#[derive(Clone, Debug)]
+pub struct ScriptStatement<'s> {
+    /// Its source, without the semicolon.
+    pub text: &'s str,
+    /// Where it starts in the script.
+    pub position: SourcePosition,
+    /// What runs it.
+    pub kind: StatementKind,
+    /// PostgreSQL's command tag, such as `CREATE TABLE`.
+    pub command: String,
+}
+
+impl ScriptStatement<'_> {
+    /// Converts the position of an error in this statement to a position in the script.
+    pub fn locate_error(&self, error: SqlError) -> SqlError {
+        shift_error(error, self.position)
+    }
+}
+
+/// Converts the position of an error in a fragment that starts at `origin`.
+pub(super) fn shift_error(mut error: SqlError, origin: SourcePosition) -> SqlError {
+    let inner = error.position.unwrap_or(START);
+    let indent = if inner.line <= 1 { origin.column.saturating_sub(1) } else { 0 };
+    let line = origin.line + inner.line.saturating_sub(1);
+    error.position = Some(SourcePosition { line, column: inner.column + indent });
+    error
+}
+
+/// The position after `text`, which starts at `start`.
+pub(super) fn advance_position(start: SourcePosition, text: &str) -> SourcePosition {
+    text.chars().fold(start, |at, character| match character {
+        '\n' => SourcePosition { line: at.line + 1, column: 1 },
+        _ => SourcePosition { column: at.column + 1, ..at },
+    })
+}
+
+/// The statements of a script.
+pub fn classify_script(script: &str) -> SqlResult<Vec<ScriptStatement<'_>>> {
+    let (mut offset, mut position) = (0, START);
+    let statements = split_script(script)?.into_iter().map(|text| {
+        let start = text.as_ptr().addr() - script.as_ptr().addr();
+        position = advance_position(position, &script[offset..start]);
+        offset = start;
+        let (kind, command) = classify_statement(text);
+        ScriptStatement { text, position, kind, command: command.to_uppercase() }
+    });
+    Ok(statements.collect())
+}
+
+fn classify_statement(text: &str) -> (StatementKind, String) {
+    use StatementKind::{Begin, Commit, Data, Definition, Rollback};
+    let tokens = tokenize(text);
+    let mut cursor = TokenCursor(&tokens);
+    let verb = cursor.name().unwrap_or("select");
+    // `ROLLBACK TO` and `COMMIT AND CHAIN` do not simply end the transaction.
+    let is_bare = cursor.0.iter().all(|token| token.is("work") || token.is("transaction"));
+    let (kind, command) = match verb {
+        "create" | "alter" | "drop" => {
+            cursor.eat("or replace");
+            cursor.eat_any(&["unique", "unlogged", "temporary", "temp"]);
+            let object = if cursor.eat("default privileges") {
+                "default privileges"
+            } else {
+                cursor.name().unwrap_or_default()
+            };
+            return (Definition, format!("{verb} {object}"));
+        }
+        "grant" | "revoke" | "comment" | "set" | "reset" | "notify" | "analyze" => {
+            (Definition, verb)
+        }
+        "do" if find_definition_block(text).is_some() => (Definition, verb),
+        "select" if clears_search_path(TokenCursor(&tokens)) => (Definition, verb),
+        "begin" | "start" if !cursor.contains("read only") => (Begin, "begin"),
+        "commit" | "end" if is_bare => (Commit, "commit"),
+        "rollback" | "abort" if is_bare => (Rollback, "rollback"),
+        "with" => {
+            cursor.take_until(&["select", "insert", "update", "delete"]);
+            (Data, cursor.name().unwrap_or("select"))
+        }
+        "values" | "table" => (Data, "select"),
+        _ => (Data, verb),
+    };
+    (kind, command.to_owned())
+}
+
+/// Whether it is the statement with which `pg_dump` clears the search path.
+pub(super) fn clears_search_path(mut statement: TokenCursor<'_>) -> bool {
+    statement.eat("select pg_catalog . set_config (")
+        && statement.0.len() == 6
+        && statement.literals().eq(["search_path", ""])
+}
+
+/// The byte range of a `DO` block's dollar-quoted body, if its first statement is a definition.
+pub(super) fn find_definition_block(text: &str) -> Option<std::ops::Range<usize>> {
+    let tokens = tokenize(text);
+    let mut cursor = TokenCursor(&tokens);
+    cursor.eat_any(&["do language plpgsql", "do"]).then_some(())?;
+    let (quoted, rest) = cursor.0.split_first()?;
+    let mut rest = TokenCursor(rest);
+    rest.eat("language plpgsql");
+    let start = quoted.offset + 2 + text[quoted.offset..].strip_prefix('$')?.find('$')?;
+    let range = start..start + quoted.text.len();
+    let body = tokenize(text.get(range.clone())?);
+    let mut body = TokenCursor(&body);
+    (rest.0.is_empty() && body.eat("begin") && body.eat_any(&BLOCK_VERBS)).then_some(range)
+}

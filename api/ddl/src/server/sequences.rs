@@ -1,0 +1,196 @@
+//! Sequences, including those of `serial` and identity columns.
+
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::cursor::{StatementCursor, exceed, refuse};
+use super::model::{ModelSequence, ObjectKey, ValueSource};
+use super::reader::{
+    DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
+};
+use super::tables::USE_COLLECTION_API;
+
+/// The sequences of a cluster.
+const SEQUENCES_MAX: usize = 2_000;
+const DEFAULT_SEQUENCE: ModelSequence = ModelSequence { start: 1, increment: 1, owner: None };
+
+impl DefinitionReader {
+    pub(super) fn create_sequence(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
+        let mut sequence = DEFAULT_SEQUENCE;
+        self.read_sequence_options(cursor, &mut sequence)?;
+        if self.model.has_relation(&key) {
+            return self.fail_unless(is_optional, report_duplicate_relation(&key));
+        }
+        self.add_sequence(key, sequence).map(drop)
+    }
+
+    pub(super) fn alter_sequence(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (is_optional, key) = (cursor.eat("if exists"), cursor.read_key()?);
+        let Some(mut sequence) = self.model.sequences.get(&key).cloned() else {
+            cursor.take_until(&[]);
+            return self.fail_unless(is_optional, report_missing_relation(&key));
+        };
+        if cursor.is_at("owner to") {
+            return read_owner(cursor);
+        }
+        if self.is_identity_sequence(&key) && cursor.tokens.contains("owned by") {
+            return Err(refuse("a new owner of an identity sequence", "Use DROP IDENTITY."));
+        }
+        self.read_sequence_options(cursor, &mut sequence)?;
+        if let Some((table, _)) = &sequence.owner {
+            self.edit_table(table, USE_COLLECTION_API)?;
+        }
+        self.model.sequences.insert(key, sequence);
+        Ok(())
+    }
+
+    /// Creates the sequence of a `serial` column.
+    pub(super) fn add_owned_sequence(
+        &mut self,
+        table: &ObjectKey,
+        column: &str,
+    ) -> SqlResult<ObjectKey> {
+        let owner = Some((table.clone(), column.to_owned()));
+        let key = self.name_sequence(table, column);
+        self.add_sequence(key, ModelSequence { owner, ..DEFAULT_SEQUENCE })
+    }
+
+    /// Reads the options that can follow `AS IDENTITY`, and creates the sequence.
+    pub(super) fn read_identity_sequence(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        table: &ObjectKey,
+        column: &str,
+    ) -> SqlResult<ObjectKey> {
+        let (mut key, mut sequence) = (self.name_sequence(table, column), DEFAULT_SEQUENCE);
+        if cursor.eat("(") {
+            if cursor.eat("sequence name") {
+                key = (table.0.clone(), cursor.read_key()?.1);
+            }
+            self.read_sequence_options(cursor, &mut sequence)?;
+            cursor.expect(")")?;
+        }
+        sequence.owner = Some((table.clone(), column.to_owned()));
+        self.add_sequence(key, sequence)
+    }
+
+    fn name_sequence(&self, table: &ObjectKey, column: &str) -> ObjectKey {
+        (table.0.clone(), self.choose_index_name(table, &format!("{}_{column}", table.1), "seq"))
+    }
+
+    fn add_sequence(&mut self, key: ObjectKey, sequence: ModelSequence) -> SqlResult<ObjectKey> {
+        self.require_own_schema(&key.0)?;
+        if self.model.has_relation(&key) {
+            return Err(report_duplicate_relation(&key));
+        }
+        if self.model.sequences.len() >= SEQUENCES_MAX {
+            return Err(exceed("sequences_max", SEQUENCES_MAX));
+        }
+        self.model.sequences.insert(key.clone(), sequence);
+        Ok(key)
+    }
+
+    fn read_sequence_options(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        sequence: &mut ModelSequence,
+    ) -> SqlResult<()> {
+        let (mut start, mut minimum) = (None, None);
+        while !cursor.is_done() && !cursor.is_at(")") {
+            let option = *cursor;
+            if cursor.eat_any(&["start with", "start"]).is_some() {
+                start = Some(cursor.read_integer()?);
+            } else if cursor.eat_any(&["increment by", "increment"]).is_some() {
+                sequence.increment = cursor.read_integer()?;
+                if sequence.increment < 1 {
+                    return Err(option.refuse_next("Use a positive increment."));
+                }
+            } else if cursor.eat("minvalue") {
+                minimum = Some(cursor.read_integer()?);
+            } else if cursor.eat("maxvalue") {
+                // A column's type enforces its own maximum.
+                if ![i16::MAX.into(), i32::MAX.into(), i64::MAX].contains(&cursor.read_integer()?) {
+                    return Err(option.refuse_next("Limit the column with a check constraint."));
+                }
+            } else if cursor.eat("cache") {
+                cursor.read_integer()?;
+            } else if cursor.eat("as") {
+                cursor.read_name()?;
+            } else if cursor.eat("owned by") {
+                sequence.owner = self.read_owning_column(cursor)?;
+            } else if cursor.eat_any(&["no minvalue", "no maxvalue", "no cycle"]).is_none() {
+                return Err(cursor.refuse_next("Remove it. To restart a sequence, call setval."));
+            }
+        }
+        sequence.start = start.unwrap_or(minimum.map_or(sequence.start, |minimum| {
+            if sequence.start == 1 { minimum } else { sequence.start }
+        }));
+        Ok(())
+    }
+
+    fn read_owning_column(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<Option<(ObjectKey, String)>> {
+        if cursor.eat("none") {
+            return Ok(None);
+        }
+        let first = cursor.read_name()?;
+        cursor.expect(".")?;
+        let second = cursor.read_name()?;
+        let (table, column) = if cursor.eat(".") {
+            ((first, second), cursor.read_name()?)
+        } else {
+            (("public".to_owned(), first), second)
+        };
+        self.edit_table(&table, USE_COLLECTION_API)?.require_column(&column)?;
+        Ok(Some((table, column)))
+    }
+
+    fn is_identity_sequence(&self, key: &ObjectKey) -> bool {
+        let owner = self.model.sequences.get(key).and_then(|sequence| sequence.owner.as_ref());
+        let column =
+            owner.and_then(|(table, name)| self.model.tables.get(table)?.find_column(name));
+        column.is_some_and(|column| {
+            matches!(&column.source, ValueSource::Identity { sequence, .. }
+                if sequence == key)
+        })
+    }
+
+    /// Drops the sequences of a table, or of one of its columns.
+    pub(super) fn drop_owned_sequences(&mut self, table: &ObjectKey, column: Option<&str>) {
+        let dropped = self.model.sequences.extract_if(.., |_, sequence| {
+            let owner = sequence.owner.as_ref();
+            owner.is_some_and(|it| it.0 == *table && column.is_none_or(|name| name == it.1))
+        });
+        for (key, _) in dropped {
+            self.dropped_sequences.push(key);
+            self.has_drops = true;
+        }
+    }
+
+    pub(super) fn drop_sequence(
+        &mut self,
+        key: &ObjectKey,
+        is_optional: bool,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        if self.is_identity_sequence(key) {
+            let message = format!("cannot drop sequence {} because a column requires it", key.1);
+            return Err(SqlError::new("2BP01", message));
+        }
+        if self.model.sequences.remove(key).is_none() {
+            return self.fail_unless(is_optional, report_missing_relation(key));
+        }
+        self.spend(self.measure_model())?;
+        self.dropped_sequences.push(key.clone());
+        let mut dependents = Vec::new();
+        for (name, table) in &mut self.model.tables {
+            for column in table.columns.iter_mut().filter(|it| it.source.sequence() == Some(key)) {
+                column.source = ValueSource::Plain;
+                dependents.push(format!("the default of {}.{}", name.1, column.name));
+            }
+        }
+        self.report_dependents(&format!("sequence {}", key.1), dependents, cascades)
+    }
+}

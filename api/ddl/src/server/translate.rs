@@ -1,0 +1,178 @@
+//! Passes the model to the translation that `aerodb move` also uses. Defaults, generated columns,
+//! checks and triggers are left out, because the interpreter runs them.
+
+use std::collections::BTreeSet;
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_sql::SqlFunction;
+use serde_json::Value;
+
+use super::model::{
+    ColumnType, DefinitionModel, ElementType, IndexKey, ModelIndex, ModelTable, ObjectKey,
+    format_origin,
+};
+use super::render::quote_key;
+use super::routines::list_search_path;
+use crate::definitions::tokens::tokenize;
+use crate::{
+    DatabaseSchema, ProjectPlan, Routine, SchemaGrant, SqlStatement, TableColumn, TableGrant,
+    TableIndex, TableSchema, plan_project,
+};
+
+/// The size of a function that a policy can inline.
+const INLINED_SOURCE_BYTES_MAX: usize = 16 << 10;
+
+/// The native form of all tables and of the policies of files.
+pub(super) fn translate_model(model: &DefinitionModel, compiled: &SqlSchema) -> ProjectPlan {
+    let mut plan = plan_project(&describe_database(model, compiled), String::new());
+    plan.collections.retain(|it| !model.native_collections.contains_key(&it.name));
+    for collection in &mut plan.collections {
+        // The interpreter checks `NOT NULL`, after BEFORE triggers and with its SQLSTATE.
+        if let Some(Value::Object(schema)) = collection.definition.get_mut("schema") {
+            schema.remove("required");
+            let properties = schema.get_mut("properties").and_then(Value::as_object_mut);
+            properties.into_iter().flat_map(|all| all.values_mut()).for_each(allow_null);
+        }
+    }
+    plan
+}
+
+fn allow_null(property: &mut Value) {
+    if let Some(name) = property.get_mut("type").filter(|name| name.is_string()) {
+        *name = Value::Array(vec![name.take(), "null".into()]);
+        if let Some(Value::Array(labels)) = property.get_mut("enum") {
+            labels.push(Value::Null);
+        }
+    }
+}
+
+fn describe_database(model: &DefinitionModel, compiled: &SqlSchema) -> DatabaseSchema {
+    let mut schema =
+        DatabaseSchema { has_all_grants: true, runs_in_server: true, ..Default::default() };
+    for (name, has_integer_ids) in &model.native_collections {
+        let sql_type = if *has_integer_ids { "bigint" } else { "text" }.to_owned();
+        let id = TableColumn { name: "id".into(), sql_type, not_null: true, ..Default::default() };
+        schema.tables.push(TableSchema {
+            schema: "public".to_owned(),
+            name: name.clone(),
+            columns: vec![id],
+            primary_key: vec!["id".to_owned()],
+            row_security: true,
+            ..TableSchema::default()
+        });
+    }
+    for (key, table) in &model.tables {
+        schema.tables.push(describe_table(model, key, table));
+        schema.grants.extend(table.grants.iter().map(|(role, operation)| TableGrant {
+            schema: key.0.clone(),
+            table: Some(key.1.clone()),
+            roles: vec![role.clone()],
+            operations: vec![*operation],
+            ..TableGrant::default()
+        }));
+    }
+    schema.tables.push(TableSchema {
+        schema: "storage".to_owned(),
+        name: "objects".to_owned(),
+        row_security: true,
+        policies: model.file_policies.clone(),
+        ..TableSchema::default()
+    });
+    let enums = model.enums.iter();
+    schema.enums =
+        enums.map(|(key, labels)| (format!("{}.{}", key.0, key.1), labels.clone())).collect();
+    schema.schema_grants.extend(model.schema_usage.iter().map(|(name, role)| SchemaGrant {
+        schema: name.clone(),
+        role: role.clone(),
+        revoked: false,
+    }));
+    let functions = compiled.catalog().functions();
+    let names: BTreeSet<_> = functions
+        .map(|function| function.name())
+        .chain(model.tables.keys().map(|(schema, name)| (schema.as_str(), name.as_str())))
+        .collect();
+    for function in compiled.catalog().functions() {
+        let name = (function.name().0.to_owned(), function.name().1.to_owned());
+        // A statement that does not parse stands for a function that cannot be inlined.
+        let text = if can_inline(function, &names) {
+            function.source().to_owned()
+        } else {
+            format!("create function {}(", quote_key(&name))
+        };
+        schema.others.push(SqlStatement { text, place: String::new() });
+        schema.routines.push(Routine {
+            name,
+            arguments: function.inputs().count(),
+            executors: function.grantees().clone(),
+            ..Routine::default()
+        });
+    }
+    schema
+}
+
+/// The translation looks unqualified names up in `public`, whatever the function's search path.
+fn can_inline(function: &SqlFunction, names: &BTreeSet<(&str, &str)>) -> bool {
+    if function.source().len() > INLINED_SOURCE_BYTES_MAX {
+        return false;
+    }
+    let path = list_search_path(function.source());
+    let tokens = tokenize(function.source());
+    let body: Vec<_> = tokens.iter().filter(|token| token.name().is_none()).collect();
+    let body = body.into_iter().flat_map(|literal| tokenize(&literal.text));
+    let all: Vec<_> = tokens.iter().cloned().chain(body).collect();
+    let mut unqualified = all.windows(2).filter(|pair| !pair[0].is(".")).map(|pair| &pair[1].text);
+    !unqualified.any(|name| {
+        let mut earlier = path.iter().take_while(|schema| *schema != "public");
+        earlier.any(|schema| names.contains(&(schema.as_str(), name.as_str())))
+    })
+}
+
+fn describe_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) -> TableSchema {
+    let columns = table.columns.iter().map(|column| TableColumn {
+        name: column.name.clone(),
+        sql_type: describe_type(model.resolve_type(&column.column_type)),
+        not_null: column.is_not_null,
+        ..TableColumn::default()
+    });
+    TableSchema {
+        schema: key.0.clone(),
+        name: key.1.clone(),
+        columns: columns.collect(),
+        primary_key: table.primary_key.clone(),
+        foreign_keys: table.foreign_keys.clone(),
+        indexes: table.indexes.iter().map(describe_index).collect(),
+        row_security: table.has_row_security,
+        policies: table.policies.clone(),
+        place: format_origin(table.origin),
+        ..TableSchema::default()
+    }
+}
+
+fn describe_type(column_type: &ColumnType) -> String {
+    let element = match &column_type.element {
+        ElementType::BuiltIn(name) => name.clone(),
+        ElementType::Named((schema, name)) => format!("{schema}.{name}"),
+    };
+    if column_type.is_array { element + "[]" } else { element }
+}
+
+fn describe_index(index: &ModelIndex) -> TableIndex {
+    let describe = |key: &IndexKey| {
+        if key.is_expression {
+            format!("({})", key.source)
+        } else if key.is_descending {
+            format!("{} desc", key.source)
+        } else {
+            key.source.clone()
+        }
+    };
+    TableIndex {
+        name: index.name.clone(),
+        columns: index.keys.iter().map(describe).collect(),
+        unique: index.is_unique,
+        method: index.method.clone(),
+        condition: index.condition.clone(),
+        nulls_equal: false,
+        place: format_origin(index.origin),
+    }
+}

@@ -1,0 +1,177 @@
+//! Column types, enums and domains.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::{SqlError, SqlResult, SqlStatement};
+use sqlparser::dialect::PostgreSqlDialect;
+use sqlparser::parser::Parser;
+
+use super::constraints::CONSTRAINTS_MAX;
+use super::cursor::{StatementCursor, exceed, refuse};
+use super::model::{
+    ColumnType, ElementType, ModelCheck, ModelDomain, ObjectKey, choose_name, describe_key,
+};
+use super::reader::{DefinitionReader, read_owner};
+use super::tables::{COLUMN_OPTIONS, read_row_expression};
+use crate::definitions::sql::type_text;
+
+/// The labels of one enum.
+const LABELS_MAX: usize = 10_000;
+
+impl DefinitionReader {
+    pub(super) fn read_type(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<ColumnType> {
+        let (mut element, start) = (*cursor, *cursor);
+        let written = cursor.take_until(&COLUMN_OPTIONS);
+        // The interpreter refuses the types and modifiers that it lacks, with an alternative.
+        SqlStatement::parse(&format!("drop function f(in a {written})"))
+            .map_err(|error| start.locate(error))?;
+        let mut name = start;
+        let key = name.read_key()?;
+        let stops: Vec<_> = COLUMN_OPTIONS.into_iter().chain(["[", "array"]).collect();
+        let element = element.take_until(&stops);
+        let is_array = element.len() < written.len();
+        let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(element);
+        let printed = parser.and_then(|mut it| it.parse_data_type()).map(|it| type_text(&it));
+        let element = match printed {
+            Ok(_) if key.1 == "vector" => {
+                let dimensions = name.eat("(").then(|| name.read_integer()).transpose()?;
+                let dimensions = dimensions.map(|count| format!("({count})")).unwrap_or_default();
+                ElementType::BuiltIn(format!("vector{dimensions}"))
+            }
+            Ok(printed) if !printed.contains('.') && is_built_in(&printed) => {
+                ElementType::BuiltIn(printed)
+            }
+            _ if is_array && self.model.domains.contains_key(&key) => {
+                return Err(start.locate(refuse("an array of a domain", "Use its base type.")));
+            }
+            _ if self.model.has_type(&key) => ElementType::Named(key),
+            _ => return Err(start.locate(report_missing_type(&key))),
+        };
+        Ok(ColumnType { element, is_array })
+    }
+
+    fn read_new_type_name(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<ObjectKey> {
+        let key = cursor.read_key()?;
+        self.require_own_schema(&key.0)?;
+        if self.model.has_type(&key) || self.has_table(&key) {
+            return Err(SqlError::new("42710", format!("type \"{}\" already exists", key.1)));
+        }
+        Ok(key)
+    }
+
+    pub(super) fn create_enum(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let key = self.read_new_type_name(cursor)?;
+        if !cursor.eat("as enum") {
+            let alternative = "Use jsonb for columns, and RETURNS TABLE for functions.";
+            return Err(cursor.locate(refuse("a type that is not an enum", alternative)));
+        }
+        let labels = if cursor.eat("( )") {
+            Vec::new()
+        } else {
+            cursor.read_group(StatementCursor::read_string)?
+        };
+        if labels.len() > LABELS_MAX {
+            return Err(exceed("labels_max", LABELS_MAX));
+        }
+        let mut seen = BTreeSet::new();
+        if let Some(label) = labels.iter().find(|label| !seen.insert(*label)) {
+            return Err(report_duplicate_label(label));
+        }
+        self.model.enums.insert(key, labels);
+        self.is_stale = true;
+        Ok(())
+    }
+
+    pub(super) fn alter_type(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let key = cursor.read_key()?;
+        if !self.model.has_type(&key) {
+            return Err(report_missing_type(&key));
+        }
+        let labels = self.model.enums.get_mut(&key).filter(|_| cursor.eat("add value"));
+        let Some(labels) = labels else { return read_owner(cursor) };
+        let (is_optional, label) = (cursor.eat("if not exists"), cursor.read_string()?);
+        let mut position = labels.len();
+        if let Some(side) = cursor.eat_any(&["before", "after"]) {
+            let neighbor = cursor.read_string()?;
+            let Some(at) = labels.iter().position(|known| *known == neighbor) else {
+                let message = format!("\"{neighbor}\" is not an existing enum label");
+                return Err(SqlError::new("22023", message));
+            };
+            position = at + usize::from(side == "after");
+        }
+        if labels.contains(&label) {
+            return self.fail_unless(is_optional, report_duplicate_label(&label));
+        }
+        if labels.len() >= LABELS_MAX {
+            return Err(exceed("labels_max", LABELS_MAX));
+        }
+        labels.insert(position, label);
+        self.is_stale = true;
+        Ok(())
+    }
+
+    pub(super) fn create_domain(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let key = self.read_new_type_name(cursor)?;
+        cursor.eat("as");
+        let base = self.read_type(cursor)?;
+        if self.model.find_domain(&base).is_some() {
+            return Err(refuse("a domain over a domain", "Repeat its base type and its checks."));
+        }
+        let mut domain =
+            ModelDomain { base, is_not_null: false, default: None, checks: Vec::new() };
+        while !cursor.is_done() {
+            let name = cursor.eat("constraint").then(|| cursor.read_name()).transpose()?;
+            match cursor.eat_any(&["not null", "null", "default", "check"]) {
+                Some("default") => domain.default = Some(cursor.read_expression(&COLUMN_OPTIONS)?),
+                Some("check") if domain.checks.len() >= CONSTRAINTS_MAX => {
+                    return Err(exceed("constraints_max", CONSTRAINTS_MAX));
+                }
+                Some("check") => {
+                    let is_taken = |name: &str| domain.checks.iter().any(|it| it.name == name);
+                    let name = name.unwrap_or_else(|| choose_name(&key.1, "check", is_taken));
+                    let expression = read_row_expression(cursor)?;
+                    domain.checks.push(ModelCheck { name, expression, is_unvalidated: false });
+                }
+                Some(option) => domain.is_not_null = option == "not null",
+                None => return Err(cursor.refuse_next("Remove this clause.")),
+            }
+        }
+        self.model.domains.insert(key, domain);
+        Ok(())
+    }
+}
+
+/// `sqlparser` also knows the types of other databases, whose names an app can use for its own.
+fn is_built_in(printed: &str) -> bool {
+    const NAMES: [&str; 20] = [
+        "bigint",
+        "boolean",
+        "bytea",
+        "character varying",
+        "date",
+        "double precision",
+        "integer",
+        "interval",
+        "json",
+        "jsonb",
+        "name",
+        "numeric",
+        "real",
+        "smallint",
+        "text",
+        "time without time zone",
+        "timestamp with time zone",
+        "timestamp without time zone",
+        "uuid",
+        "vector",
+    ];
+    NAMES.contains(&printed.split('(').next().unwrap_or_default())
+}
+
+pub(super) fn report_missing_type(key: &ObjectKey) -> SqlError {
+    SqlError::new("42704", format!("type \"{}\" does not exist", describe_key(key)))
+}
+
+fn report_duplicate_label(label: &str) -> SqlError {
+    SqlError::new("42710", format!("enum label \"{label}\" already exists"))
+}

@@ -1,0 +1,181 @@
+//! Checks of a table that have to wait for the last statement.
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_proto::{SqlColumnSource, SqlTableSchema};
+use aerodb_sql::{
+    QueryResult, ScanOrder, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlLimits,
+    SqlMeter, SqlResult, SqlSession, SqlStatement, SqlTable,
+};
+
+use super::cursor::refuse;
+use super::model::{
+    API_ROLES, DefinitionModel, ModelTable, ObjectKey, ValueSource, describe_key, is_key,
+};
+use super::reader::report_missing_relation;
+use super::records::{has_integer_ids, is_id_counter};
+use super::render::quote_key;
+
+/// The work of one query on a database without rows.
+const PROBE_LIMITS: SqlLimits = SqlLimits { steps_max: 20_000, ..SqlLimits::READING };
+/// The column names that are always valid field names.
+const NAME_RULE: &str = "Use ASCII letters, digits and _, starting with a letter.";
+
+/// Refuses what a collection cannot store as PostgreSQL does.
+pub(super) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
+    if table.columns.is_empty() {
+        return Err(refuse("a table without columns", "Drop the table."));
+    }
+    for column in &table.columns {
+        let (name, is_id) = (column.name.as_str(), table.primary_key == [column.name.as_str()]);
+        let is_word = name.starts_with(|first: char| first.is_ascii_alphabetic())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        if name == "id" && !is_id {
+            let what = "a column named id that is not the whole primary key";
+            return Err(refuse(what, "Make it the primary key in the same script, or rename it."));
+        }
+        if name.starts_with(['_', '$', '(']) || name.contains('.') || (is_id && !is_word) {
+            return Err(refuse(&format!("the column name \"{name}\""), NAME_RULE));
+        }
+        let Some(sequence) = column.source.sequence() else { continue };
+        if !model.sequences.contains_key(sequence) {
+            return Err(report_missing_relation(sequence));
+        }
+        let is_integer_id = is_id && model.find_integer_id(table).is_some();
+        if is_integer_id != is_id_counter(model, sequence) {
+            let what = "an integer primary key with a shared sequence, or one that does not count \
+                        1, 2, 3,";
+            return Err(refuse(what, "Use serial or an identity column without options."));
+        }
+    }
+    let own_role = table.grants.iter().find(|(role, _)| !API_ROLES.contains(&role.as_str()));
+    if let Some((role, _)) = own_role.filter(|_| !table.has_row_security) {
+        let what = format!("a grant to the role {role} on a table without row-level security");
+        return Err(refuse(&what, "Enable row-level security, and create a policy for the role."));
+    }
+    let unique = table.indexes.iter().filter(|index| index.is_unique).flat_map(|it| &it.keys);
+    let keys = unique.filter(|key| !key.is_expression).map(|key| &key.source);
+    for column in keys.chain(&table.primary_key).filter_map(|name| table.find_column(name)) {
+        if model.resolve_type(&column.column_type).is_array {
+            let what = format!("a unique key on the array column \"{}\"", column.name);
+            return Err(refuse(&what, "Put the key on a generated text column."));
+        }
+    }
+    check_foreign_keys(model, table)
+}
+
+fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
+    for key in &table.foreign_keys {
+        let target = model.tables.get(&key.table);
+        if is_key(&key.table, "storage", "objects") || is_key(&key.table, "storage", "buckets") {
+            return Err(refuse("a foreign key to storage", "Store the file's bucket and name."));
+        }
+        if target.is_none() && !model.is_native(&key.table) && !is_key(&key.table, "auth", "users")
+        {
+            return Err(report_missing_relation(&key.table));
+        }
+        if key.referred.is_empty() && target.is_some_and(|it| it.primary_key.is_empty()) {
+            let message = format!("there is no primary key for referenced table {}", key.table.1);
+            return Err(SqlError::new("42830", message));
+        }
+        // The translation refuses keys that do not reference an ID.
+        let is_to_id = key.referred.is_empty()
+            || target.is_none_or(|target| target.primary_key == key.referred);
+        let ([name], true) = (&key.columns[..], is_to_id) else { continue };
+        let Some(column) = table.find_column(name) else { continue };
+        let column_type = model.resolve_type(&column.column_type);
+        if column_type.is_array || column_type.is_integer() != has_integer_ids(model, &key.table) {
+            let message = format!(
+                "foreign key constraint \"{}\" cannot be implemented: column \"{name}\" and the \
+                 key of {} have incompatible types",
+                key.name,
+                describe_key(&key.table)
+            );
+            return Err(SqlError::new("42804", message));
+        }
+        if key.on_delete == "set null" && matches!(column.source, ValueSource::Generated(_)) {
+            return Err(SqlError::new("42601", "a generated column cannot be set to null"));
+        }
+    }
+    Ok(())
+}
+
+/// Resolves the names and types in a table's expressions. The interpreter would otherwise do so
+/// only at the first write.
+pub(super) fn bind_expressions(
+    compiled: &SqlSchema,
+    key: &ObjectKey,
+    table: &ModelTable,
+    record: &SqlTableSchema,
+) -> SqlResult<()> {
+    let name = quote_key(key);
+    let bind = |subject: String, query: String| {
+        run_probe(compiled, &query).map(drop).map_err(|mut error| {
+            error.message = format!("{subject} of table {}: {}", describe_key(key), error.message);
+            error.position = None;
+            error
+        })
+    };
+    // The queries return no rows, so they evaluate no expression.
+    for column in record.columns.iter().filter(|column| !column.expression.is_empty()) {
+        let value = format!("({})::{}", column.expression, column.sql_type);
+        let query = if column.source() == SqlColumnSource::Generated {
+            format!("select {value} from {name}")
+        } else {
+            format!("select {value} where false")
+        };
+        bind(format!("column {}", column.name), query)?;
+    }
+    for check in &record.checks {
+        bind(
+            format!("check {}", check.name),
+            format!("select not ({}) from {name}", check.expression),
+        )?;
+    }
+    for index in &table.indexes {
+        let keys = index.keys.iter().filter(|key| key.is_expression).map(|key| &key.source);
+        // An index that the translation does not create may use any function.
+        for expression in keys.chain(&index.condition).filter(|_| index.is_unique) {
+            bind(format!("index {}", index.name), format!("select ({expression}) from {name}"))?;
+        }
+    }
+    Ok(())
+}
+
+/// Runs a query as if all tables were empty.
+pub(super) fn run_probe(compiled: &SqlSchema, query: &str) -> SqlResult<QueryResult> {
+    let caller = SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true };
+    let statement = SqlStatement::parse(query)?;
+    SqlSession::new(compiled.catalog(), &mut EmptyHost(caller), PROBE_LIMITS)
+        .execute(&statement, &[])
+}
+
+/// A database without rows.
+struct EmptyHost(SqlCaller);
+
+impl SqlHost for EmptyHost {
+    fn now_micros(&self) -> i64 {
+        0
+    }
+
+    fn fill_random(&mut self, bytes: &mut [u8]) {
+        bytes.fill(0);
+    }
+
+    fn caller(&self) -> &SqlCaller {
+        &self.0
+    }
+
+    fn authorize_definer(&self) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn set_definer(&mut self, _is_definer: bool) {}
+
+    fn can_order(&self, _table: &SqlTable, _order: &ScanOrder) -> bool {
+        false
+    }
+
+    fn scan(&mut self, _request: &ScanRequest<'_>, _meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        Ok(ScanPage { rows: Vec::new(), next: None })
+    }
+}

@@ -139,8 +139,9 @@ fn describe_wanted(
         // The order in which `source` lists them decides which of two equal indexes is created.
         table.indexes.sort_by_key(|index| !index.is_constraint);
     }
-    let is_affected = |has_drops: bool, table: &ModelTable| has_drops || table.origin.is_some();
-    for table in reader.model.tables.values().filter(|it| is_affected(reader.has_drops, it)) {
+    let is_affected =
+        |revalidates_all: bool, table: &ModelTable| revalidates_all || table.origin.is_some();
+    for table in reader.model.tables.values().filter(|it| is_affected(reader.revalidates_all, it)) {
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
     }
     let may_use = |role: &str| reader.model.schema_usage.contains(&("public".into(), role.into()));
@@ -158,7 +159,7 @@ fn describe_wanted(
     for (key, table) in &model.tables {
         let source = render_table(model, key, table);
         let record = SqlTableSchema { source, ..describe_table(model, key, table) };
-        if is_affected(reader.has_drops, table) {
+        if is_affected(reader.revalidates_all, table) {
             bind_expressions(&compiled, key, table, &record).map_err(attribute(table.origin))?;
         }
         records.insert(name_collection(key), (key.clone(), record));

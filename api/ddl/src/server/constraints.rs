@@ -171,7 +171,11 @@ impl DefinitionReader {
 
     fn claim_index_name(&self, table: &ObjectKey, name: String) -> SqlResult<String> {
         let key = (table.0.clone(), name);
-        if self.model.has_relation(&key) { Err(report_duplicate_relation(&key)) } else { Ok(key.1) }
+        if !self.is_loading() && self.model.has_relation(&key) {
+            Err(report_duplicate_relation(&key))
+        } else {
+            Ok(key.1)
+        }
     }
 
     pub(super) fn choose_index_name(&self, table: &ObjectKey, stem: &str, label: &str) -> String {
@@ -200,9 +204,11 @@ impl DefinitionReader {
         while let Some(event) = cursor.eat_any(&["on delete", "on update"]) {
             let action = cursor.eat_any(&["no action", "restrict", "cascade", "set null"]);
             let action = action.ok_or_else(|| cursor.refuse_next("Use SET NULL or a trigger."))?;
-            // `ON UPDATE` never applies, because the ID of a document cannot change.
             if event == "on delete" {
                 on_delete = action;
+            } else if matches!(action, "cascade" | "set null") {
+                let message = "ON UPDATE acts as RESTRICT: a referenced key cannot be changed";
+                self.notify("warning", message.to_owned());
             }
         }
         let table = self.edit_table(key, USE_COLLECTION_API)?;

@@ -219,7 +219,7 @@ impl DefinitionReader {
         }
         self.model.enums.remove(key);
         self.model.domains.remove(key);
-        (self.is_stale, self.has_drops) = (true, true);
+        (self.is_stale, self.revalidates_all) = (true, true);
         let functions = self.remove_broken_functions(&key.1)?;
         self.report_dependents(&object, functions, cascades)
     }

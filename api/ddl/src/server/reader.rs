@@ -61,8 +61,8 @@ pub(super) struct DefinitionReader {
     pub(super) is_stale: bool,
     pub(super) origin: StatementOrigin,
     pub(super) notices: Vec<SqlNotice>,
-    /// A function or sequence was dropped, which an unchanged table may still use.
-    pub(super) has_drops: bool,
+    /// Something was dropped or retyped that an unchanged table may depend on.
+    pub(super) revalidates_all: bool,
     /// The stored sequences that were dropped.
     pub(super) dropped_sequences: Vec<ObjectKey>,
     steps: usize,
@@ -77,10 +77,16 @@ impl DefinitionReader {
             is_stale: false,
             origin: None,
             notices: Vec::new(),
-            has_drops: false,
+            revalidates_all: false,
             dropped_sequences: Vec::new(),
             steps: 0,
         }
+    }
+
+    /// Whether stored definitions are being read. A table that returns from a snapshot may have
+    /// outlived its schema or types, and must still load so that a statement can repair it.
+    pub(super) fn is_loading(&self) -> bool {
+        self.origin.is_none()
     }
 
     pub(super) fn spend(&mut self, steps: usize) -> SqlResult<()> {
@@ -279,7 +285,7 @@ impl DefinitionReader {
             let error = SqlError::new("42501", format!("permission denied for schema {name}"));
             return Err(advise(error, "Use public, or create a schema."));
         }
-        self.require_known_schema(name)
+        if self.is_loading() { Ok(()) } else { self.require_known_schema(name) }
     }
 
     /// Whether SQL can name this table, whoever created it.

@@ -85,7 +85,7 @@ impl DefinitionReader {
     pub(super) fn drop_functions(&mut self, statement: &str, cascades: bool) -> SqlResult<()> {
         let before = self.list_function_names()?;
         self.define(statement)?;
-        self.has_drops = true;
+        self.revalidates_all = true;
         for key in before.difference(&self.list_function_names()?) {
             let is_dependent = |_: &ObjectKey, condition: TokenCursor<'_>| {
                 condition.calls().any(|called| called.resolve() == *key)

@@ -165,7 +165,7 @@ impl DefinitionReader {
         });
         for (key, _) in dropped {
             self.dropped_sequences.push(key);
-            self.has_drops = true;
+            self.revalidates_all = true;
         }
     }
 

@@ -303,7 +303,7 @@ impl DefinitionReader {
             Some(_) => {
                 let column_type = self.read_type(cursor)?;
                 self.edit_column(key, &name)?.column_type = column_type;
-                self.is_stale = true;
+                (self.is_stale, self.revalidates_all) = (true, true);
                 if cursor.eat("using") {
                     cursor.read_expression(&[","])?;
                     self.edit_table(key, USE_COLLECTION_API)?.rewritten_columns.insert(name);

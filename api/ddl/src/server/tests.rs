@@ -319,6 +319,15 @@ fn what_cannot_be_exact_is_refused() {
 }
 
 #[test]
+fn a_table_that_outlived_its_type_can_be_repaired() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, "create type mood as enum ('calm'); create table days (mood mood)");
+    stored.definitions = SqlDefinitions::default();
+    apply(&mut stored, "create type mood as enum ('calm')");
+    assert_eq!(stored.definitions.enums.len(), 1);
+}
+
+#[test]
 fn inlining_functions_is_bounded() {
     let mut script = "create table t (a int); alter table t enable row level security;
         create function f0(x int) returns boolean language sql as 'select x = 1';"

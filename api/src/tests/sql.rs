@@ -65,7 +65,7 @@ async fn errors_name_their_statement_and_what_was_committed() {
     let api = TestApi::start().await;
     let create = "create table notes (id text primary key, n int);\n";
     for (rest, statement) in [
-        ("select 1; select from from", 3),
+        ("select 1; select 1 +", 3),
         ("select 1; alter table missing add column a int", 3),
         ("rollback", 2),
         ("commit", 2),

@@ -10,7 +10,6 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
 
-use super::changes::OBJECTS;
 use super::errors::convert_error;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -98,9 +97,5 @@ pub(in crate::routes::admin) fn translate_catalog(
     if !has_tables && stored.definitions.source.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let translation = translate_stored(stored).map_err(|failure| convert_error(&failure.error))?;
-    let policies = translation.file_policies;
-    let objects = CollectionPlan { name: OBJECTS.to_owned(), policies, ..Default::default() };
-    let tables = translation.collections.into_iter().chain([objects]);
-    Ok(tables.map(|table| (table.name.clone(), table)).collect())
+    translate_stored(stored).map_err(|error| convert_error(&error))
 }

@@ -335,7 +335,7 @@ async fn create_unless_present(
 ) -> anyhow::Result<()> {
     let is_present = |code: &str| matches!(code, "index_exists" | "policy_exists");
     match client.send(&creation(path, body)?).await {
-        Err(error) if error.problem().is_none_or(|it| !is_present(it.code())) => Err(error.into()),
+        Err(error) if error.problem().is_none_or(|it| !is_present(&it.code())) => Err(error.into()),
         _ => Ok(()),
     }
 }

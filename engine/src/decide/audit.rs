@@ -122,7 +122,7 @@ struct DocumentWrites {
     ids: Vec<String>,
 }
 
-/// What a SQL call that runs in decide has read in one collection.
+/// What SQL that runs in decide has read in one collection.
 #[derive(Default, Serialize)]
 pub(super) struct DocumentReads {
     documents: u64,

@@ -233,6 +233,16 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.attempt(|host| host.fetch_row(table, key))
     }
 
+    fn prepare_insert(
+        &mut self,
+        table: &SqlTable,
+        values: &mut [SqlValue],
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        let table = self.schema.mapped(table)?;
+        self.attempt(|host| host.begin_insert(table, values, meter))
+    }
+
     fn find_conflict(
         &mut self,
         table: &SqlTable,
@@ -251,7 +261,9 @@ impl SqlHost for OverlayHost<'_, '_> {
         _: &mut SqlMeter,
     ) -> SqlResult<()> {
         let table = self.schema.mapped(table)?;
-        self.attempt(|host| host.authorize_existing(table, &row.key))
+        self.attempt(|host| host.authorize_existing(table, &row.key))?;
+        self.record_reads(table, std::slice::from_ref(row));
+        Ok(())
     }
 
     fn authorize_write(

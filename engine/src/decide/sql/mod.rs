@@ -17,7 +17,9 @@ use std::cell::{LazyCell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto as proto;
-use aerodb_sql::{ErrorKind, SqlCaller, SqlLimits, SqlResult, SqlSession, contain_panics};
+use aerodb_sql::{
+    ErrorKind, SqlCaller, SqlError, SqlLimits, SqlResult, SqlSession, contain_panics,
+};
 use proto::command::Op;
 use proto::effect::Kind;
 use proto::{Command, Effect, RunSql, SystemWrite, outcome};
@@ -25,6 +27,7 @@ use proto::{Command, Effect, RunSql, SystemWrite, outcome};
 use super::audit::DocumentReads;
 use super::documents::{DecideError, OverlayWriter};
 use super::{OperationDecision, system};
+use crate::credential::{AccessOperation, Principal};
 use crate::sql::{NoticeLog, SqlOutput, SqlRandom, SqlSchema, WRITE_RESULT_BYTES_MAX, execute};
 use host::OverlayHost;
 pub use outbox::{SQL_HTTP_JOB, SQL_OUTBOX};
@@ -49,7 +52,7 @@ pub(super) struct SqlState {
     caller: OnceCell<SqlCaller>,
     /// The collections in which SQL inserted or updated rows, for their quotas.
     written_collections: BTreeSet<String>,
-    /// What a call read in collections that audit reads, by their names.
+    /// What SQL has read in collections that audit reads, by their names.
     pub(super) audited_reads: BTreeMap<String, DocumentReads>,
     /// The HTTP requests that were queued.
     request_count: usize,
@@ -133,7 +136,10 @@ fn with_host<T>(
     let (result, steps) = contain_panics(|| Ok(run(&schema, &mut host, limits)))
         .unwrap_or_else(|panic| (Err(panic), steps_max));
     let failure = result.as_ref().err().map(|error| error.kind);
-    let result = host.finish(result);
+    let mut result = host.finish(result);
+    if let Err(DecideError::Refused(proto::Refusal { sql: Some(sql), .. })) = &mut result {
+        sql.audited_collections = writer.overlay.sql.audited_reads.keys().cloned().collect();
+    }
     if failure == Some(ErrorKind::Panic) {
         // The panic may have skipped the code that restores these.
         writer.guard = guard;
@@ -152,6 +158,13 @@ fn with_host<T>(
         Some(throttled) => Err(throttled.into()),
         None => result,
     }
+}
+
+/// Whether `who` is an operator or a scoped key that cannot write to any table.
+fn is_read_only(who: &Principal, schema: &SqlSchema) -> bool {
+    use AccessOperation::{Delete, Insert, Update};
+    let can_write = |name: &str| [Insert, Update, Delete].into_iter().any(|it| who.may(it, name));
+    !who.is_bound_by_policies() && !schema.tables().any(|table| can_write(&table.collection))
 }
 
 /// Decides a call or statements. `audit` is written with them if they change anything.
@@ -175,6 +188,11 @@ pub(super) fn run(
         Some(index) => stop.with_index(index as usize),
         None => stop,
     })?;
+    // Sequences and HTTP requests have no table whose access rules would refuse them.
+    if writer.overlay.staged_count() > 0 && is_read_only(who, writer.overlay.catalog().sql()) {
+        let message = "a read-only key or operator cannot change sequences or send HTTP requests";
+        return Err(native::refuse_sql(SqlError::new("42501", message)));
+    }
     let mut effects = Vec::new();
     if let Some(entry) = audit.filter(|_| writer.overlay.staged_count() > 0) {
         for wanted in &entry.collections {

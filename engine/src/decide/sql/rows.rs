@@ -22,6 +22,8 @@ use crate::{body, prepare};
 /// SQL steps for converting and staging a row, and for each index that it has entries in.
 const WRITE_STEPS: usize = 48;
 const INDEX_STEPS: usize = 16;
+/// SQL steps for assigning an ID.
+const ID_STEPS: usize = 16;
 /// Bytes of a written document that count as one SQL step.
 const WRITTEN_BYTES_PER_STEP: usize = 16;
 
@@ -111,15 +113,41 @@ impl OverlayHost<'_, '_> {
             access = Rc::new(Rc::unwrap_or_clone(access).and(Rc::unwrap_or_clone(writable)));
         }
         let page = sql::scan_page(&self.source(), table, request, &access, meter)?;
-        let collection =
-            self.request.and_then(|_| self.writer.overlay.catalog().get(&table.collection));
+        self.record_reads(table, &page.rows);
+        Ok(page)
+    }
+
+    /// Adds rows that SQL has seen to the command's audit entry, if their collection has one.
+    pub(super) fn record_reads(&mut self, table: &MappedTable, rows: &[StoredRow]) {
+        let collection = self.writer.overlay.catalog().get(&table.collection);
         if collection.is_some_and(|collection| collection.audit() == AuditScope::ReadsAndWrites) {
             let reads = &mut self.writer.overlay.sql.audited_reads;
-            for row in &page.rows {
+            for row in rows {
                 reads.entry(table.collection.clone()).or_default().add(&row.key);
             }
         }
-        Ok(page)
+    }
+
+    /// Does what a native insert does before BEFORE triggers run. A trigger can be a definer and
+    /// skip the row, so a caller who cannot insert at all must not reach it.
+    pub(super) fn begin_insert(
+        &mut self,
+        table: &MappedTable,
+        values: &mut [SqlValue],
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        check_operation(table, RowOperation::Insert)?;
+        if self.find_access(table, AccessOperation::Insert, PolicySide::Before)?.is_closed() {
+            return Err(violate_policy(table));
+        }
+        // An ID column is nullable only if the host assigns it.
+        let columns = &table.table.definition.columns;
+        if table.id_column().is_some_and(|at| values[at].is_null() && !columns[at].is_not_null) {
+            meter.spend(ID_STEPS)?;
+            let id = self.generate_id(&self.open_table(table)?)?;
+            table.set_id(values, &id)?;
+        }
+        Ok(())
     }
 
     /// The row with the ID `key`, regardless of policies.

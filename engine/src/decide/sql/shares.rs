@@ -18,7 +18,7 @@ const ROW_STEPS: u64 = 2_000;
 /// The steps of each command that are not charged.
 const FREE_STEPS: u64 = 8_000;
 /// The rate at which a bucket fills: about a tenth of the decide task's time.
-const STEPS_PER_MS: u64 = 4_000;
+const STEPS_PER_MS: u64 = COMMAND_STEPS_MAX / 100;
 /// The time in which an empty bucket fills.
 const REFILL_MS: u64 = 2_500;
 /// A command that exceeds its whole budget is charged this many times its steps.

@@ -18,6 +18,23 @@ const SHOP: &str = r#"
 
 /// A leader that has played `script` and has these functions and the sequence `tickets`.
 fn prepare(script: &str, functions: &[&str]) -> TestLeader {
+    prepare_with_triggers(script, functions, &[])
+}
+
+/// Like [`prepare`], with a trigger for each pair of a collection and its definition.
+fn prepare_with_triggers(
+    script: &str,
+    functions: &[&str],
+    triggers: &[(&str, &str)],
+) -> TestLeader {
+    let tables = triggers.iter().map(|(collection, trigger)| proto::ChangeSqlTable {
+        collection: (*collection).to_owned(),
+        table: Some(proto::SqlTableSchema {
+            triggers: vec![(*trigger).to_owned()],
+            ..Default::default()
+        }),
+        ..Default::default()
+    });
     let mut leader = check(script);
     leader.build(usize::MAX);
     let define = |source: &&str| proto::SqlFunctionSource {
@@ -33,7 +50,7 @@ fn prepare(script: &str, functions: &[&str]) -> TestLeader {
     let change = proto::catalog_change::Change::ChangeSql(proto::ChangeSql {
         catalog_revision: leader.node.view().catalog_revision(),
         definitions: Some(definitions),
-        ..Default::default()
+        tables: tables.collect(),
     });
     let changes = vec![proto::CatalogChange { change: Some(change) }];
     let change = command(Op::ChangeCatalog(proto::ChangeCatalog { changes, documents: None }));
@@ -262,6 +279,7 @@ fn sql_cannot_create_or_change_an_operator() {
         |id| format!(r#"update auth.users set raw_app_meta_data = '{{"a":1}}' where id = '{id}'"#);
     for statement in [
         &set_metadata(OPERATOR),
+        &format!("update auth.users set role = role where id = '{OPERATOR}'"),
         &format!("update auth.users set role = 'admin' where id = '{USER}'"),
         "insert into auth.users (id, role) values (gen_random_uuid(), 'admin')",
         "delete from auth.users",
@@ -337,4 +355,102 @@ fn a_batch_with_sql_effects_applies_identically_on_a_follower() {
     let outbox = view.system_collection(SQL_OUTBOX.name).unwrap();
     assert_eq!((view.stats(&outbox).unwrap().documents, outbox.indexes.len()), (3, 2));
     assert_eq!(replay(&leader.log, &mut SeededRandom::new(1)).digest(), leader.node.digest());
+}
+
+/// Creates a scoped key with these `operations` on `c`, and returns its call of `function`.
+fn call_with_key(leader: &mut TestLeader, operations: &[&str], function: &str) -> Command {
+    let key = serde_json::json!({"kind": "scoped", "collections": ["c"], "operations": operations});
+    let write = crate::prepare::SystemWrite::new().put(&crate::credential::CLIENT_KEYS, "k", &key);
+    leader.submit(&write.unwrap().command(None));
+    let caller = Some(proto::Caller { client_key_id: "k".to_owned(), ..Default::default() });
+    Command { caller, ..call_as("", function) }
+}
+
+#[test]
+fn before_triggers_see_the_id_that_the_counter_assigns() {
+    let label = "create function label() returns trigger language plpgsql as
+                 $$ begin new.label := 'n' || new.id::text; return new; end $$";
+    let trigger = "create trigger t before insert on orders for each row execute function label()";
+    let mut leader = prepare_with_triggers(SHOP, &[label], &[("orders", trigger)]);
+    leader.submit(&insert("orders", r#"{"id":"0197c6a0-1c1e-7f3a-8a44-6f7d3d2b1a00"}"#));
+    let orders = ["insert into orders (n) values (1), (2)", "select label from orders order by id"];
+    expect(&mut leader, &script(&orders), r#"[["n1"],["n2"],["n3"]]"#);
+}
+
+#[test]
+fn a_caller_who_cannot_insert_does_not_reach_before_triggers() {
+    let functions = [
+        "create function divert() returns trigger language plpgsql security definer as
+         $$ begin insert into c (code) values (1); return null; end $$",
+        "create function place() returns void language sql as
+         $$ insert into orders (n) values (1) $$",
+    ];
+    let trigger = "create trigger t before insert on orders for each row execute function divert()";
+    let mut leader = prepare_with_triggers(SHOP, &functions, &[("orders", trigger)]);
+    let by_key = call_with_key(&mut leader, &["insert"], "place");
+    for call in [call_as("", "place"), call_as("ann", "place"), by_key] {
+        expect(&mut leader, &call, "42501");
+    }
+    let by_owner = script(&["do $$ begin perform place(); end $$", "select count(*) from c"]);
+    expect(&mut leader, &by_owner, "[[1]]");
+}
+
+#[test]
+fn a_read_only_key_cannot_change_sequences_or_send_requests() {
+    let functions = [
+        "create function draw() returns bigint language sql as $$ select nextval('tickets') $$",
+        "create function send() returns bigint language sql as
+         $$ select net.http_post('https://example.com/hook') $$",
+    ];
+    let mut leader = prepare(SHOP, &functions);
+    for function in ["draw", "send"] {
+        let call = call_with_key(&mut leader, &["select"], function);
+        expect(&mut leader, &call, "42501");
+    }
+    let call = call_with_key(&mut leader, &["insert"], "draw");
+    expect(&mut leader, &call, "10");
+}
+
+#[test]
+fn audited_reads_are_reported_by_failures_and_recorded_by_triggers() {
+    let peek = "create function peek() returns trigger language plpgsql as $$ begin
+                    new.code := (select code from c);
+                    if new.fails is not null then raise exception '%', new.code; end if;
+                    return new;
+                end $$";
+    let trigger = "create trigger t before insert on notes for each row execute function peek()";
+    let mut leader = prepare_with_triggers(SHOP, &[peek], &[("notes", trigger)]);
+    leader.submit(&insert("c", r#"{"id":"a","code":7}"#));
+    let (collection, audit) = ("c".to_owned(), Some(proto::AuditScope::ReadsAndWrites.into()));
+    let change = proto::ChangeSettings { collection, audit, ..Default::default() };
+    leader.submit(&command(Op::ChangeSettings(change)));
+    for failing in [
+        script(&["insert into notes (fails) values (1)"]),
+        script(&["insert into c (id) values ('a') on conflict (id) do update set n = c.code / 0"]),
+        insert("notes", r#"{"id":"n","fails":1}"#),
+    ] {
+        let result = leader.submit(&failing).result;
+        let Some(proto::outcome::Result::Refusal(refusal)) = result else { panic!("{result:?}") };
+        assert_eq!(refusal.sql.unwrap().audited_collections, ["c"]);
+    }
+    leader.submit(&insert("notes", r#"{"id":"n"}"#));
+    let view = leader.node.view();
+    assert_eq!(view.stats(&view.system_collection("_audit").unwrap()).unwrap().documents, 1);
+}
+
+#[test]
+fn the_bytes_of_requests_and_arguments_count_as_steps() {
+    let accept = "create function accept(t text) returns int language sql as $$ select 1 $$";
+    let mut leader = prepare(SHOP, &[accept]);
+    let flood = "do $$ declare body jsonb := to_jsonb(repeat('x', 200000)); begin
+        for n in 1..20 loop perform net.http_post('https://example.com/hook', body); end loop;
+    end $$";
+    expect(&mut leader, &script(&[flood]), "54000");
+    for (bytes, expected) in [(1_000, "1"), (900_000, "54000")] {
+        let mut call = call_as("ann", "accept");
+        if let Some(Op::RunSql(proto::RunSql { call: Some(call), .. })) = &mut call.op {
+            call.arguments = format!(r#"{{"t":"{}"}}"#, "x".repeat(bytes)).into();
+        }
+        expect(&mut leader, &call, expected);
+    }
 }

@@ -85,8 +85,8 @@ impl ApiService {
         let mut answer = answer.unwrap_or_else(|panic| panics::panic_response(&panic));
         drop(in_flight);
         let mut problem = answer.extensions_mut().remove::<Problem>();
-        // Handlers only see that the body broke off.
-        if let Some(failure) = account.body_failure()
+        // Handlers only see that the body broke off, or that a pattern was not compiled.
+        if let Some(failure) = account.failure()
             && (answer.status().is_client_error() || answer.status().is_server_error())
         {
             let form = problem.as_ref().and_then(Problem::form);

@@ -97,6 +97,11 @@ impl<'b> BodyHeader<'b> {
     }
 }
 
+/// A stored document without its revision and times, as a key for results that ignore them.
+pub(crate) fn remove_stamps(body: &[u8]) -> Vec<u8> {
+    BodyHeader::of(body).map_or_else(|| body.to_vec(), |head| [head.id, &body[head.end..]].concat())
+}
+
 /// Where the head of a document ends, if it has one.
 fn head_end(body: &[u8]) -> Option<usize> {
     BodyHeader::of(body).map(|head| head.end)

@@ -261,7 +261,8 @@ impl Engine {
         let catalog = match plan.meta.catalog_revision == current.meta.catalog_revision {
             true => current.catalog.clone(),
             false => {
-                Arc::new(Catalog::load(&*current.store.snapshot(), plan.meta.catalog_revision)?)
+                let loaded = Catalog::load(&*current.store.snapshot(), plan.meta.catalog_revision)?;
+                Arc::new(loaded.following(&current.catalog))
             }
         };
         self.current.store(Arc::new(current.followed_by(plan.meta, catalog)));

@@ -4,6 +4,7 @@
 //! - [`caller`]: the caller of a request and the permissions of its key or token
 //! - [`request`]: request parsing: authentication, body, parameters, preconditions
 //! - [`access`]: policy-checked document reads and writes
+//! - [`sql`]: running SQL on this node or on the leader
 //! - [`feed`]: the node-local change feed
 //! - [`outbox`]: a transactional outbox for jobs that follow a write, such as sending email
 //! - [`audit`]: the audit log
@@ -30,4 +31,5 @@ pub mod project;
 pub mod rate_limits;
 pub mod request;
 pub mod slow_queries;
+pub mod sql;
 pub mod state;

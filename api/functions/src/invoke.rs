@@ -70,6 +70,8 @@ async fn answer(
     path: &str,
     mut request: Request,
 ) -> Result<Response, Problem> {
+    // A function may forward its request's headers to the API along with its own, greater rights.
+    request.headers_mut().remove(aerodb_api_core::caller::SKIP_TRIGGERS);
     let function = find(state, name).await?;
     let is_preflight = is_preflight(&request);
     if !is_preflight {

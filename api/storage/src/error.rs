@@ -206,12 +206,25 @@ impl<P: Into<Problem>> From<P> for StorageFailure {
     fn from(problem: P) -> Self {
         let problem: Problem = problem.into();
         // Only a trigger on `storage.objects` raises SQL errors here.
-        match problem.sql() {
-            None => Self::Problem(problem),
-            Some(sql) if sql.sqlstate == "42501" => {
-                Self::new(403, "AccessDenied", "Unauthorized", &sql.message)
+        let Some(sql) = problem.sql() else { return Self::Problem(problem) };
+        if sql.sqlstate == "42501" {
+            return Self::new(403, "AccessDenied", "Unauthorized", &sql.message);
+        }
+        // As in Supabase Storage, the client does not see other messages. They can quote rows that
+        // it cannot read.
+        tracing::warn!(error = problem.detail(), "a trigger failed a write to storage.objects");
+        match sql.sqlstate.as_str() {
+            "23505" => {
+                Self::new(409, "ResourceAlreadyExists", "Duplicate", "The resource already exists")
             }
-            Some(sql) => Self::new(500, DATABASE_ERROR, DATABASE_ERROR, &sql.message),
+            "23503" => {
+                let message = "The related resource does not exist";
+                Self::new(404, "InvalidRequest", "InvalidRequest", message)
+            }
+            sqlstate => {
+                let message = format!("database error, code: {sqlstate}");
+                Self::new(500, DATABASE_ERROR, DATABASE_ERROR, message)
+            }
         }
     }
 }

@@ -60,6 +60,7 @@ mod sessions;
 mod snapshot;
 mod snapshots;
 mod sql;
+mod sql_definitions;
 mod status;
 mod supabase;
 mod telemetry;

@@ -425,12 +425,7 @@ impl SqlCatalog {
             .clone())
     }
 
-    /// Whether `table` is this catalog's own, and not one of another version.
-    pub(crate) fn owns_table(&self, table: &Arc<SqlTable>) -> bool {
-        self.table(&table.definition.schema, &table.definition.name)
-            .is_some_and(|own| Arc::ptr_eq(own, table))
-    }
-
+    /// Whether `function` is this catalog's own, and not one of another version.
     pub(crate) fn owns_function(&self, function: &Arc<SqlFunction>) -> bool {
         let (schema, name) = function.name();
         let overloads = self.functions.get(&(schema.to_owned(), name.to_owned()));

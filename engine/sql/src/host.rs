@@ -181,6 +181,17 @@ pub trait SqlHost {
     /// Receives the message of `RAISE NOTICE` and the other levels that do not fail.
     fn report_notice(&mut self, _level: &str, _message: &str) {}
 
+    /// Receives a new row with its defaults, before its BEFORE triggers. Fails with `42501` if the
+    /// caller cannot insert into the table at all. Fills in an ID that the host assigns.
+    fn prepare_insert(
+        &mut self,
+        _table: &SqlTable,
+        _values: &mut [SqlValue],
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        Ok(())
+    }
+
     /// The row with this key, regardless of policies.
     fn read_row(&mut self, _table: &SqlTable, _key: &str) -> SqlResult<Option<StoredRow>> {
         Err(read_only())

@@ -29,7 +29,7 @@ pub use host::{
 };
 pub use limits::{SqlLimits, SqlMeter};
 pub use run::write::phases::{HostWrite, RequestRegexes, RowVerdict};
-pub use session::{QueryResult, RowWrite, SqlSession, contain_panics, is_panic_contained};
+pub use session::{QueryResult, SqlSession, contain_panics, is_panic_contained};
 pub use syntax::definitions::{DefinitionName, SqlStatement};
 pub use syntax::tokens::{check_nesting, split_script};
 pub use syntax::tree::SortDirection;

@@ -152,6 +152,12 @@ impl SqlMeter {
         self.spend(64)
     }
 
+    /// Counts an HTTP request, which the host has to serialize.
+    pub(crate) fn count_request(&mut self, bytes: usize) -> SqlResult<()> {
+        self.count_write(bytes)?;
+        self.spend(bytes / BYTES_PER_STEP)
+    }
+
     /// Counts memory that is never released.
     pub(crate) fn hold_for_session(&mut self, bytes: usize) -> SqlResult<()> {
         self.reserve(bytes)?;

@@ -9,7 +9,7 @@ use crate::run::QuerySite;
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::{
     ErrorKind, JsonValue, RowType, SqlCatalog, SqlFunction, SqlHost, SqlLimits, SqlMeter,
-    SqlResult, SqlStatement, SqlTable, SqlType, SqlValue, StoredRow, TableField,
+    SqlResult, SqlStatement, SqlType, SqlValue,
 };
 
 /// The rows that a statement returned.
@@ -21,17 +21,6 @@ pub struct QueryResult {
     pub rows: Vec<Vec<SqlValue>>,
     /// How many rows were selected or written.
     pub row_count: u64,
-}
-
-/// A write that did not come from SQL, but is subject to defaults, triggers and checks.
-#[derive(Clone, Debug)]
-pub enum RowWrite {
-    /// Inserts a row with these fields. The other columns take their defaults.
-    Insert(Vec<(TableField, SqlValue)>),
-    /// Sets these fields of a row that the caller can update.
-    Update(StoredRow, Vec<(TableField, SqlValue)>),
-    /// Deletes a row that the caller can delete.
-    Delete(StoredRow),
 }
 
 /// Runs SQL for one request. All its calls share one set of limits, and a call that fails leaves
@@ -156,21 +145,6 @@ impl<'a> SqlSession<'a> {
             };
             let inputs = function.inputs().map(read).collect::<SqlResult<_>>()?;
             session.call_function(function, inputs)
-        })
-    }
-
-    /// Performs `writes` as one statement. Returns each row as it was stored or deleted, or `None`
-    /// if a BEFORE trigger skipped it. Values must have the types of their columns.
-    pub fn write_rows(
-        &mut self,
-        table: &Arc<SqlTable>,
-        writes: Vec<RowWrite>,
-    ) -> SqlResult<Vec<Option<Vec<SqlValue>>>> {
-        self.enter(|session| {
-            if !session.catalog.owns_table(table) {
-                bail!("42P01", "relation \"{}\" is not in this catalog", table.definition.name);
-            }
-            session.run_native_writes(table, writes)
         })
     }
 

@@ -185,6 +185,7 @@ impl OverlayWriter<'_> {
             let unchecked = completed.as_ref().map(|_| to.unchecked());
             let target = (unchecked.as_ref().unwrap_or(to), &*table);
             let document = completed.as_ref().unwrap_or(document);
+            let options = InsertOptions { is_id_free: !is_there, ..options };
             return self.write_sql_row(target, document, None, WriteOrigin::Insert(options));
         }
         if options.on_conflict.is_some() {
@@ -289,6 +290,12 @@ impl OverlayWriter<'_> {
                     fields.map_err(|refusal| DecideError::from(refusal).of_document(id))?;
                 let document = NewDocument { id: id.to_owned(), fields: fields.to_bytes().into() };
                 self.write_for_caller(to, &document, None)
+            }
+            // This is not an update, so no trigger fires. Bulk writes in batches use an empty patch
+            // to record where a batch ends.
+            (Some(existing), _) if to.may_run_sql && change.list_fields().is_empty() => {
+                self.check_after(to, id, &existing.body, AccessOperation::Update)?;
+                Ok(WrittenDocument::unchanged(id, existing))
             }
             (existing, _) => self.change(to, id, change, existing),
         }
@@ -615,7 +622,7 @@ pub(super) fn insert(
             // This request itself may bring an id twice.
             let is_there = existing.is_some() || writer.overlay.is_staged(to.id, &document.id);
             let is_id_generated = to.may_run_sql && is_listed(&insert.generated_ids, index);
-            let options = InsertOptions { is_id_generated, on_conflict: None };
+            let options = InsertOptions { is_id_generated, ..InsertOptions::default() };
             let written = writer.insert_new(&to, document, body, is_there, options);
             documents.extend(written.map_err(|stop| stop.with_index(index))?.into_reference());
         }

@@ -84,11 +84,13 @@ pub(super) fn stage(
             }
             writer.begin_statement()?;
         }
+        writer.detect_file_move(operation, &transaction.operations[index + 1..])?;
         let to =
             target(writer.overlay, &operation.collection, CREATE_IT).map_err(DecideError::from);
         let options = InsertOptions {
             is_id_generated: is_listed(&transaction.generated_ids, index),
             on_conflict: transaction.on_conflict.as_ref(),
+            ..InsertOptions::default()
         };
         let operated = to.and_then(|to| operate(writer, &to, operation, read_revision, options));
         let operated = operated.map_err(|stop| named(stop, operation).with_index(index))?;

@@ -32,7 +32,8 @@ pub(super) fn upsert(
             let allowed = writer.check_before_upsert(&to, &document.id, existing.as_ref());
             let written = allowed.and_then(|()| {
                 if to.may_run_sql && is_listed(&insert.generated_ids, index) {
-                    let options = InsertOptions { is_id_generated: true, on_conflict: None };
+                    let options =
+                        InsertOptions { is_id_generated: true, ..InsertOptions::default() };
                     writer.insert(&to, document, options)
                 } else {
                     writer.write_for_caller(&to, document, existing)

@@ -42,6 +42,7 @@ pub fn to_failure(error: &SqlError) -> SqlFailure {
         constraint: optional(&error.constraint),
         line: position.line,
         column: position.column,
+        audited_collections: Vec::new(),
     }
 }
 

@@ -4,7 +4,7 @@ use aerodb_proto::{
     Refusal, RunSql, SqlCall, SqlNotice, SqlResultColumn, SqlResultSet, SqlResults,
 };
 use aerodb_sql::{
-    SqlError, SqlHost, SqlLimits, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
+    ErrorKind, SqlError, SqlHost, SqlLimits, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
 };
 use prost::Message;
 
@@ -91,6 +91,7 @@ pub fn execute(
         schema,
         session: SqlSession::new(schema.catalog(), &mut *host, limits),
         writer: ResultWriter::new(result_bytes_max),
+        steps_max: limits.steps_max,
         parsed_bytes: 0,
         statement: None,
     };
@@ -109,6 +110,7 @@ struct RequestExecution<'a> {
     schema: &'a SqlSchema,
     session: SqlSession<'a>,
     writer: ResultWriter,
+    steps_max: u64,
     parsed_bytes: u64,
     /// The position of the running statement.
     statement: Option<u32>,
@@ -117,6 +119,11 @@ struct RequestExecution<'a> {
 impl RequestExecution<'_> {
     fn run_call(&mut self, call: &SqlCall, expects_one_row: bool) -> SqlResult<SqlResultSet> {
         self.parsed_bytes += call.arguments.len() as u64 / 8;
+        // Checked first, so that a caller without a budget cannot make the leader parse them.
+        if self.parsed_bytes * PARSE_STEPS_PER_BYTE > self.steps_max {
+            let message = "parsing the arguments would exceed steps_max: send smaller arguments";
+            return Err(SqlError::new("54000", message).with_kind(ErrorKind::Limit));
+        }
         let (function, arguments) = self.schema.find_function(call)?;
         let value = self.session.call(function, &arguments)?;
         let row_count = match &value {

@@ -179,7 +179,15 @@ impl MappedTable {
     /// # Errors
     /// When a value cannot be stored, or the row changes a read-only column of a view.
     pub fn write_fields(&self, values: &mut [SqlValue], old: Option<&[u8]>) -> SqlResult<Value> {
-        let old = old.map(parse_document).transpose()?;
+        self.write_fields_over(values, old.map(parse_document).transpose()?)
+    }
+
+    /// Like [`Self::write_fields`], for an `old` document that is already parsed.
+    pub(crate) fn write_fields_over(
+        &self,
+        values: &mut [SqlValue],
+        old: Option<Value>,
+    ) -> SqlResult<Value> {
         if self.kind != TableKind::Collection {
             return service_views::write_fields(self, values, old);
         }
@@ -238,11 +246,11 @@ impl MappedTable {
                     format!("the field name \"{name}\" is reserved"),
                 ));
             }
-            let stored = match positions.get(&**name).map(|at| &old[*at].1) {
-                Some(stored) if to_sql_json(stored) == *value => stored.clone(),
-                _ => from_sql_json(value)?,
-            };
-            as_stored.push((name.clone(), to_sql_json(&stored)));
+            let kept = positions.get(&**name).map(|at| &old[*at].1);
+            let kept = kept.filter(|stored| to_sql_json(stored) == *value);
+            let stored = kept.cloned().map_or_else(|| from_sql_json(value), Ok)?;
+            let value = if kept.is_some() { value.clone() } else { to_sql_json(&stored) };
+            as_stored.push((name.clone(), value));
             members.push((name.to_string(), stored));
         }
         *json = JsonValue::object(as_stored);

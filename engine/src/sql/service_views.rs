@@ -167,10 +167,6 @@ pub(super) fn write_fields(
             // `old` is a document that has not been stored yet.
             "id" | "created_at" | "last_accessed_at" if old_values[at].is_null() => {}
             "raw_user_meta_data" | "raw_app_meta_data" => {
-                if old.get("role").and_then(Value::as_str) == Some(ADMIN) {
-                    let error = SqlError::new("42501", "SQL cannot change an operator");
-                    return Err(with_hint(error, "Exclude them with WHERE role <> 'admin'."));
-                }
                 let metadata = store_metadata(&column.name, &values[at])?;
                 values[at] = SqlValue::Json(to_sql_json(&metadata));
                 match members.iter_mut().find(|(name, _)| name == field) {
@@ -180,6 +176,11 @@ pub(super) fn write_fields(
             }
             name => return Err(refuse(&format!("the column \"{name}\""))),
         }
+    }
+    // Even a write that changes no column would give the operator's document a new version.
+    if old.get("role").and_then(Value::as_str) == Some(ADMIN) {
+        let error = SqlError::new("42501", "SQL cannot change an operator");
+        return Err(with_hint(error, "Exclude them with WHERE role <> 'admin'."));
     }
     Ok(Value::Object(members))
 }

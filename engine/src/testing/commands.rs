@@ -107,6 +107,7 @@ fn inserts(collection: &str, body: &str) -> proto::InsertDocuments {
         collection: collection.into(),
         documents: inserts.documents,
         many: inserts.many,
+        generated_ids: inserts.generated_ids,
         ..Default::default()
     }
 }

@@ -189,6 +189,7 @@ impl TestLeader {
     pub(crate) fn new_epoch(&mut self) {
         self.apply();
         self.decider = Decider::begin(self.node.engine().clone(), self.term).unwrap();
+        self.decider.set_secret(std::array::from_fn(|at| (self.log.len() >> at) as u8));
     }
 
     pub(crate) fn new_term(&mut self) {

@@ -394,6 +394,11 @@ fn show_outcome(outcome: &proto::Outcome) -> String {
                 text.push_str(if operated.created { "+" } else { "" });
             }
         }
+        Answer::Sql(sql) => {
+            for result in &sql.results {
+                let _ = write!(text, " {}", String::from_utf8_lossy(&result.json));
+            }
+        }
         Answer::Affected(affected) => {
             let _ = write!(text, " matched {} modified {}", affected.matched, affected.modified);
         }

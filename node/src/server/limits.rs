@@ -74,6 +74,11 @@ pub(crate) struct Limits {
     pub(crate) repairs_per_hour_max: u64,
 }
 
+/// The default of `cache_bytes_max`. A small machine needs most of its `memory_bytes` for requests.
+fn choose_cache_bytes(memory_bytes: u64) -> u64 {
+    (memory_bytes.saturating_sub(768 << 20) / 2).clamp(64 << 20, 512 << 20)
+}
+
 /// Valid range of `cache_bytes_max`: RocksDB ends the process if it cannot create the cache.
 const CACHE_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 40;
 
@@ -89,7 +94,7 @@ impl Default for Limits {
             requests_in_flight_max: 4_096,
             slow_request_ms: 1_000,
             drain_ms_max: 10_000,
-            cache_bytes_max: 512 << 20,
+            cache_bytes_max: choose_cache_bytes(machine_memory::bytes()),
             function_memory_bytes_max: machine_memory::bytes() / 4,
             idempotency_bytes_max: 256 << 20,
             history_seconds: 3_600,

@@ -176,9 +176,12 @@ impl ProposerLoop {
         self.tasks.bulk.forget_round_trips();
         loop {
             let mut decider = Decider::begin(self.parts.engine.clone(), term)?;
-            let mut secret = [0; 32];
-            (self.parts.random)(&mut secret);
-            decider.set_secret(secret);
+            let random = self.parts.random.clone();
+            decider.set_secret_source(move || {
+                let mut secret = [0; 32];
+                random(&mut secret);
+                secret
+            });
             self.tasks.reset_queue_age();
             let mut epoch =
                 Epoch::new(&mut self.parts, &mut self.depth, decider, &mut waiting, &mut seen);

@@ -22,8 +22,8 @@ const EXPIRE_EVERY: Duration = Duration::from_secs(1);
 const EXPIRE_ENTRIES_PER_STEP: usize = 500;
 /// Steps of one index before the others have their turn.
 const EXPIRE_STEPS_PER_TURN: usize = 20;
-/// Documents that others refer to, so that they stay though their time is over: how many are
-/// remembered, and for how long they are not proposed again.
+/// How many expired documents that a reference or a trigger keeps are remembered, and for how long
+/// they are not proposed again.
 const KEPT_DOCUMENTS_MAX: usize = 10_000;
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
@@ -31,22 +31,20 @@ const KEPT_FOR: Duration = Duration::from_secs(10);
 pub(super) async fn expire_documents(node: Arc<RaftNode>) {
     let (mut catalog, mut leadership) =
         (node.storage.catalog.clone(), node.consensus.leadership.clone());
-    // Where the search through an index goes on: what lies before has not expired, or could not go.
-    let mut places: HashMap<(u32, u32), Vec<u8>> = HashMap::new();
+    let mut cursors: HashMap<(u32, u32), ExpiryCursor> = HashMap::new();
     let mut kept = RetainedDocuments::default();
     loop {
         let expiring = match node.consensus.is_leader() {
             true => node.storage.engine.view().map(|view| view.expiring()).unwrap_or_default(),
             false => Vec::new(),
         };
-        places.retain(|index, _| expiring.contains(index));
+        cursors.retain(|index, _| expiring.contains(index));
         kept.forget_old();
         // Nothing goes by a clock with which no majority has agreed yet.
         for &index in expiring.iter().filter(|_| node.upkeep.time.is_agreed()) {
-            let from = places.remove(&index);
-            places.extend(
-                expire_turn(&node, index, from, &mut kept).await.map(|place| (index, place)),
-            );
+            let cursor = cursors.remove(&index).unwrap_or_default();
+            let cursor = expire_turn(&node, index, cursor, &mut kept).await;
+            cursors.extend(cursor.map(|cursor| (index, cursor)));
         }
         let idle = expiring.is_empty();
         let changed = tokio::select! {
@@ -62,17 +60,45 @@ pub(super) async fn expire_documents(node: Arc<RaftNode>) {
     }
 }
 
-/// Some steps through one index, beginning at `from`; where to go on, or `None` at its end.
+/// Where the scan of an index resumes. Earlier documents have not expired, or were kept.
+#[derive(Default)]
+struct ExpiryCursor {
+    /// The first key of the page.
+    from: Option<Vec<u8>>,
+    /// The last document of the page that was kept.
+    last_kept: Option<String>,
+}
+
+impl ExpiryCursor {
+    /// Removes the documents that earlier commands have decided from the page.
+    fn skip_decided(&self, page: &mut proto::ExpireDocuments) {
+        let Some(last_kept) = &self.last_kept else { return };
+        if let Some(at) = page.documents.iter().position(|seen| seen.id == *last_kept) {
+            page.documents.drain(..=at);
+        }
+    }
+
+    /// Stays on `page` if documents follow the last one that was `kept`, and returns whether it
+    /// does. That document's trigger may have used up the command's budget, and would do so ahead
+    /// of them in every pass.
+    fn resume_after(&mut self, page: &proto::ExpireDocuments, kept: &[String]) -> bool {
+        let last_seen = page.documents.last().map(|seen| &seen.id);
+        self.last_kept = kept.last().filter(|id| Some(*id) != last_seen).cloned();
+        self.last_kept.is_some()
+    }
+}
+
+/// Takes some steps through one index. Returns where to resume, or `None` at the index's end.
 async fn expire_turn(
     node: &Arc<RaftNode>,
     index: (u32, u32),
-    mut from: Option<Vec<u8>>,
+    mut cursor: ExpiryCursor,
     kept: &mut RetainedDocuments,
-) -> Option<Vec<u8>> {
+) -> Option<ExpiryCursor> {
     let mut limit = EXPIRE_ENTRIES_PER_STEP;
     for _ in 0..EXPIRE_STEPS_PER_TURN {
         let (engine, place, now_ms) =
-            (node.storage.engine.clone(), from.clone(), node.upkeep.time.now_ms());
+            (node.storage.engine.clone(), cursor.from.clone(), node.upkeep.time.now_ms());
         let look = move || engine.view()?.find_expired(index, place.as_deref(), now_ms, limit);
         let expired: Result<ExpirySearch, QueryError> =
             run_blocking(node.storage.spawner.as_ref(), look).await;
@@ -83,6 +109,7 @@ async fn expire_turn(
                 return None;
             }
         };
+        cursor.skip_decided(&mut command);
         kept.leave_out(&mut command);
         let documents = command.documents.len();
         if documents > 0 {
@@ -104,25 +131,30 @@ async fn expire_turn(
                         continue;
                     }
                     Some(outcome::Result::Done(done)) if !done.kept.is_empty() => {
-                        kept.note(&seen, done)
+                        let is_unfinished = cursor.resume_after(&seen, &done.kept);
+                        kept.note(&seen, done, outcome.revision);
+                        if is_unfinished {
+                            continue;
+                        }
                     }
                     _ => tracing::debug!(documents, "deleted expired documents"),
                 },
                 // Another leader, or none: looked at again later.
-                Err(_) => return from,
+                Err(_) => return Some(cursor),
             }
         }
-        from = Some(next?);
+        cursor = ExpiryCursor { from: Some(next?), last_kept: None };
     }
-    from
+    Some(cursor)
 }
 
-/// Documents that others refer to, and that therefore stay: they are not proposed again for a
-/// while, in which they would hold up the leader for nothing.
+/// Expired documents that a reference or a trigger has kept. They are not proposed again for a
+/// while, because that would only delay other writes.
 #[derive(Default)]
 struct RetainedDocuments {
-    /// By collection, document and the revision that was seen.
-    documents: HashSet<(u32, String, u64)>,
+    /// The revision of the command that kept a document, by collection and ID. The document's own
+    /// revision is not enough, because the trigger that keeps it may also update it.
+    documents: HashMap<(u32, String), u64>,
     since: Option<Instant>,
 }
 
@@ -137,27 +169,61 @@ impl RetainedDocuments {
     fn leave_out(&self, command: &mut proto::ExpireDocuments) {
         if !self.documents.is_empty() {
             let of = command.collection_id;
-            command
-                .documents
-                .retain(|seen| !self.documents.contains(&(of, seen.id.clone(), seen.revision)));
+            command.documents.retain(|seen| {
+                let kept_at = self.documents.get(&(of, seen.id.clone()));
+                kept_at.is_none_or(|revision| seen.revision > *revision)
+            });
         }
     }
 
-    fn note(&mut self, seen: &proto::ExpireDocuments, done: proto::Done) {
+    fn note(&mut self, seen: &proto::ExpireDocuments, done: proto::Done, revision: u64) {
         if self.since.is_none() {
             let (documents, because) = (done.kept.len(), done.kept_because.as_str());
             tracing::warn!(
                 documents,
                 because,
-                "expired documents were kept because other documents reference them"
+                "expired documents were kept because of references or triggers"
             );
             self.since = Some(Instant::now());
         }
         let ids: HashSet<String> = done.kept.into_iter().collect();
         let stay = seen.documents.iter().filter(|document| ids.contains(&document.id));
-        let stay =
-            stay.map(|document| (seen.collection_id, document.id.clone(), document.revision));
+        let stay = stay.map(|document| {
+            ((seen.collection_id, document.id.clone()), revision.max(document.revision))
+        });
         let room = KEPT_DOCUMENTS_MAX.saturating_sub(self.documents.len());
         self.documents.extend(stay.take(room));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn build_page(documents: &[(&str, u64)]) -> proto::ExpireDocuments {
+        let documents = documents
+            .iter()
+            .map(|&(id, revision)| proto::SeenDocument { id: id.to_owned(), revision });
+        proto::ExpireDocuments { collection_id: 1, index_id: 1, documents: documents.collect() }
+    }
+
+    #[test]
+    fn document_that_its_trigger_updates_is_not_proposed_again() {
+        let mut kept = RetainedDocuments::default();
+        let done = proto::Done { kept: vec!["a".into(), "b".into()], ..proto::Done::default() };
+        kept.note(&build_page(&[("a", 3), ("b", 4)]), done, 7);
+        // The trigger has updated `a`, and a later write has updated `b`.
+        let mut page = build_page(&[("a", 7), ("b", 8), ("c", 5)]);
+        kept.leave_out(&mut page);
+        assert_eq!(page, build_page(&[("b", 8), ("c", 5)]));
+    }
+
+    #[test]
+    fn scan_resumes_after_a_document_that_ended_its_command() {
+        let (mut cursor, mut page) = (ExpiryCursor::default(), build_page(&[("a", 3), ("b", 4)]));
+        assert!(cursor.resume_after(&page, &["a".into()]));
+        cursor.skip_decided(&mut page);
+        assert_eq!(page, build_page(&[("b", 4)]));
+        assert!(!cursor.resume_after(&page, &["b".into()]));
     }
 }

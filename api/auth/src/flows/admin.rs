@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::notices::with_welcome;
 use super::operator_grants::OperatorGrant;
-use super::profiles::{import_user, insert_user};
+use super::profiles::{adopt_stored_metadata, import_user, insert_user};
 use super::service::{
     ATTEMPTS, AuthService, RACE_CODES, contended, find_account, read, secrets_of,
 };
@@ -99,7 +99,10 @@ impl AuthService {
         let grant = OperatorGrant::between(None, &account);
         let write = grant.audit(write, &self.caller)?;
         match self.state.write_as_service(write, Some(&self.caller)).await {
-            Ok(_) => Ok(grant.add_warning(account.user_json_at(now_ms))),
+            Ok(outcome) => {
+                adopt_stored_metadata(&mut account, &self.state, outcome)?;
+                Ok(grant.add_warning(account.user_json_at(now_ms)))
+            }
             Err(problem) if problem.code() == Code::UniqueViolation => Err(taken().into()),
             Err(problem) if problem.code() == Code::AlreadyExists => Err(AuthError::new(
                 422,

@@ -1,11 +1,14 @@
 //! A document of the app's own for each new user: the usual collection `profiles`.
 
+use aerodb_api_core::state::ApiState;
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_proto::Outcome;
 use aerodb_proto::precondition::Kind as Condition;
 
 use super::notices::with_welcome;
+use super::service::read;
 use crate::model::account::UserAccount;
 use crate::model::error::AuthFailure;
 use crate::model::settings::AuthSettings;
@@ -36,6 +39,29 @@ pub(crate) fn import_user(
         )?),
         None => Ok(write),
     }
+}
+
+/// Gives `account` the metadata that the write with this `outcome` stored. Triggers can change it,
+/// typically to assign a role or a tenant that the first access token must already carry.
+pub(crate) fn adopt_stored_metadata(
+    account: &mut UserAccount,
+    state: &ApiState,
+    mut outcome: Outcome,
+) -> Result<(), AuthFailure> {
+    let catalog = state.catalog();
+    let Some(users) = catalog.get(USERS.name).filter(|_| catalog.sql_definitions().is_some())
+    else {
+        return Ok(());
+    };
+    let written = outcome.documents_mut().filter(|(collection, document)| {
+        *collection == users.id && document.id == account.id && !document.body.is_empty()
+    });
+    if let Some((_, document)) = written.last() {
+        let stored: UserAccount = read(&document.body)?;
+        account.app_metadata = stored.app_metadata;
+        account.user_metadata = stored.user_metadata;
+    }
+    Ok(())
 }
 
 /// `write`, which also gives a user that is not confirmed yet new metadata, and the user's document

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::mail::MAIL;
 use super::mail_sign_in::PendingPassword;
-use super::profiles::{insert_user, renew_user};
+use super::profiles::{adopt_stored_metadata, insert_user, renew_user};
 use super::rate_limits::ProofTarget;
 use super::service::{AuthService, contended, find_by_email, find_document, secrets_of};
 use super::session::{AuthSession, LINK_METHOD};
@@ -309,7 +309,8 @@ impl AuthService {
             &account.id,
             json!({ "method": method, "address": self.address }),
         )?;
-        self.state.write_as_service(write, None).await?;
+        let outcome = self.state.write_as_service(write, None).await?;
+        adopt_stored_metadata(&mut account, &self.state, outcome)?;
         let user = match origin {
             AccountOrigin::New => account.clone().user_json_at(now_ms),
             AccountOrigin::Known => account.user_json(),

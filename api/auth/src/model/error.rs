@@ -127,6 +127,7 @@ fn describe_trigger_failure(method: &Method, path: &str) -> &'static str {
         Method::DELETE => "Database error deleting user",
         Method::PUT => "Error updating user",
         _ if path.ends_with("/admin/users") => "Database error creating new user",
+        _ if path.ends_with("/verify") => "Error confirming user",
         _ if path.ends_with("/token") => "Database error granting user",
         _ => SIGN_UP_FAILED,
     }

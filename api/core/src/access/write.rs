@@ -165,8 +165,26 @@ impl CallerWriter<'_> {
         if self.caller.is_bound_by_policies() && outcome.documents_mut().next().is_some() {
             // Boxed to keep the future small for service keys, which send most requests.
             Box::pin(self.hide_unreadable(&mut outcome)).await;
+        } else if !self.caller.is_bound_by_policies() && !self.caller.is_developer() {
+            self.hide_from_write_only_key(&mut outcome);
         }
         Ok(outcome)
+    }
+
+    /// Removes the bodies of SQL rows from the response to a scoped key that cannot read them. They
+    /// are not only what it sent: a trigger can copy values from the old row or from other tables.
+    fn hide_from_write_only_key(&self, outcome: &mut proto::Outcome) {
+        let view = self.state.local().ok();
+        let is_shown = |view: &Arc<StateView>, id| {
+            view.collection_by_id(id).filter(|it| it.sql_table.is_some()).is_none_or(|table| {
+                self.caller.who(view).is_ok_and(|who| who.may(AccessOperation::Select, &table.name))
+            })
+        };
+        for (id, document) in outcome.documents_mut() {
+            if !view.as_ref().is_some_and(|view| is_shown(view, id)) {
+                document.body.clear();
+            }
+        }
     }
 
     /// Removes the bodies of documents that the caller can write but not read. The write has

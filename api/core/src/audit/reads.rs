@@ -35,6 +35,9 @@ struct DocumentReads {
     ids: Vec<String>,
     /// Whether the caller subscribed to changes.
     follows: bool,
+    /// Whether SQL read the collection. Its rows are not counted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    sql: bool,
 }
 
 /// Reads that have not been written yet, by caller and collection.
@@ -88,6 +91,19 @@ impl AuditedReader {
     /// Records a subscription to the collection's changes.
     pub(crate) fn note_following(&self, state: &ApiState) {
         self.add(state, |reads| reads.follows = true);
+    }
+
+    /// Records that a SQL statement or function read the collection.
+    pub(crate) fn note_sql(&self, state: &ApiState) {
+        self.add(state, |reads| reads.sql = true);
+    }
+
+    /// Records what the SQL of a refused write has read, because its error can quote the data.
+    pub(crate) fn note_failed_sql(state: &ApiState, caller: Option<&Caller>, problem: &Problem) {
+        for collection in problem.sql().iter().flat_map(|sql| &sql.audited_collections) {
+            let caller = caller.map_or("system", Caller::id).into();
+            Self { caller, collection: collection.as_str().into() }.note_sql(state);
+        }
     }
 
     /// The first pending read schedules a delayed flush.

@@ -36,6 +36,8 @@ pub use invocation_tokens::{
 };
 pub use keys::{AUDIENCE, KeySet, KeySetCache, RefreshToken, TokenClaims, create as create_keys};
 
+/// The request header that keeps SQL triggers from firing for the request's writes.
+pub const SKIP_TRIGGERS: &str = "aerodb-skip-triggers";
 /// Maximum length of an API key.
 pub const KEY_BYTES_MAX: usize = 1_024;
 /// Maximum staleness of the state that a node uses to authorize a caller.
@@ -50,6 +52,8 @@ pub struct Caller {
     access: RouteAccess,
     /// The client network of an anonymous caller, used for quotas.
     network: Option<IpAddr>,
+    /// The request has [`SKIP_TRIGGERS`]. The leader checks whether the caller may send it.
+    pub(crate) skips_triggers: bool,
     meter: RequestMeter,
 }
 
@@ -206,7 +210,8 @@ impl Caller {
                  the function",
             ));
         }
-        Ok(Self { known, access, network: None, meter: RequestMeter::default() })
+        let meter = RequestMeter::default();
+        Ok(Self { known, access, network: None, skips_triggers: false, meter })
     }
 
     /// The caller as recorded in commands.
@@ -312,6 +317,18 @@ impl Caller {
         self.clone().with_meter(self.meter.split_off())
     }
 
+    /// Applies the request's [`SKIP_TRIGGERS`] header to this caller's writes.
+    pub fn with_trigger_header(self, headers: &HeaderMap) -> Result<Self, Problem> {
+        let skips_triggers = match headers.get(SKIP_TRIGGERS).map(|value| value.as_bytes()) {
+            None | Some(b"false") => false,
+            Some(b"true") => true,
+            Some(_) => {
+                return Err(Problem::header("Aerodb-Skip-Triggers", "expected `true` or `false`"));
+            }
+        };
+        Ok(Self { skips_triggers, ..self })
+    }
+
     /// Admins and admin routes are never limited, so no rule can lock them out.
     pub(crate) fn is_exempt_from_rate_limits(&self) -> bool {
         self.access.is_for_operators()
@@ -392,6 +409,7 @@ impl Caller {
             known: Arc::new(known),
             access: RouteAccess::default(),
             network: None,
+            skips_triggers: false,
             meter: RequestMeter::default(),
         }
     }
@@ -433,6 +451,7 @@ impl Caller {
             known: Arc::new(known),
             access: self.access,
             network: self.network,
+            skips_triggers: self.skips_triggers,
             meter: self.meter.clone(),
         }))
     }
@@ -457,11 +476,12 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
         let caller = parts.extensions.get::<Caller>().cloned();
-        caller.ok_or_else(|| {
+        let caller = caller.ok_or_else(|| {
             Problem::internal(
                 "the route requires a caller but is not wrapped in `authenticate::require`",
             )
-        })
+        })?;
+        caller.with_trigger_header(&parts.headers)
     }
 }
 

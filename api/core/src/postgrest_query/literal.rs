@@ -44,6 +44,11 @@ impl TableSchema {
         Self { is_untyped: true, ..Self::default() }
     }
 
+    /// The column types of rows that are not documents, given as a JSON Schema.
+    pub fn of_result(schema: serde_json::Value) -> Self {
+        Self { schema: Some(Arc::new(schema)), ..Self::untyped() }
+    }
+
     /// Derives column types from the collection's active schema.
     pub fn of(collection: &proto::Collection) -> Self {
         let schema = collection.schema.as_ref().filter(|schema| !schema.failed);

@@ -31,7 +31,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::audit::DocumentReadLog;
+use crate::audit::{AuditedReader, DocumentReadLog};
 use crate::caller::{Caller, KeySetCache, LastCaller, RIGHTS_AGE_MAX};
 use crate::feed;
 use crate::slow_queries::SlowQueries;
@@ -545,8 +545,8 @@ impl ApiState {
         caller.meter().count_command(command.op.as_ref())?;
         let skips_triggers = command.skips_triggers || caller.skips_triggers;
         let command = proto::Command { skips_triggers, ..command };
-        let caller = Some(caller.identity());
-        self.submit_command(proto::Command { caller, snapshot_first: true, ..command }).await
+        let command = proto::Command { caller: Some(caller.identity()), ..command };
+        self.submit_command(Some(caller), command).await
     }
 
     /// Submits a service's write to system collections. If `caller` is given, it must still be
@@ -558,10 +558,15 @@ impl ApiState {
     ) -> Result<proto::Outcome, Problem> {
         let mut command = write.command(caller.map(Caller::identity));
         command.skips_triggers = caller.is_some_and(|caller| caller.skips_triggers);
-        self.submit_command(proto::Command { snapshot_first: caller.is_some(), ..command }).await
+        self.submit_command(caller, command).await
     }
 
-    async fn submit_command(&self, command: proto::Command) -> Result<proto::Outcome, Problem> {
+    async fn submit_command(
+        &self,
+        caller: Option<&Caller>,
+        mut command: proto::Command,
+    ) -> Result<proto::Outcome, Problem> {
+        command.snapshot_first = caller.is_some();
         let request_id = panics::request_id().unwrap_or_default();
         let stage = begin_stage(RequestStage::Write);
         let command = proto::Command { request_id, traceparent: stage.traceparent(), ..command };
@@ -579,7 +584,9 @@ impl ApiState {
                 if refusal.code == Code::QuotaExceeded.name() {
                     self.front().quota_rejections().inc();
                 }
-                Err(refusal_problem(refusal, outcome.revision))
+                let problem = refusal_problem(refusal, outcome.revision);
+                AuditedReader::note_failed_sql(self, caller, &problem);
+                Err(problem)
             }
             result => Ok(proto::Outcome { result, ..outcome }),
         }

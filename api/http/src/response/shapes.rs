@@ -128,6 +128,30 @@ pub struct ProblemShape {
     errors: Option<Vec<InputErrorShape>>,
     /// How long to wait before retrying, in milliseconds.
     retry_after_ms: Option<u64>,
+    /// The error in PostgreSQL's terms, if SQL raised it.
+    #[schema(inline)]
+    sql: Option<SqlFailureShape>,
+}
+
+/// An error of a SQL statement, function, trigger or check constraint.
+#[derive(ToSchema)]
+#[schema(as = SqlFailure)]
+#[expect(dead_code, reason = "only its schema is used")]
+pub struct SqlFailureShape {
+    sqlstate: String,
+    message: String,
+    detail: Option<String>,
+    hint: Option<String>,
+    /// The name of the violated constraint.
+    constraint: Option<String>,
+    /// The line of the error in the source, counted from 1.
+    line: Option<u64>,
+    /// The character in that line, counted from 1.
+    column: Option<u64>,
+    /// For `POST /admin/sql`, the statement that failed.
+    statement: Option<u64>,
+    /// For `POST /admin/sql`, the number of statements that were committed before the error.
+    committed_statements: Option<u64>,
 }
 
 /// An error at one location in a request.

@@ -18,11 +18,11 @@ impl RowWrite<'_> {
     /// `failure` in these words, if there are some for it.
     pub(super) fn in_words(&self, failure: RestFailure) -> RestFailure {
         match failure {
-            RestFailure::Problem(problem) => {
+            RestFailure::Problem(problem) if problem.sql().is_none() => {
                 let refusal = self.refusal(&problem);
                 refusal.map_or(RestFailure::Problem(problem), RestFailure::Refused)
             }
-            refused => refused.for_caller(self.caller),
+            other => other.for_caller(self.caller),
         }
     }
 

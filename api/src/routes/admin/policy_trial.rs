@@ -213,6 +213,13 @@ fn tried(
     let stored = policies(view, &wanted.collection)?;
     let given = wanted.policies.as_ref().map(|all| unsaved(all, limits)).transpose()?;
     let mut warnings = Vec::new();
+    if matches!(wanted.operation, TrialOperation::Insert | TrialOperation::Update)
+        && view.collection(&wanted.collection).is_some_and(|found| found.sql_table.is_some())
+    {
+        let message = "the test does not run SQL defaults, generated columns or BEFORE triggers, \
+                       and a real write is checked after them: include the values that they set";
+        warnings.push(PolicyWarning { code: "sql_not_evaluated", message: message.to_owned() });
+    }
     if let Some(given) = &given {
         let mut catalog = PolicyCatalog::of(view);
         catalog.policies.insert(wanted.collection.clone(), given.clone());

@@ -27,7 +27,7 @@ const ESCALATIONS_MAX: usize = 3;
 #[schema(as = PolicyWarning)]
 pub(crate) struct PolicyWarning {
     /// `everybody_writes`, `no_index`, `may_be_array`, `own_metadata`, `writable_field`,
-    /// `no_variable` or `no_user`.
+    /// `no_variable` or `no_user`; in a policy test, also `sql_not_evaluated`.
     pub(super) code: &'static str,
     /// A description of the problem and how to fix it.
     pub(super) message: String,

@@ -313,8 +313,12 @@ fn documents_answer(
         }
     };
     let bodies = bodies(&documents);
-    // Of a repeated request whose first answer was to name none, none is known.
-    let unnamed = documents.many && documents.documents.is_empty() && changed;
+    // The retry of a request that asked for a minimal response knows no documents. Without a key,
+    // BEFORE triggers have skipped them all.
+    let unnamed = documents.many
+        && documents.documents.is_empty()
+        && changed
+        && parts.headers.contains_key("idempotency-key");
     let mut answer = if unnamed || prefer::wants_minimal_response(&parts.headers) {
         prefer::no_content(status)
     } else {

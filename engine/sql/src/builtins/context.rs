@@ -35,7 +35,7 @@ fn enqueue(
         bail!("22004", "the URL and the timeout must not be null")
     };
     let (body, parameters, headers) = (body.to_json()?, rest[0].to_json()?, rest[1].to_json()?);
-    context.meter().count_write(url.len() + body.measure().0 + SqlValue::count_bytes(rest))?;
+    context.meter().count_request(url.len() + body.measure().0 + SqlValue::count_bytes(rest))?;
     let request = HttpRequest {
         method: method.to_owned(),
         url: url.to_string(),
@@ -139,9 +139,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         Ok(Int(value))
     });
     add_writing("setval", "text, int8, is_called: bool = true -> int8", |c, a| {
-        let (name, next) =
-            (find_sequence(c, &a[0])?, a[1].int().saturating_add(a[2].is_true().into()));
-        c.session.host.advance_sequence(&name, Some(next))?;
+        let name = find_sequence(c, &a[0])?;
+        c.session.host.advance_sequence(&name, Some((a[1].int(), a[2].is_true())))?;
         c.session.sequence_values.extend(a[2].is_true().then_some((name, a[1].int())));
         Ok(a[1].clone())
     });

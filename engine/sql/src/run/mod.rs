@@ -5,7 +5,7 @@ mod eval;
 mod function;
 mod program;
 mod rows;
-mod write;
+pub(crate) mod write;
 
 use std::rc::Rc;
 
@@ -119,10 +119,12 @@ impl SqlSession<'_> {
         };
         let (held, mark) =
             (self.meter.statement_bytes, query.is_write.then(|| self.host.mark_writes()));
+        self.host.begin_statement();
         let result = run(self, query, &mut frame).and_then(|result| {
             mark.map(|mark| self.finish_statement(mark, frame.events)).transpose()?;
             Ok(result)
         });
+        self.host.end_statement();
         self.meter.statement_bytes = held;
         result
     }

@@ -1,6 +1,8 @@
 //! Writes rows. For each one: defaults, BEFORE triggers, generated columns, policies, checks and
 //! the write. For the statement: cascades, unique and foreign keys, and AFTER triggers.
 
+pub(crate) mod phases;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -8,7 +10,7 @@ use super::{QueryFrame, RowSink};
 use crate::catalog::TriggerAction;
 use crate::plan::{ConflictPlan, FieldAssignments, ModifyPlan};
 use crate::{
-    ColumnSource, HttpRequest, JsonValue, RowOperation, RowWrite, SqlResult, SqlSession, SqlTable,
+    ColumnSource, HttpRequest, JsonValue, RowOperation, SqlResult, SqlSession, SqlTable,
     SqlTrigger, SqlType, SqlValue, StoredRow, TableField,
 };
 
@@ -41,9 +43,13 @@ struct PendingWrite<'w> {
 
 impl PendingWrite<'_> {
     fn operation(&self) -> RowOperation {
-        match (&self.old, &self.new) {
-            (None, _) => RowOperation::Insert,
-            (_, None) => RowOperation::Delete,
+        Self::classify(self.old.is_some(), self.new.is_some())
+    }
+
+    fn classify(has_old: bool, has_new: bool) -> RowOperation {
+        match (has_old, has_new) {
+            (false, _) => RowOperation::Insert,
+            (_, false) => RowOperation::Delete,
             _ => RowOperation::Update,
         }
     }
@@ -182,7 +188,8 @@ impl<'a> SqlSession<'a> {
                     ("record".into(), change.new.to_json()?),
                     ("old_record".into(), change.old.to_json()?),
                 ]);
-                self.meter.count_write(body.measure().0)?;
+                let argument_bytes: usize = arguments.iter().map(String::len).sum();
+                self.meter.count_request(argument_bytes + body.measure().0)?;
                 self.host.enqueue_request(HttpRequest {
                     url: argument(0, "").to_owned(),
                     method: argument(1, "POST").to_owned(),
@@ -202,7 +209,23 @@ impl<'a> SqlSession<'a> {
     /// Does everything that precedes the write. Returns false if a trigger skips the row.
     fn admit_write(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
         let (table, operation) = (write.table, write.operation());
-        for trigger in self.catalog.triggers(table) {
+        if let (None, Some(row)) = (&write.old, &mut write.new) {
+            self.host.prepare_insert(table, row, &mut self.meter)?;
+        }
+        if !self.fire_before_triggers(write)? {
+            return Ok(false);
+        }
+        let Some(row) = &mut write.new else { return Ok(true) };
+        self.generate_columns(table, row)?;
+        if !write.is_cascade {
+            self.host.authorize_write(table, operation, row, write.is_returned, &mut self.meter)?;
+        }
+        self.check_row(table, row).map(|()| true)
+    }
+
+    /// Returns false if a trigger skips the row.
+    fn fire_before_triggers(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
+        for trigger in self.catalog.triggers(write.table) {
             self.meter.spend(1)?;
             if write.is_watched_by(trigger, true)
                 && let change = write.describe()
@@ -215,20 +238,25 @@ impl<'a> SqlSession<'a> {
                 write.new = write.new.as_ref().map(|_| returned.items().to_vec());
             }
         }
-        let Some(row) = &mut write.new else { return Ok(true) };
-        let (columns, name) = (&table.definition.columns, &table.definition.name);
-        for (at, column) in columns.iter().enumerate() {
+        Ok(true)
+    }
+
+    fn generate_columns(&mut self, table: &SqlTable, row: &mut [SqlValue]) -> SqlResult<()> {
+        for (at, column) in table.definition.columns.iter().enumerate() {
             if let (ColumnSource::Generated(_), Some(source)) = (&column.source, &table.sources[at])
             {
                 row[at] =
                     self.evaluate_standalone(source, row, &table.field_types, &column.column_type)?;
             }
         }
-        if !write.is_cascade {
-            self.host.authorize_write(table, operation, row, write.is_returned, &mut self.meter)?;
-        }
+        Ok(())
+    }
+
+    /// Checks `NOT NULL` and the check constraints.
+    fn check_row(&mut self, table: &SqlTable, row: &[SqlValue]) -> SqlResult<()> {
+        let (columns, name) = (&table.definition.columns, &table.definition.name);
         if let Some((column, _)) =
-            columns.iter().zip(&*row).find(|(column, value)| column.is_not_null && value.is_null())
+            columns.iter().zip(row).find(|(column, value)| column.is_not_null && value.is_null())
         {
             bail!(
                 "23502",
@@ -247,7 +275,7 @@ impl<'a> SqlSession<'a> {
                 return Err(error.with_constraint(constraint));
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Stores an admitted row, and returns it. `read_at` is the count of writes when the old row
@@ -410,7 +438,7 @@ impl<'a> SqlSession<'a> {
                 .assignments
                 .iter()
                 .flatten()
-                .map(|(at, _)| TableField::Column(*at))
+                .map(|(field, _)| field.clone())
                 .collect();
             let fields = action.assignments.map(|all| {
                 columns.iter().zip(all).map(|(field, (_, value))| (field, Some(value))).collect()
@@ -429,31 +457,5 @@ impl<'a> SqlSession<'a> {
             }
         }
         Ok(())
-    }
-
-    pub(crate) fn run_native_writes(
-        &mut self,
-        table: &Arc<SqlTable>,
-        writes: Vec<RowWrite>,
-    ) -> SqlResult<Vec<Option<Vec<SqlValue>>>> {
-        let (mark, mut read_at, mut events, mut rows) =
-            (self.host.mark_writes(), self.write_count, Vec::new(), Vec::new());
-        for write in writes {
-            let (old, fields) = match write {
-                RowWrite::Insert(fields) => (None, Some(fields)),
-                RowWrite::Update(old, fields) => (Some(old), Some(fields)),
-                RowWrite::Delete(old) => (Some(old), None),
-            };
-            fields
-                .iter()
-                .flatten()
-                .try_for_each(|(field, _)| table.check_assignable(field, false))?;
-            let values = fields
-                .as_ref()
-                .map(|all| all.iter().map(|(field, value)| (field, Some(value.clone()))).collect());
-            let write = self.prepare_write(table, old, values)?;
-            rows.push(self.perform_write(write, &mut read_at, &mut events)?);
-        }
-        self.finish_statement(mark, events).map(|()| rows)
     }
 }

@@ -323,8 +323,8 @@ impl SqlHost for MemoryHost {
                     row[key.column] == deleted[0]
                         && !write.cascaded.contains(&(number, (*id).clone()))
                 })?;
-                let assignments =
-                    (key.on_delete == Some("set null")).then(|| vec![(key.column, SqlValue::Null)]);
+                let assignments = (key.on_delete == Some("set null"))
+                    .then(|| vec![(TableField::Column(key.column), SqlValue::Null)]);
                 Some((
                     at,
                     number,
@@ -402,7 +402,8 @@ impl SqlHost for MemoryHost {
         }
     }
 
-    fn advance_sequence(&mut self, sequence: &str, restart: Option<i64>) -> SqlResult<i64> {
+    fn advance_sequence(&mut self, sequence: &str, restart: Option<(i64, bool)>) -> SqlResult<i64> {
+        let restart = restart.map(|(value, is_called)| value.saturating_add(is_called.into()));
         let next = self.sequences.entry(sequence.to_owned()).or_insert(1);
         Ok(std::mem::replace(next, restart.unwrap_or(next.saturating_add(1))))
     }

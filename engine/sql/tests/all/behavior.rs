@@ -1,9 +1,7 @@
 //! What applications rely on, and what the interpreter promises to its host.
 
 use aerodb_sql::testing::MemoryDatabase;
-use aerodb_sql::{
-    JsonValue, RowWrite, SqlCaller, SqlLimits, SqlStatement, SqlType, SqlValue, TableField,
-};
+use aerodb_sql::{JsonValue, SqlCaller, SqlLimits, SqlStatement, SqlValue};
 
 use crate::{check, set_up};
 
@@ -70,7 +68,7 @@ fn triggers_stamp_fill_and_guard_rows() {
 }
 
 #[test]
-fn a_native_insert_fires_definer_triggers_atomically() {
+fn an_insert_fires_definer_triggers_atomically() {
     let db = &mut set_up(
         "create table auth.users (id uuid primary key, email text, raw_user_meta_data jsonb);
          create table members (handle text unique, id uuid references auth.users on delete cascade);
@@ -84,16 +82,11 @@ fn a_native_insert_fires_definer_triggers_atomically() {
     );
     db.host.policies.insert("members".to_owned(), |_, operation, _| operation.is_none());
     db.host.sign_in(None);
-    let users = db.catalog.table("auth", "users").unwrap().clone();
-    let mut sign_up = |id: &str, email: &str| {
-        let values = [SqlValue::parse(id, &SqlType::Uuid).unwrap(), SqlValue::text(email)];
-        let write = RowWrite::Insert((0..).map(TableField::Column).zip(values).collect());
-        db.with_session(|session| session.write_rows(&users, vec![write]))
-            .map(drop)
-            .map_err(|error| error.code.clone())
+    let sign_up = |id, email| {
+        format!("insert into auth.users (id, email) values ('{id}', '{email}') returning email")
     };
-    assert_eq!(sign_up(ADA, "ada@example.com"), Ok(()));
-    assert_eq!(sign_up(BEN, "ada@example.org"), Err("23505".to_owned()));
+    check(db, &sign_up(ADA, "ada@example.com"), "(ada@example.com)");
+    check(db, &sign_up(BEN, "ada@example.org"), "23505");
     check(db, "select handle, (select count(*) from auth.users) from members", "(ada,1)");
     check(db, "delete from auth.users; select count(*) from members", "(0)");
     let sent: Vec<_> = db

@@ -5,6 +5,7 @@
 //! that are still queued. Only restores and the SQL host stage documents below these methods.
 
 mod conflicts;
+mod moves;
 mod rows;
 
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use super::with_session;
 use crate::credential::{ADMIN, USERS};
 use crate::decide::change::DocumentPatch;
 use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
+use crate::decide::file_names::OBJECTS;
 use crate::json::{MemberNames, Value};
 use crate::sql::{MappedTable, SQL_ERROR, TableKind, to_refusal};
 use crate::state::record::DocumentRecord;
@@ -30,6 +32,7 @@ pub(in crate::decide) struct NativeState {
     /// Stored rows whose AFTER triggers have not fired yet.
     queued: Vec<HostWrite>,
     regexes: RequestRegexes,
+    file_move: Option<moves::FileMove>,
     /// The command writes a user. Its triggers run without a caller, as they do in Supabase, whose
     /// auth server has its own database role.
     writes_user: bool,
@@ -52,6 +55,8 @@ pub(in crate::decide) struct InsertOptions<'a> {
     /// The request had no ID, and the API generated one.
     pub(in crate::decide) is_id_generated: bool,
     pub(in crate::decide) on_conflict: Option<&'a OnConflict>,
+    /// The ID was looked up before any SQL ran for the row, and no document had it.
+    pub(in crate::decide) is_id_free: bool,
 }
 
 /// What asks for a write. It determines the fields that `UPDATE OF` sees.
@@ -68,6 +73,10 @@ pub(in crate::decide) enum WriteOrigin<'a> {
 impl WriteOrigin<'_> {
     fn is_id_generated(self) -> bool {
         matches!(self, Self::Insert(options) if options.is_id_generated)
+    }
+
+    fn is_id_free(self) -> bool {
+        matches!(self, Self::Insert(options) if options.is_id_free)
     }
 }
 
@@ -92,7 +101,11 @@ impl OverlayWriter<'_> {
         }
         self.overlay.sql.native.writes_user |= to.name == USERS.name;
         let operation = match (existing, fields) {
+            (None, _) if self.find_moved_file(&to.name, id).is_some() => RowOperation::Update,
             (None, _) => RowOperation::Insert,
+            (_, None) if to.name == OBJECTS && self.overlay.sql.native.file_move.is_some() => {
+                return Ok(None);
+            }
             (_, None) => RowOperation::Delete,
             _ => RowOperation::Update,
         };

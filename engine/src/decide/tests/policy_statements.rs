@@ -104,7 +104,5 @@ fn a_lookup_follows_the_operations_of_a_long_transaction() {
     operations.push(r#""delete","id":"b""#.to_owned());
     let operations: Vec<&str> = operations.iter().map(String::as_str).collect();
     assert_eq!(decide_for_ann(&mut leader, transaction(&operations, false)), "forbidden");
-    // Ann regains her share of the leader's work.
-    leader.clock_ms += 4_000;
     assert_eq!(decide_for_ann(&mut leader, transaction(&operations[..401], false)), "changed");
 }

@@ -226,6 +226,14 @@ fn update_of_sees_the_fields_that_a_request_names() {
 }
 
 #[test]
+fn empty_patch_fires_no_trigger() {
+    let mut leader = start_with_trigger("before update", "raise exception 'append only';");
+    accept(&mut leader, &put("c", "a", r#"{"n":1}"#));
+    assert_eq!(refuse(&mut leader, &patch("c", "a", r#"{"n":1}"#)), "P0001");
+    accept(&mut leader, &patch("c", "a", "{}"));
+}
+
+#[test]
 fn policies_check_the_row_that_triggers_leave() {
     let body = "if new.fail is not null then raise exception 'secret'; end if;
         new.owner := new.wanted; return new;";
@@ -250,6 +258,16 @@ fn before_trigger_skips_rows_and_changes_ids() {
     assert_eq!(written.documents.iter().map(|it| &*it.id).collect::<Vec<_>>(), ["A"]);
     assert_eq!(read(&leader, "c", "A"), json!({ "n": 1 }));
     assert_eq!(refuse(&mut leader, &insert("c", r#"{"id":"a"}"#)), "already_exists");
+}
+
+#[test]
+fn insert_does_not_overwrite_what_its_trigger_inserted() {
+    let body = "if new.n = 1 then insert into c (id, n) values (new.id, 2); end if; return new;";
+    let mut leader = start_with_trigger("before insert", body);
+    assert_eq!(refuse(&mut leader, &insert("c", r#"{"id":"a","n":1}"#)), "already_exists");
+    assert_eq!(refuse(&mut leader, &put("c", "a", r#"{"n":1}"#)), "already_exists");
+    accept(&mut leader, &insert("c", r#"{"id":"a","n":3}"#));
+    assert_eq!(refuse(&mut leader, &insert("c", r#"{"id":"a","n":4}"#)), "already_exists");
 }
 
 #[test]

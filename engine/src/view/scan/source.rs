@@ -197,6 +197,10 @@ pub(super) struct DocumentFetch<'a> {
 
 /// Documents of a batch, at most: a larger batch saves nothing more.
 const FETCHED_MAX: usize = 64;
+/// Documents of the first batch, whose sizes are not known yet.
+const FIRST_FETCHED_MAX: usize = 8;
+/// Bytes of a later batch, if its documents are as large as the largest of the batch before it.
+const FETCHED_BYTES_MAX: usize = 2 << 20;
 
 impl<'a> DocumentFetch<'a> {
     fn new<'r: 'a>(run: &QueryRun<'r>, ids: IdSource<'a>) -> Self {
@@ -239,7 +243,9 @@ impl<'a> DocumentFetch<'a> {
     /// Fetches the next batch; false at the end.
     fn fetch(&mut self) -> Result<bool, QueryError> {
         self.keys.clear();
-        self.ids.next(self.collection, self.batch, &mut self.keys)?;
+        let largest = self.documents.drain(..).flatten().map(|document| document.body.len()).max();
+        let fitting = largest.map_or(FIRST_FETCHED_MAX, |bytes| FETCHED_BYTES_MAX / bytes.max(1));
+        self.ids.next(self.collection, fitting.clamp(1, self.batch), &mut self.keys)?;
         self.documents = self.view.documents_of(self.collection, &self.keys, self.revision)?;
         self.met = 0;
         Ok(!self.documents.is_empty())

@@ -58,7 +58,10 @@ pub(super) async fn classify(result: reqwest::Result<Response>) -> AttemptOutcom
     }
     let shown = &body[..body.len().min(PROBLEM_BYTES_MAX)];
     let problem = Box::new(Problem::from_answer(status.as_u16(), request_id, shown));
+    // Repeating a SQL script would run its committed statements twice.
+    let is_partial = problem.body["sql"]["committed_statements"].as_u64().is_some_and(|n| n > 0);
     match status {
+        _ if is_partial => AttemptOutcome::Refused(problem),
         StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
             AttemptOutcome::Busy { problem, retry_after }
         }

@@ -86,6 +86,13 @@ impl CommandOutput {
         }
     }
 
+    /// Shows a prompt on standard error, without a line break.
+    pub(crate) fn prompt(self, text: &str) -> io::Result<()> {
+        let mut stderr = io::stderr().lock();
+        write!(stderr, "{}", sanitize(text))?;
+        stderr.flush()
+    }
+
     /// Asks a question that is answered by yes or no. Without a terminal the answer is no.
     pub(crate) fn confirm(self, question: &str) -> io::Result<bool> {
         if !io::stdin().is_terminal() {

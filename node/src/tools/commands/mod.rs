@@ -22,6 +22,7 @@ pub(crate) mod rate_limit;
 mod scrub;
 mod service_key;
 pub(crate) mod snapshot;
+pub(crate) mod sql;
 mod stats;
 mod status;
 mod text;

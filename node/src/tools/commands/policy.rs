@@ -36,6 +36,8 @@ pub(crate) enum PolicyCommand {
         connect: ConnectArgs,
     },
     /// Test policies against a file of expected results. Exits with code 1 if any test fails
+    ///
+    /// SQL defaults, generated columns, checks and triggers are not run.
     Test {
         /// Policy test file. Policies not defined in the file are read from the cluster
         file: PathBuf,
@@ -283,6 +285,10 @@ async fn test(file: &Path, connect: &ConnectArgs, output: CommandOutput) -> anyh
         [] => format!("all {count} checks passed"),
         differences => shown(differences).to_string(),
     })?;
+    output.hint(
+        "note: policy tests do not run SQL defaults, generated columns, checks or triggers; \
+         include the values that they set in the test's documents",
+    );
     match differences.len() {
         0 => Ok(()),
         wrong => Err(UserError::failed(format!(

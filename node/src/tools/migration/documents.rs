@@ -216,6 +216,7 @@ impl DocumentSender<'_> {
         let call = ApiRequest::post("/transactions")
             .raw_json(body)
             .header("prefer", "return=minimal")
+            .header("aerodb-skip-triggers", "true")
             .idempotency_key(random_key());
         self.earlier.note_written(client.send(&call).await?.revision);
         Ok(())

@@ -351,7 +351,9 @@ fn upload_call(
     content: &FileContent,
     known: Option<&KnownFile>,
 ) -> anyhow::Result<ApiRequest> {
-    let call = ApiRequest::post(object_path("object", file)).header("x-upsert", "true");
+    let call = ApiRequest::post(object_path("object", file))
+        .header("x-upsert", "true")
+        .header("aerodb-skip-triggers", "true");
     let mut call = match known {
         Some(known) => call.header("if-match", known.etag.as_str()),
         None => call.header("if-none-match", "*"),

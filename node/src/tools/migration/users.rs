@@ -81,6 +81,7 @@ pub(super) async fn send_users(
     let users = batch.iter().map(body).collect::<Result<Vec<_>, _>>()?;
     // The node knows whom it has, so a repeated request does nothing twice.
     let call = ApiRequest::post("/auth/v1/admin/users/import")
+        .header("aerodb-skip-triggers", "true")
         .json(&json!({ "users": users, "replace": replaces }))?
         .idempotency_key(random_key());
     let answer: ImportAnswer = client.send(&call).await?.json()?;

@@ -4,6 +4,7 @@
 use aerodb_proto::NewDocument;
 use aerodb_sql::{
     ColumnSource, HostWrite, RowVerdict, SqlError, SqlResult, SqlValue, StoredRow, TableField,
+    contain_panics,
 };
 
 use super::{WriteOrigin, refuse_sql};
@@ -22,27 +23,43 @@ impl OverlayWriter<'_> {
     /// Writes `sent` over `existing`, as the SQL of `table` leaves it.
     pub(in crate::decide) fn write_sql_row(
         &mut self,
+        target: (&TargetCollection, &MappedTable),
+        sent: &NewDocument,
+        existing: Option<DocumentRecord>,
+        origin: WriteOrigin<'_>,
+    ) -> Result<WrittenDocument, DecideError> {
+        // Converting the caller's values runs interpreter code outside any session.
+        contain_panics(|| Ok(self.run_row_phases(target, sent, existing, origin)))
+            .map_err(refuse_sql)?
+    }
+
+    fn run_row_phases(
+        &mut self,
         (to, table): (&TargetCollection, &MappedTable),
         sent: &NewDocument,
         existing: Option<DocumentRecord>,
         origin: WriteOrigin<'_>,
     ) -> Result<WrittenDocument, DecideError> {
-        let old = self.read_old_row(table, existing.as_ref())?;
+        let moved = self.find_moved_file(&to.name, &sent.id).cloned();
+        let former = existing.as_ref().or(moved.as_ref());
+        let old = self.read_old_row(table, former)?;
         self.meter.spend(estimate_parse_steps(&sent.fields))?;
         let created_ms = existing.as_ref().map_or(self.stamp.time_ms, |it| it.created_ms);
         let (time_ms, revision) = (self.stamp.time_ms, self.stamp.revision);
         let render = |document: &NewDocument| body::render(document, created_ms, time_ms, revision);
         let (write, document, verdict) = if table.kind == TableKind::Collection {
-            let mut write = self.describe_write((to, table), sent, old, origin)?;
+            let fields = parse_fields(sent)?;
+            let mut write = self.describe_write((to, table), (&sent.id, &fields), old, origin)?;
             let verdict = self.prepare_row(table, &mut write)?;
             if matches!(verdict, RowVerdict::Skipped) {
                 return Ok(WrittenDocument::skipped(&sent.id));
             }
-            let document = self.build_document(table, &mut write, sent, existing.as_ref())?;
+            let document =
+                self.build_document(table, &mut write, (sent, fields), existing.as_ref())?;
             (write, document, verdict)
         } else {
             let (write, document) =
-                self.prepare_service_row(table, (sent, &render(sent)), old, existing.as_ref())?;
+                self.prepare_service_row(table, (sent, &render(sent)), old, former)?;
             (write, document, RowVerdict::Accepted)
         };
         let is_unchanged = matches!(origin, WriteOrigin::Patch(_))
@@ -72,7 +89,7 @@ impl OverlayWriter<'_> {
                 WrittenDocument::unchanged(&sent.id, existing)
             }
             existing => {
-                let replaced = self.vacate_id(to, (&sent.id, &document.id), existing)?;
+                let replaced = self.vacate_id(to, (&sent.id, &document.id), existing, origin)?;
                 if origin.is_id_generated() && document.id != sent.id {
                     // The caller did not choose the number, so it may be ahead of the counter.
                     let guard = self.guard.take();
@@ -123,18 +140,17 @@ impl OverlayWriter<'_> {
         }
         let Some(existing) = existing else { return Ok(None) };
         self.meter.spend(estimate_parse_steps(&existing.body))?;
-        table.read_row(&existing.body).map(Some).map_err(refuse_sql)
+        contain_panics(|| table.read_row(&existing.body)).map(Some).map_err(refuse_sql)
     }
 
     /// The change that a request makes to a row of a collection, before any SQL has run.
     fn describe_write(
         &self,
         (to, table): (&TargetCollection, &MappedTable),
-        sent: &NewDocument,
+        (id, fields): (&str, &Value),
         old: Option<StoredRow>,
         origin: WriteOrigin<'_>,
     ) -> Result<HostWrite, DecideError> {
-        let fields = parse_fields(sent)?;
         let definition = &table.table.definition;
         let is_counted = to.integer_ids
             && table
@@ -142,21 +158,24 @@ impl OverlayWriter<'_> {
                 .is_none_or(|at| definition.columns[at].source == ColumnSource::Plain);
         // Otherwise the primary key's default or a trigger provides the ID.
         let has_id = !origin.is_id_generated() || is_counted || definition.is_schemaless;
-        let new = table.read_values(has_id.then_some(&*sent.id), &fields).map_err(refuse_sql)?;
+        let new = table.read_values(has_id.then_some(id), fields).map_err(refuse_sql)?;
         let mut assigned = match origin {
-            WriteOrigin::Insert(_) | WriteOrigin::Replace => {
-                find_fields(table, list_names(&fields))
-            }
+            // Without columns, there are no defaults for the named fields to override.
+            WriteOrigin::Insert(_) if definition.is_schemaless => Ok(Vec::new()),
+            WriteOrigin::Insert(_) | WriteOrigin::Replace => find_fields(table, list_names(fields)),
             WriteOrigin::Patch(patch) => find_fields(table, patch.list_fields().into_iter()),
             WriteOrigin::Internal => Ok(Vec::new()),
         }
         .map_err(refuse_sql)?;
+        let sent_id = table.id_column().filter(|_| has_id && old.is_none()).map(TableField::Column);
         if !self.overlay.sql.skips_triggers {
-            check_assignable(table, &assigned, old.as_ref(), &new).map_err(refuse_sql)?;
+            // An integer ID may come from the counter, and `check_number` checks the others.
+            let checked = assigned.iter().chain(sent_id.as_ref().filter(|_| !to.integer_ids));
+            check_assignable(table, checked, old.as_ref(), &new).map_err(refuse_sql)?;
         }
-        match &old {
-            Some(old) => assigned.extend(list_changes(table, &old.values, &new)),
-            None => assigned.extend(table.id_column().filter(|_| has_id).map(TableField::Column)),
+        assigned.extend(sent_id);
+        if let Some(old) = &old {
+            assigned.extend(list_changes(table, &old.values, &new));
         }
         Ok(HostWrite { table: table.table.clone(), old, new: Some(new), assigned })
     }
@@ -216,17 +235,17 @@ impl OverlayWriter<'_> {
         &self,
         table: &MappedTable,
         write: &mut HostWrite,
-        sent: &NewDocument,
+        (sent, sent_fields): (&NewDocument, Value),
         existing: Option<&DocumentRecord>,
     ) -> Result<NewDocument, DecideError> {
         let values = write.new.as_deref_mut().unwrap_or_default();
         // Typed columns are stored in their canonical form, and other fields as they were sent.
         let template = if table.table.definition.is_schemaless {
-            Some(&sent.fields[..])
+            Some(sent_fields)
         } else {
-            existing.map(|existing| &existing.body[..])
+            existing.map(parse_stored).transpose()?
         };
-        let fields = table.write_fields(values, template).map_err(refuse_sql)?.to_bytes();
+        let fields = table.write_fields_over(values, template).map_err(refuse_sql)?.to_bytes();
         let old_id = write.old.as_ref().map(|old| table.derive_id(&old.values));
         let old_id = old_id.transpose().map_err(refuse_sql)?.flatten();
         let id = table.derive_id(values).map_err(refuse_sql)?;
@@ -250,7 +269,12 @@ impl OverlayWriter<'_> {
         to: &TargetCollection,
         (old_id, new_id): (&str, &str),
         existing: Option<DocumentRecord>,
+        origin: WriteOrigin<'_>,
     ) -> Result<Option<DocumentRecord>, DecideError> {
+        // This saves a second read from storage for an ordinary insert.
+        if origin.is_id_free() && old_id == new_id && !self.overlay.is_staged(to.id, new_id) {
+            return Ok(None);
+        }
         if let Some(existing) = existing {
             self.check_not_rewritten(to, old_id, &existing)?;
             if old_id == new_id {
@@ -350,9 +374,9 @@ fn list_changes(table: &MappedTable, old: &[SqlValue], new: &[SqlValue]) -> Vec<
 
 /// Refuses a value for a `GENERATED ALWAYS` column. The stored value is accepted, so that a client
 /// can send back a document that it has read.
-fn check_assignable(
+fn check_assignable<'f>(
     table: &MappedTable,
-    assigned: &[TableField],
+    assigned: impl Iterator<Item = &'f TableField>,
     old: Option<&StoredRow>,
     new: &[SqlValue],
 ) -> SqlResult<()> {

@@ -68,3 +68,19 @@ fn object_triggers_fire() {
     let expected = format!("before insert objects {ANN};after insert objects {ANN};");
     assert_eq!(take_log(&mut leader), expected);
 }
+
+#[test]
+fn moving_a_file_is_an_update() {
+    let mut leader = start();
+    let describe = |name| json!({ "object_id": ANN, "bucket_id": "b", "name": name });
+    let upload = SystemWrite::new().put(&OBJECTS, "a", &describe("a")).unwrap();
+    accept(&mut leader, &upload.command(None));
+    define(&mut leader, &[], log_triggers("storage.objects"), Vec::new());
+    let log =
+        |operation| format!("before {operation} objects {ANN};after {operation} objects {ANN};");
+    let moving = SystemWrite::new().delete(&OBJECTS, "a").unwrap();
+    accept(&mut leader, &moving.put(&OBJECTS, "b", &describe("b")).unwrap().command(None));
+    assert_eq!(take_log(&mut leader), log("update"));
+    accept(&mut leader, &SystemWrite::new().delete(&OBJECTS, "b").unwrap().command(None));
+    assert_eq!(take_log(&mut leader), log("delete"));
+}

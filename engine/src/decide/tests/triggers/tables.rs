@@ -83,3 +83,18 @@ fn upsert_finds_its_conflict_after_defaults() {
     accept(&mut leader, &insert_row(json!({ "n": 5 }), Some(true)));
     assert_eq!(read(&leader, "c", ANN), json!({ "n": 4, "twice": 8, "label": "mine" }));
 }
+
+#[test]
+fn generated_primary_key_refuses_an_explicit_id() {
+    let mut leader = start();
+    let table = proto::SqlTableSchema {
+        columns: vec![
+            column("id", "text", Generated, "upper(label)"),
+            column("label", "text", Plain, ""),
+        ],
+        primary_key: vec!["id".into()],
+        ..Default::default()
+    };
+    define(&mut leader, &[], Vec::new(), vec![("c", table)]);
+    assert_eq!(refuse(&mut leader, &insert("c", r#"{"id":"B","label":"a"}"#)), "428C9");
+}

@@ -16,9 +16,9 @@ pub use definitions::{
 };
 pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 pub use server::{
-    CollectionChange, DefinitionError, DefinitionPlan, ScriptStatement, SqlFile, StatementKind,
-    StoredCatalog, StoredCollection, classify_script, plan_files, plan_statements,
-    render_definitions_file, render_table_file, translate_stored,
+    CollectionChange, CreatedObjects, DefinitionError, DefinitionPlan, ScriptStatement, SqlFile,
+    StatementKind, StoredCatalog, StoredCollection, classify_script, list_early_restrictions,
+    plan_files, plan_statements, render_definitions_file, render_table_file, translate_stored,
 };
 pub use tables::{
     AccessRestriction, DatabaseSchema, DomainType, ForeignKey, PolicyStatement, ROW_OPERATIONS,

@@ -90,3 +90,28 @@ async fn sql_requests_obey_the_private_network_guard() {
     wait_for_failures(&api, 0).await;
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_newest_failed_sql_requests_are_retained() {
+    let (api, _listener) = start_with_receiver(&[]).await;
+    let queue = aerodb_engine::decide::SQL_OUTBOX;
+    for batch in 0..11 {
+        let mut write = aerodb_engine::prepare::SystemWrite::new();
+        for n in batch * 100..(batch + 1) * 100 {
+            let job = json!({
+                "kind": "sql_http", "data": {}, "created_ms": 0, "attempts": 1, "error": "refused",
+                "expires_at": aerodb_engine::rfc3339(api.state.now_ms() + 86_400_000 + n * 1_000),
+            });
+            write = write.insert(&queue, &format!("{n:04}"), &job).unwrap();
+        }
+        api.state.write_as_service(write, None).await.unwrap();
+    }
+    let trimmed = async {
+        while api.get(FAILURES).await.json()["items"][0]["id"] != "0100" {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(PATIENCE, trimmed).await.expect("the oldest failures are deleted");
+    wait_for_failures(&api, 1_000).await;
+    api.end().await;
+}

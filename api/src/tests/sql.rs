@@ -84,12 +84,78 @@ async fn errors_name_their_statement_and_what_was_committed() {
     let found = [&error["statement"], &error["line"], &error["committed_statements"]];
     assert_eq!(json!(found), json!([3, 3, 1]), "{error}");
     assert_eq!(api.run_sql("select count(*) from notes").await, json!([[0]]));
+    api.end().await;
+}
 
-    api.run_sql("insert into notes values ('a', 1), ('b', 1)").await;
-    let error = api.fail_sql("create unique index by_n on notes (n)", 409).await;
-    assert_eq!((&error["sqlstate"], &error["committed_statements"]), (&json!("23505"), &json!(1)));
-    api.run_sql("drop index by_n").await;
-    assert_eq!(api.get("/admin/collections/notes/indexes/by_n").await.status, 404);
+#[tokio::test(flavor = "multi_thread")]
+async fn constraint_that_existing_rows_violate_undoes_its_transaction() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table tags (id text primary key); create table notes (id text primary key, tag text);
+         insert into tags values ('y'); insert into notes values ('a', 'x'), ('b', 'x')",
+    )
+    .await;
+    let files = pull(&api).await;
+    for (constraint, sqlstate) in
+        [("unique (tag)", "23505"), ("foreign key (tag) references tags", "23503")]
+    {
+        let sql = format!(
+            "create table more (a int); alter table notes add column m int, add {constraint}"
+        );
+        let error = api.fail_sql(&sql, 409).await;
+        let found = [&error["sqlstate"], &error["statement"], &error["committed_statements"]];
+        assert_eq!(json!(found), json!([sqlstate, 2, 0]), "{error}");
+        assert_eq!(pull(&api).await, files, "{constraint}");
+        let indexes = api.get("/admin/collections/notes/indexes").await.json();
+        assert_eq!(indexes["items"], json!([]), "{constraint}");
+    }
+    let error = api.fail_sql("drop table tags; alter table notes add unique (tag)", 400).await;
+    assert_eq!(error["sqlstate"], "0A000", "{error}");
+    assert!(api.has_collection("tags").await);
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn script_that_fails_before_it_protects_its_objects_leaves_them_closed() {
+    let api = TestApi::start().await;
+    let sql = "create table pins (pin text); create table copies (pin text);
+               create function peek() returns text language sql security definer
+                 as 'select pin from pins';
+               insert into pins values ('hush'); insert into copies values ('hush');
+               create index on pins (pin);
+               select 1 / 0;
+               alter table pins enable row level security; drop table copies;
+               revoke execute on function peek from public, anon";
+    assert_eq!(api.fail_sql(sql, 400).await["committed_statements"], 6);
+    assert_eq!(api.run_sql("select peek()").await, json!([["hush"]]));
+    for path in ["pins", "copies", "rpc/peek"] {
+        let response = api.ask("GET", &format!("/rest/v1/{path}"), None, "").await;
+        assert!(!response.json().to_string().contains("hush"), "{path}: {response:?}");
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn naming_a_function_requires_usage_on_its_schema() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create schema private;
+         create function private.pin() returns int language sql security definer as 'select 7';
+         create function peek() returns int language sql as 'select private.pin()';
+         create function lend() returns int language sql security definer as 'select private.pin()';
+         create table notes (n int default private.pin());
+         create function fill() returns int language sql
+           as 'insert into notes default values returning n'",
+    )
+    .await;
+    let call = async |name: &str| {
+        api.ask("POST", &format!("/rest/v1/rpc/{name}"), None, "{}").await.json()
+    };
+    assert_eq!(call("peek").await["message"], "permission denied for schema private");
+    assert_eq!(call("lend").await, json!(7));
+    assert_eq!(call("fill").await, json!(7));
+    api.run_sql("grant usage on schema private to anon").await;
+    assert_eq!(call("peek").await, json!(7));
     api.end().await;
 }
 
@@ -255,6 +321,36 @@ async fn push_drops_definitions_only_on_request() {
     assert!(dropped.to_string().contains("drops function public.notify_shop()"), "{dropped}");
     assert!(!api.has_collection("notes").await);
     assert_eq!(api.get("/admin/sql/definitions").await.json()["functions"], json!([]));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn push_refuses_clashing_rpc_names_and_reports_differences() {
+    let api = TestApi::start().await;
+    api.run_sql("create sequence numbers").await;
+    let table =
+        "create table notes (id text primary key, up text references notes on update cascade)";
+    let definitions = "create sequence numbers;
+                       create function q() returns int language sql as 'select 1'";
+    let both = json!({ "sql/notes": table, "sql/_definitions": definitions });
+    let with = |file: &str, content: Value| {
+        let mut files = both.clone();
+        files[file] = content;
+        files
+    };
+    let revoke = json!("revoke all on all tables in schema public from anon");
+    for (files, expected) in [
+        (with("queries/q", json!({ "query": "notes?select=id" })), "same RPC name"),
+        (with("functions/q", json!({})), "same RPC name"),
+        (with("sql/closed", revoke), "REVOKE on all objects"),
+        (json!({ "sql/notes": table }), "no file defines sequence public.numbers"),
+    ] {
+        let refused = push(&api, "", json!({ "files": files, "sql": true })).await;
+        let refused = refused.refused(400, "invalid_parameter");
+        assert!(refused.to_string().contains(expected), "{refused}");
+    }
+    let pushed = push(&api, "", json!({ "files": both, "sql": true })).await.json();
+    assert!(pushed["warnings"].to_string().contains("ON UPDATE CASCADE on notes(up)"), "{pushed}");
     api.end().await;
 }
 

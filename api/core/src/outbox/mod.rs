@@ -24,7 +24,7 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
@@ -58,6 +58,12 @@ const RETRY_MS_MAX: u64 = 3_600_000;
 const GIVEN_UP_AFTER_MS: u64 = 2 * 86_400_000;
 /// How long a permanently failed job is retained.
 const KEPT_MS: u64 = 7 * 86_400_000;
+/// The permanently failed HTTP requests from SQL that are retained. The engine's limit on the
+/// backlog leaves room for them.
+const SQL_FAILED_KEPT_MAX: usize = 1_000;
+/// How often older ones are deleted, and how many in one write.
+const TRIM_INTERVAL: Duration = Duration::from_secs(1);
+const TRIMMED_PER_WRITE_MAX: usize = 100;
 /// Maximum failed or pending jobs in one listing.
 const LISTED_MAX: usize = 1_000;
 /// The polling interval when nothing is due. A write to the outbox wakes the worker earlier.
@@ -216,12 +222,19 @@ struct OutboxWorker {
 
 impl OutboxWorker {
     async fn run(self) {
-        let mut changed = self.state.changed();
+        let (mut changed, mut next_trim) = (self.state.changed(), Instant::now());
         loop {
             // Mark before reading, so that no later write is missed.
             changed.mark_unchanged();
             let mark = self.read_write_counter();
-            let wait = self.take_due().await.unwrap_or(Duration::from_secs(1));
+            let mut wait = self.take_due().await.unwrap_or(Duration::from_secs(1));
+            if self.queue.name == SQL_OUTBOX.name && self.state.handle().is_leader() {
+                if Instant::now() >= next_trim && self.trim_failed().await.is_ok() {
+                    next_trim = Instant::now() + TRIM_INTERVAL;
+                } else {
+                    wait = wait.min(TRIM_INTERVAL);
+                }
+            }
             let woken = async {
                 while changed.changed().await.is_ok() {
                     sleep(GATHER).await;
@@ -233,6 +246,22 @@ impl OutboxWorker {
             };
             // The loop checks again after either a wakeup or a timeout.
             let _ = timeout(wait, woken).await;
+        }
+    }
+
+    /// Deletes all but the newest permanently failed jobs, so that they cannot fill the queue.
+    async fn trim_failed(&self) -> Result<(), Problem> {
+        loop {
+            let (view, queue) = (self.state.local()?, self.queue);
+            let jobs = self.state.fetching(move || Ok(list_surplus(&view, queue))).await??;
+            if jobs.is_empty() {
+                return Ok(());
+            }
+            let mut write = SystemWrite::new();
+            for job in &jobs {
+                write = write.delete(queue, &job.id)?.when(Condition::IfRevision(job.revision));
+            }
+            self.state.write_as_service(write, None).await?;
         }
     }
 
@@ -330,6 +359,24 @@ fn apply_outcome(job: OutboxJob, result: JobOutcome, now_ms: u64) -> Option<Outb
         error: Some(error.chars().take(500).collect()),
         ..job
     })
+}
+
+/// Returns some of the permanently failed jobs that are older than those that are retained.
+fn list_surplus(
+    view: &StateView,
+    queue: &'static SystemCollection,
+) -> Result<Vec<OutboxJob>, Problem> {
+    let Some(collection) = view.system_collection(queue.name) else { return Ok(Vec::new()) };
+    if view.stats(&collection)?.documents <= SQL_FAILED_KEPT_MAX as u64 {
+        return Ok(Vec::new());
+    }
+    let is_set =
+        json::Value::Object(vec![("$gte".to_owned(), aerodb_engine::rfc3339(0).as_str().into())]);
+    let filter = Filter::parse(&json::Value::Object(vec![("expires_at".to_owned(), is_set)]))
+        .map_err(Problem::internal)?;
+    let order = SortOrder::parse("expires_at.desc").map_err(Problem::internal)?;
+    let page = ListQuery { offset: SQL_FAILED_KEPT_MAX, ..ListQuery::of(TRIMMED_PER_WRITE_MAX) };
+    queue.list(view, &ListQuery { filter: Some(filter), order, ..page })
 }
 
 /// Returns the jobs whose due time satisfies the comparison, earliest first.

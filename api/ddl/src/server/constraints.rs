@@ -207,8 +207,15 @@ impl DefinitionReader {
             if event == "on delete" {
                 on_delete = action;
             } else if matches!(action, "cascade" | "set null") {
-                let message = "ON UPDATE acts as RESTRICT: a referenced key cannot be changed";
-                self.notify("warning", message.to_owned());
+                let message = format!(
+                    "ON UPDATE {} on {}({}) acts as ON UPDATE RESTRICT: changing a referenced key \
+                     of {} fails",
+                    action.to_uppercase(),
+                    describe_key(key),
+                    columns.join(", "),
+                    describe_key(&target)
+                );
+                self.notify("warning", message);
             }
         }
         let table = self.edit_table(key, USE_COLLECTION_API)?;

@@ -12,6 +12,8 @@ use crate::definitions::names::is_app_schema;
 
 /// The roles in one statement.
 const ROLES_MAX: usize = 64;
+pub(super) const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced: the \
+    service key keeps its access to all tables, functions and schemas";
 const PRIVILEGES: [&str; 13] = [
     "all privileges",
     "all",
@@ -93,6 +95,9 @@ impl DefinitionReader {
         is_granted: bool,
     ) -> SqlResult<()> {
         let mut change = PrivilegeChange::read(cursor, is_granted)?;
+        if !is_granted && cursor.tokens.0.iter().any(|token| token.name() == Some("service_role")) {
+            self.warn_of_service_role();
+        }
         if ["function", "routine", "all functions", "all routines"]
             .iter()
             .any(|it| cursor.is_at(it))
@@ -117,7 +122,12 @@ impl DefinitionReader {
         match kind {
             "schema" => return self.change_schema_usage(&objects, &change),
             "all tables in schema" => objects = self.list_tables(&objects, &change)?,
-            "table" => objects.retain(|key| !self.model.sequences.contains_key(key)),
+            "table" => {
+                if objects.iter().any(|key| self.model.sequences.contains_key(key)) {
+                    self.warn_of_unenforced(&change);
+                }
+                objects.retain(|key| !self.model.sequences.contains_key(key));
+            }
             _ => {
                 let is_missing = |key: &&ObjectKey| !self.model.sequences.contains_key(*key);
                 if let Some(missing) =
@@ -131,9 +141,6 @@ impl DefinitionReader {
         }
         let grants = change.list_table_grants();
         self.spend(objects.len() * (1 + grants.len()) / 8)?;
-        if !is_granted && change.roles.iter().any(|role| role == "service_role") {
-            self.notify("warning", "the service key keeps its access to all tables".to_owned());
-        }
         // Callers already have every privilege on files, subject to policies.
         for key in objects.iter().filter(|key| !is_granted || !is_key(key, "storage", "objects")) {
             let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;
@@ -142,9 +149,13 @@ impl DefinitionReader {
         Ok(())
     }
 
+    fn warn_of_service_role(&mut self) {
+        self.notify("warning", SERVICE_ROLE_WARNING.to_owned());
+    }
+
     fn warn_of_unenforced(&mut self, change: &PrivilegeChange) {
         if !change.is_granted && !change.roles.is_empty() {
-            let message = "privileges on sequences and types are not enforced; clients reach them \
+            let message = "REVOKE on sequences and types is not enforced; clients reach them \
                            only through tables and functions";
             self.notify("warning", message.to_owned());
         }
@@ -212,6 +223,9 @@ impl DefinitionReader {
         let kind = cursor.eat_any(&["tables", "functions", "routines", "sequences", "types"]);
         let kind = kind.ok_or_else(|| cursor.refuse_next("Grant on each object."))?;
         change.read_grantees(cursor)?;
+        if verb == "revoke" && change.roles.iter().any(|role| role == "service_role") {
+            self.warn_of_service_role();
+        }
         // A table's or function's file resets these roles, and so cannot depend on the defaults.
         if let Some(role) = change.roles.iter().find(|role| !API_ROLES.contains(&role.as_str())) {
             let what = format!("a default privilege for the role {role}");

@@ -1,5 +1,6 @@
 //! Reads scripts whose order means nothing: stored definitions and project files.
 
+use super::cursor::refuse;
 use super::model::{DefinitionModel, name_collection};
 use super::reader::DefinitionReader;
 use super::render::render_table_head;
@@ -25,6 +26,25 @@ pub(super) fn order_statements<'s>(
     Ok(statements)
 }
 
+/// Refuses a `REVOKE` on all objects of a schema. It would run before every `GRANT` on one object,
+/// and so leave that object open although the file says otherwise.
+pub(super) fn check_order_independent(
+    statements: &[FileStatement<'_>],
+) -> Result<(), DefinitionError> {
+    let is_broad = |it: &ScriptStatement<'_>| it.command == "REVOKE" && is_schema_wide(it);
+    let Some((file, statement)) = statements.iter().find(|(_, it)| is_broad(it)) else {
+        return Ok(());
+    };
+    let alternative = "Revoke on each object, or run the statement with `aerodb sql` and pull.";
+    let error = refuse("REVOKE on all objects of a schema in a project file", alternative);
+    let (error, file) = (statement.locate_error(error), Some((*file).to_owned()));
+    Err(DefinitionError { error, statement: None, file })
+}
+
+fn is_schema_wide(statement: &ScriptStatement<'_>) -> bool {
+    TokenCursor(&tokenize(statement.text)).contains("in schema")
+}
+
 /// Statements about one kind of object keep their order within a file.
 fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
     let (verb, object) = statement.command.split_once(' ').unwrap_or((&statement.command, ""));
@@ -38,9 +58,7 @@ fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
         (_, "TABLE" | "INDEX") => 6,
         (_, "SEQUENCE") => 7,
         ("CREATE" | "DROP", "FUNCTION") => 8,
-        ("GRANT" | "REVOKE", _) if TokenCursor(&tokenize(statement.text)).contains("in schema") => {
-            9
-        }
+        ("GRANT" | "REVOKE", _) if is_schema_wide(statement) => 9,
         _ => 10,
     }
 }

@@ -15,6 +15,7 @@ mod policies;
 mod reader;
 mod records;
 mod render;
+mod restrictions;
 mod rewrites;
 mod routines;
 mod script;
@@ -33,6 +34,7 @@ use aerodb_sql::{SqlError, SqlResult, contain_panics};
 use serde_json::Value;
 
 pub use render::{render_definitions_file, render_table_file};
+pub use restrictions::{CreatedObjects, list_early_restrictions};
 pub use script::{ScriptStatement, StatementKind, classify_script};
 
 use crate::CollectionPlan;
@@ -152,6 +154,7 @@ pub fn plan_files(
     run_guarded(|| {
         let old = StoredState::load(stored)?;
         let mut statements = load::order_statements(files)?;
+        load::check_order_independent(&statements)?;
         // All files are applied atomically anyway.
         statements
             .retain(|(_, it)| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
@@ -159,6 +162,11 @@ pub fn plan_files(
         (reader.compiled, reader.is_stale) = (Some(old.compiled.clone()), true);
         apply_statements(&mut reader, statements.iter().map(|(_, statement)| statement))
             .and_then(|()| plan_changes(&old, reader, false))
+            .map(|mut plan| {
+                // A rendered function resets all its privileges, whatever its author revoked.
+                plan.notices.retain(|notice| notice.message != grants::SERVICE_ROLE_WARNING);
+                plan
+            })
             .map_err(|mut failure| {
                 if let Some((file, at)) = failure.statement.take().and_then(|at| statements.get(at))
                 {

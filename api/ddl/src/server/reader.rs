@@ -338,7 +338,11 @@ impl DefinitionReader {
         cursor.eat("if not exists");
         let name = cursor.read_name()?;
         if PREINSTALLED_EXTENSIONS.contains(&name.as_str()) {
-            self.notify("warning", format!("the functions of extension {name} are not available"));
+            let message = format!(
+                "extension {name} is not installed: its functions and types do not exist, so SQL \
+                 that uses them fails"
+            );
+            self.notify("warning", message);
         } else if !BUILT_IN_EXTENSIONS.contains(&name.as_str()) {
             let alternative =
                 format!("Remove it. Built in are {}.", BUILT_IN_EXTENSIONS.join(", "));

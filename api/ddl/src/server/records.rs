@@ -1,8 +1,8 @@
 //! The catalog records from which the engine compiles tables, types and routines.
 
 use aerodb_proto::{
-    Collection, SqlCheck, SqlColumn, SqlColumnSource, SqlDefinitions, SqlEnum, SqlSequence,
-    SqlTableSchema,
+    Collection, SqlCheck, SqlColumn, SqlColumnSource, SqlDefinitions, SqlEnum, SqlSchemaUsage,
+    SqlSequence, SqlTableSchema,
 };
 
 use super::model::{
@@ -56,7 +56,14 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         start: sequence.start,
         increment: sequence.increment,
     });
+    let schemas = model.schemas.iter().map(|schema| {
+        let usage = model.schema_usage.iter().filter(|(name, _)| name == schema);
+        // The model does not track `service_role`, which can use every schema.
+        let grantees = usage.map(|(_, role)| role.clone()).chain(["service_role".to_owned()]);
+        SqlSchemaUsage { schema: schema.clone(), grantees: grantees.collect() }
+    });
     SqlDefinitions {
+        schemas: schemas.collect(),
         enums: enums.collect(),
         sequences: sequences.collect(),
         functions: model.functions.clone(),

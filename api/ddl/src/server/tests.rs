@@ -342,3 +342,20 @@ fn inlining_functions_is_bounded() {
         try_plan(&StoredCatalog::default(), &(script + "create policy p on t using (f3(a))"));
     assert!(failure.unwrap_err().error.message.contains("too complex"));
 }
+
+#[test]
+fn what_is_accepted_without_its_effect_gets_a_warning() {
+    let (stored, _) = create_catalog();
+    for (script, expected) in [
+        ("create table t (a bigint references boards on update cascade)", "CASCADE on t(a) acts"),
+        ("create extension pgsodium", "pgsodium is not installed"),
+        ("revoke all on notes_position_seq from anon", "sequences and types is not enforced"),
+        ("revoke all on notes from service_role", "service_role is not enforced"),
+        ("revoke all on function touch from service_role", "service_role is not enforced"),
+        ("revoke usage on schema public from service_role", "service_role is not enforced"),
+    ] {
+        let notices = try_plan(&stored, script).unwrap().notices;
+        let is_expected = |it: &SqlNotice| it.level == "warning" && it.message.contains(expected);
+        assert!(notices.iter().any(is_expected), "{script}: {notices:?}");
+    }
+}

@@ -148,6 +148,15 @@ impl CollectionDefinition {
         self
     }
 
+    /// The change that declares its references, even if the collection seems to have them.
+    pub(in crate::routes::admin) fn redeclare_references(&self) -> Change {
+        Change::ChangeSettings(proto::ChangeSettings {
+            collection: self.settings.name.clone(),
+            references: Some(proto::NewReferences { references: self.settings.references.clone() }),
+            ..Default::default()
+        })
+    }
+
     /// The file as a pull writes it.
     pub(in crate::routes::admin) fn file(&self) -> Result<Value, Problem> {
         let settings = &self.settings;

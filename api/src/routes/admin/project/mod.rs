@@ -98,7 +98,7 @@ pub(crate) struct ProjectDifferences {
     snapshots: Vec<String>,
     /// The secrets that are neither in the request nor in the cluster. Non-empty only in a dry run.
     missing_secrets: BTreeSet<String>,
-    /// Warnings about the policies of the project, whether or not the push changes them.
+    /// Warnings about the project's SQL and policies, whether or not the push changes them.
     warnings: Vec<ProjectWarning>,
     revision: u64,
 }

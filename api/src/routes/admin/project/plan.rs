@@ -73,14 +73,14 @@ pub(super) struct FileChange {
     pub(super) opens: Vec<String>,
 }
 
-/// A warning about a policy of a project.
+/// A warning about a policy or the SQL definitions of a project.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct ProjectWarning {
     /// The file path, such as `policies/notes`.
     pub(super) file: String,
-    /// The name of the policy.
+    /// The name of the policy. Empty for a warning about SQL.
     pub(super) policy: String,
-    /// The warning code. See `PolicyWarning`.
+    /// `sql_definition`, or a code of `PolicyWarning`.
     pub(super) code: &'static str,
     pub(super) message: String,
 }
@@ -216,6 +216,7 @@ impl WantedProject {
         plan.kept = [kept, sql.kept].concat();
         plan.catalog.extend(sql.change.map(|change| (SQL.to_owned(), change)));
         plan.changes.extend(sql.files);
+        plan.warnings.extend(sql.warnings);
         plan.changes.sort_by(|a, b| a.file.cmp(&b.file));
         Ok(plan)
     }

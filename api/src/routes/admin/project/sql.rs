@@ -16,10 +16,11 @@ use serde_json::{Value, json};
 
 use super::super::sql::changes::{OBJECTS, build_sql_change, check_empty, check_function_names};
 use super::super::sql::native;
+use super::super::sql::redaction::contains_word;
 use super::super::sql::secrets::{hide_secrets, resolve_secrets};
 use super::super::sql::stored::{self, DEFINITIONS_FILE, SqlScripts};
 use super::differences::MemberChange;
-use super::plan::{COLLECTIONS, FileAction, FileChange, POLICIES, WantedProject};
+use super::plan::{COLLECTIONS, FileAction, FileChange, POLICIES, ProjectWarning, WantedProject};
 use aerodb_api_core::project::{ProjectFiles, ProjectSecrets};
 use aerodb_api_http::error::Problem;
 
@@ -60,6 +61,8 @@ pub(super) struct SqlPush {
     /// Stores the definitions. It must follow all other changes.
     pub(super) change: Option<Change>,
     pub(super) files: Vec<FileChange>,
+    /// How the changed definitions differ from PostgreSQL.
+    pub(super) warnings: Vec<ProjectWarning>,
     /// The SQL files that stay in the cluster although the project lacks them.
     pub(super) kept: Vec<String>,
     /// The collection and policy files that SQL contributes to, before or after the push.
@@ -97,12 +100,20 @@ impl SqlPlanner<'_> {
             let can_drop_functions = self.project.deletes || scripts.contains_key(DEFINITIONS_FILE);
             let plan = self.plan_scripts(&catalog, scripts, &current, &mut push.kept)?;
             let planned = stored::apply_plan(&catalog, &plan);
-            let staying = self.found.keys().filter(|_| !self.project.deletes);
+            let stays = |file: &&String| !self.project.deletes || self.project.is_left_alone(file);
+            let staying = self.found.keys().filter(stays);
             check_function_names(&planned, self.view, wanted.keys().chain(staying))
                 .map_err(in_directory)?;
             push.files = compare_scripts(&current, &stored::render_scripts(&planned));
             self.assess_risks(&planned, can_drop_functions, &mut push.files)?;
             push.change = (!push.files.is_empty()).then(|| build_sql_change(self.view, &plan));
+            let warnings = plan.notices.iter().filter(|notice| notice.level == "warning");
+            push.warnings.extend(warnings.map(|notice| ProjectWarning {
+                file: SQL.to_owned(),
+                policy: String::new(),
+                code: "sql_definition",
+                message: notice.message.clone(),
+            }));
             update_tables(&mut after, plan);
         }
         self.expand_native_files(wanted, &before, &after)?;
@@ -196,6 +207,21 @@ impl SqlPlanner<'_> {
                 return Err(reject(SQL, &message));
             }
             dangers.entry(DEFINITIONS_FILE).or_default().push(format!("drops function {name}"));
+        }
+        let current = self.view.sql_definitions();
+        // The sequences of columns are not in `source`, and go with their tables.
+        for it in current.sequences.iter().filter(|it| contains_word(&current.source, &it.name)) {
+            let name = format!("{}.{}", it.schema, it.name);
+            if new.sequence(&name).is_some() {
+                continue;
+            }
+            if !can_drop_functions {
+                let message = format!(
+                    "no file defines sequence {name}; pull it, or pass --delete to drop it"
+                );
+                return Err(reject(SQL, &message));
+            }
+            dangers.entry(DEFINITIONS_FILE).or_default().push(format!("drops sequence {name}"));
         }
         for table in old.tables() {
             let Some(next) = new.tables().find(|it| it.collection == table.collection) else {

@@ -7,6 +7,7 @@ use proto::catalog_change::Change;
 
 use super::super::settle::wait_until_done;
 use super::super::{references, settings};
+use super::errors::OBJECT;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -68,8 +69,8 @@ impl StartedBuilds {
         let warn = |name: &str| proto::SqlNotice {
             level: "warning".to_owned(),
             message: format!(
-                "the existing rows of \"{name}\" are still being indexed or validated; check the \
-                 result with `aerodb collection describe {name}`"
+                "the existing rows of \"{name}\" are still being indexed or validated. A \
+                 constraint that they violate will not be enforced; check the result with `aerodb collection describe {name}`"
             ),
         };
         Ok(unfinished.into_iter().map(warn).collect())
@@ -90,23 +91,26 @@ impl StartedBuilds {
 
 fn is_in_progress(collection: &proto::Collection, work: &BackgroundWork) -> Result<bool, Problem> {
     let table = &collection.name;
+    let mut failed = collection.indexes.iter().filter(|it| it.state() == IndexState::Failed);
     match work {
         BackgroundWork::Index(name) => {
-            let index = collection.indexes.iter().find(|index| index.name == *name);
-            if let Some(index) = index.filter(|index| index.state() == IndexState::Failed) {
-                let detail = format!(
-                    "could not build index \"{name}\" of \"{table}\": {}. It is not enforced; \
-                     drop it, fix the rows and create it again",
-                    index.failure
-                );
-                return Err(Problem::new(Code::IndexFailed, detail));
+            if let Some(index) = failed.find(|index| index.name == *name) {
+                let detail =
+                    format!("could not build index \"{name}\" of \"{table}\": {}", index.failure);
+                return Err(Problem::new(Code::IndexFailed, detail).with(OBJECT, table.as_str()));
             }
-            Ok(index.is_some_and(|index| index.state() == IndexState::Building))
+            let mut indexes = collection.indexes.iter();
+            Ok(indexes.any(|index| index.name == *name && index.state() == IndexState::Building))
         }
-        BackgroundWork::References => match references::failed(collection) {
-            Some(problem) => Err(problem.prefixed(&format!("table \"{table}\": "))),
-            None => Ok(references::are_building(collection)),
-        },
+        BackgroundWork::References => {
+            if let Some(index) = failed.find(|index| index.reference.is_some()) {
+                let detail =
+                    format!("rows of \"{table}\" violate a foreign key: {}", index.failure);
+                let problem = Problem::new(Code::ReferenceFailed, detail);
+                return Err(problem.with(OBJECT, table.as_str()));
+            }
+            Ok(references::are_building(collection))
+        }
         BackgroundWork::Schema => match &collection.next_schema {
             Some(next) if next.failed => Err(settings::failed(next, table)),
             next => Ok(next.is_some()),

@@ -14,8 +14,10 @@ use serde_json::{Value, json};
 
 use super::super::project::collections::CollectionDefinition;
 use super::super::project::policies;
+use super::super::references;
 use super::builds::StartedBuilds;
 use super::errors::{OBJECT, sql_problem};
+use super::undo::DefinitionUndo;
 use super::{native, run_planner, stored};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
@@ -35,6 +37,7 @@ pub(super) struct AppliedDefinitions {
     pub(super) revision: u64,
     pub(super) notices: Vec<proto::SqlNotice>,
     pub(super) builds: StartedBuilds,
+    pub(super) undo: DefinitionUndo,
 }
 
 /// Plans definitions on the current catalog and commits them with an audit entry.
@@ -49,15 +52,16 @@ pub(super) async fn apply(
         attempts += 1;
         let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
         let (revision, planning, plan) = (view.revision(), state.clone(), plan.clone());
-        let (changes, notices) = run_planner(state, caller, move || {
+        let (changes, undo, notices) = run_planner(state, caller, move || {
             let catalog = stored::read_catalog(&view);
             let plan = plan(&catalog)?;
             check_plan(&planning, &view, &catalog, &plan)?;
-            Ok((list_changes(&planning, &view, &plan)?, plan.notices))
+            let changes = list_changes(&planning, &view, &plan)?;
+            Ok((changes, DefinitionUndo::new(&catalog, &plan), plan.notices))
         })
         .await?;
         let builds = StartedBuilds::of(&changes);
-        let applied = AppliedDefinitions { revision, notices, builds };
+        let applied = AppliedDefinitions { revision, notices, builds, undo };
         if changes.is_empty() {
             return Ok(applied);
         }
@@ -80,7 +84,7 @@ pub(super) async fn apply(
     }
 }
 
-/// Checks what the planner cannot: the limits of native definitions, and RPC names.
+/// Checks what the planner cannot: the limits of native definitions, the undo, and RPC names.
 pub(super) fn check_plan(
     state: &ApiState,
     view: &StateView,
@@ -94,6 +98,7 @@ pub(super) fn check_plan(
             .and_then(|_| policies::read(&after.policies.clone().into(), state))
             .map_err(|problem| attribute(problem, &change.name))?;
     }
+    DefinitionUndo::check_reversible(view, catalog, plan)?;
     if plan.definitions.is_none() {
         return Ok(());
     }
@@ -221,6 +226,11 @@ fn list_table_changes(
     let released = CollectionDefinition::of(&live).without_references_to(recreated);
     let releases = released.changes_from(&CollectionDefinition::of(&live))?;
     let mut changes = wanted.changes_from(&released)?;
+    // Failed references are in no collection file either. Declaring the references again removes
+    // them, or validates those that are still wanted.
+    if references::failed(&live).is_some() && before.references != after.references {
+        changes.push(wanted.redeclare_references());
+    }
     changes.extend(list_failed_index_drops(&live, &before.indexes, &after.indexes));
     changes.extend(policies::changes(name, &live.policies, &wanted_policies)?);
     Ok((releases, changes))

@@ -9,11 +9,12 @@ mod errors;
 pub(super) mod guard;
 pub(super) mod listing;
 pub(super) mod native;
-mod redaction;
+pub(super) mod redaction;
 pub(super) mod restore;
 mod script;
 pub(super) mod secrets;
 pub(super) mod stored;
+mod undo;
 
 use std::sync::Arc;
 
@@ -254,9 +255,26 @@ impl ScriptRunner<'_> {
             })?;
         response.revision = response.revision.max(applied.revision);
         response.add_notices(applied.notices);
-        let pending = applied.builds.wait(self.state, applied.revision).await;
-        response
-            .add_notices(pending.map_err(|problem| ScriptFailure::after(problem, transaction))?);
-        Ok(())
+        let problem = match applied.builds.wait(self.state, applied.revision).await {
+            Ok(pending) => {
+                response.add_notices(pending);
+                return Ok(());
+            }
+            Err(problem) if problem.status().is_server_error() => {
+                return Err(ScriptFailure::after(problem, transaction));
+            }
+            Err(problem) => problem,
+        };
+        Err(match applied.undo.apply(self.state, self.caller).await {
+            Ok(()) => ScriptFailure::of_definitions(problem, transaction, &self.script.statements),
+            Err(failure) => {
+                let advice = format!(
+                    "the definitions could not be undone ({}), so the constraint is defined but \
+                     not enforced; drop it, fix the rows and create it again",
+                    failure.detail()
+                );
+                ScriptFailure::after(problem.advising(&advice), transaction)
+            }
+        })
     }
 }

@@ -59,7 +59,7 @@ pub(super) fn redact_literals(sql: &str, values: RedactedValues) -> String {
 }
 
 /// Whether `sql` contains `name` as a whole word, in any letter case.
-pub(super) fn contains_word(sql: &str, name: &str) -> bool {
+pub(in crate::routes::admin) fn contains_word(sql: &str, name: &str) -> bool {
     let (sql, name) = (sql.to_lowercase(), name.to_lowercase());
     sql.match_indices(&name).any(|(start, _)| {
         !sql[..start].ends_with(is_word_character)

@@ -1,9 +1,11 @@
 //! Checks a script before it runs, and divides it into transactions.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use aerodb_ddl::{
-    DefinitionPlan, ScriptStatement, StatementKind, StoredCatalog, classify_script, plan_statements,
+    CreatedObjects, DefinitionPlan, ScriptStatement, StatementKind, StoredCatalog, classify_script,
+    list_early_restrictions, plan_statements,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::{SourcePosition, SqlError, SqlStatement};
@@ -54,6 +56,9 @@ pub(super) struct ScriptTransaction {
 pub(super) struct CheckedScript {
     pub(super) statements: Vec<OwnedStatement>,
     pub(super) transactions: Vec<ScriptTransaction>,
+    /// The statements that protect a transaction's new objects as later transactions will, by the
+    /// position of its first statement.
+    restrictions: BTreeMap<usize, Vec<String>>,
 }
 
 impl OwnedStatement {
@@ -75,7 +80,7 @@ impl CheckedScript {
             .map_err(|problem| problem.with_sql_member("committed_statements", 0))?;
         let transactions =
             group_statements(&statements).map_err(|failure| failure.into_problem(&statements))?;
-        let script = Self { statements, transactions };
+        let mut script = Self { statements, transactions, restrictions: BTreeMap::new() };
         let notices = script
             .parse_data_statements(is_read_only, view)
             .and_then(|()| script.plan_all_definitions(state, view))
@@ -94,8 +99,12 @@ impl CheckedScript {
         stored: &StoredCatalog,
         range: Range<usize>,
     ) -> Result<DefinitionPlan, Problem> {
-        let statements: Vec<_> =
-            self.statements[range].iter().map(OwnedStatement::as_borrowed).collect();
+        let mut statements: Vec<_> =
+            self.statements[range.clone()].iter().map(OwnedStatement::as_borrowed).collect();
+        let first = self.statements[range.start].as_borrowed();
+        for text in self.restrictions.get(&range.start).into_iter().flatten() {
+            statements.push(ScriptStatement { text, ..first.clone() });
+        }
         plan_statements(stored, &statements).map_err(|failure| {
             let problem = convert_error(&failure.error);
             match failure.statement {
@@ -132,11 +141,12 @@ impl CheckedScript {
 
     /// Plans each transaction of definitions on the result of those before it.
     fn plan_all_definitions(
-        &self,
+        &mut self,
         state: &ApiState,
         view: &StateView,
     ) -> Result<Vec<proto::SqlNotice>, ScriptFailure> {
         let (mut catalog, mut notices) = (None, Vec::new());
+        let (mut starts, mut created) = (Vec::new(), Vec::new());
         for transaction in self.transactions.iter().filter(|found| found.is_definition) {
             let catalog = catalog.get_or_insert_with(|| stored::read_catalog(view));
             let plan = self
@@ -146,8 +156,17 @@ impl CheckedScript {
                     ScriptFailure::of_definitions(problem, transaction, &self.statements)
                         .with_nothing_committed()
                 })?;
+            starts.push(transaction.statements.start);
+            created.push(CreatedObjects::find(catalog, &plan));
             *catalog = stored::apply_plan(catalog, &plan);
             notices.extend(plan.notices);
+        }
+        // Nothing follows the last transaction.
+        created.pop();
+        if let Some(last) = catalog.filter(|_| !created.is_empty()) {
+            let restrictions = list_early_restrictions(&created, &last)
+                .map_err(|error| ScriptFailure::before_start(convert_error(&error), 0))?;
+            self.restrictions = starts.into_iter().zip(restrictions).collect();
         }
         Ok(notices)
     }

@@ -115,8 +115,8 @@ fn list_renaming_warnings(collections: &[RestoredCollection]) -> Vec<String> {
     let renamed = collections.iter().filter(|found| found.name != found.source.name);
     let warn = |found: &RestoredCollection| {
         format!(
-            "{} does not get the SQL defaults, constraints and triggers of {}; restore it under \
-             its own name to keep them",
+            "{} does not get the SQL defaults, constraints and triggers of {}, so the policies \
+             of a new copy allow only reads; restore it under its own name to keep them",
             found.name, found.source.name
         )
     };
@@ -131,7 +131,11 @@ async fn create_collections(
 ) -> anyhow::Result<Vec<(String, CollectionBodies)>> {
     let (mut created, mut same_names) = (Vec::new(), Vec::new());
     for RestoredCollection { source, name, .. } in collections {
-        let mut definition = CollectionBodies::of(source)?;
+        let mut wanted = Collection::clone(source);
+        if source.name != *name {
+            aerodb_engine::decide::detach_copy(&mut wanted);
+        }
+        let mut definition = CollectionBodies::of(&wanted)?;
         definition.rename_self_references(&source.name, name);
         if source.name == *name {
             same_names.push(name.as_str());

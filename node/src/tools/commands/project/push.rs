@@ -117,10 +117,11 @@ impl LocalSetup {
         }
     }
 
-    /// Prints the warnings about policies. JSON output has them in the result.
+    /// Prints the warnings about policies and SQL. JSON output has them in the result.
     fn print_warnings(&self, differences: &SetupDifferences, output: CommandOutput) {
         for SetupWarning { file, policy, message, .. } in &differences.warnings {
-            output.hint(format!("warning: {}: {policy:?}: {message}", self.folder.place(file)));
+            let policy = if policy.is_empty() { String::new() } else { format!("{policy:?}: ") };
+            output.hint(format!("warning: {}: {policy}{message}", self.folder.place(file)));
         }
     }
 

@@ -1,0 +1,102 @@
+//! Undoes a transaction of definitions whose constraint fails on existing rows. Constraints are
+//! validated in the background, after the transaction has committed.
+
+use std::sync::Arc;
+
+use aerodb_ddl::{DefinitionPlan, SqlFile, StoredCatalog, plan_files};
+use aerodb_engine::StateView;
+use serde_json::{Value, json};
+
+use super::changes;
+use super::errors::{convert_error, sql_problem};
+use super::stored::{self, SqlScripts};
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+
+/// The definitions before and after a transaction.
+pub(super) struct DefinitionUndo {
+    before: SqlScripts,
+    after: SqlScripts,
+}
+
+impl DefinitionUndo {
+    /// Refuses a plan that may have to be undone, but drops data that an undo cannot bring back.
+    pub(super) fn check_reversible(
+        view: &StateView,
+        catalog: &StoredCatalog,
+        plan: &DefinitionPlan,
+    ) -> Result<(), Problem> {
+        let (mut dropped, mut constrained) = (None, None);
+        for change in &plan.collections {
+            let (Some(before), Some(live)) = (&change.before, view.collection(&change.name)) else {
+                continue;
+            };
+            if view.stats(&live)?.documents == 0 {
+                continue;
+            }
+            let Some(after) = change.after.as_ref().filter(|_| !change.is_recreated) else {
+                dropped = Some(&change.name);
+                continue;
+            };
+            let is_new_key = |it: &Value| it["unique"] == true && !before.indexes.contains(it);
+            if after.indexes.iter().any(is_new_key)
+                || after.references.iter().any(|it| !before.references.contains(it))
+            {
+                constrained = Some(&change.name);
+            }
+        }
+        let wanted = plan.definitions.as_ref().unwrap_or(&catalog.definitions);
+        let sequence = catalog.definitions.sequences.iter().find(|old| {
+            wanted.sequences.iter().all(|new| (&new.schema, &new.name) != (&old.schema, &old.name))
+        });
+        let (Some(dropped), Some(constrained)) =
+            (dropped.or(sequence.map(|it| &it.name)), constrained)
+        else {
+            return Ok(());
+        };
+        let message = format!(
+            "one transaction cannot drop \"{dropped}\" and add a constraint to the rows of \
+             \"{constrained}\", because it could not be undone if they violate it; put the drop \
+             between BEGIN and COMMIT"
+        );
+        Err(sql_problem("0A000", message))
+    }
+
+    pub(super) fn new(catalog: &StoredCatalog, plan: &DefinitionPlan) -> Self {
+        let after = stored::render_scripts(&stored::apply_plan(catalog, plan));
+        Self { before: stored::render_scripts(catalog), after }
+    }
+
+    /// Restores the earlier definitions, unless another request has changed the same ones since.
+    pub(super) async fn apply(self, state: &ApiState, caller: &Caller) -> Result<(), Problem> {
+        let undo = Arc::new(self);
+        let plan = move |catalog: &StoredCatalog| undo.plan(catalog);
+        changes::apply(state, caller, plan, ("sql_undone", json!({}))).await.map(drop)
+    }
+
+    fn plan(&self, catalog: &StoredCatalog) -> Result<DefinitionPlan, Problem> {
+        let mut scripts = stored::render_scripts(catalog);
+        let names = self.before.keys().chain(self.after.keys());
+        let changed: Vec<_> =
+            names.filter(|name| self.before.get(*name) != self.after.get(*name)).collect();
+        if changed.iter().any(|name| scripts.get(*name) != self.after.get(*name)) {
+            return Err(sql_problem("40001", "another request has changed the same definitions"));
+        }
+        for name in changed {
+            match self.before.get(name) {
+                Some(script) => scripts.insert(name.clone(), script.clone()),
+                None => scripts.remove(name),
+            };
+        }
+        let files: Vec<_> =
+            scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
+        let mut plan =
+            plan_files(catalog, &files).map_err(|failure| convert_error(&failure.error))?;
+        // The rows satisfied the earlier definitions a moment ago.
+        for change in plan.collections.iter_mut().filter(|change| !change.is_recreated) {
+            change.requires_empty = None;
+        }
+        Ok(plan)
+    }
+}

@@ -131,7 +131,7 @@ impl Catalog {
     }
 
     /// The collection of this id.
-    pub fn by_id(&self, id: u32) -> Option<&Arc<Collection>> {
+    pub(crate) fn by_id(&self, id: u32) -> Option<&Arc<Collection>> {
         self.collections.values().find(|collection| collection.id == id)
     }
 

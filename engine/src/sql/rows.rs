@@ -40,7 +40,12 @@ impl MappedTable {
     pub fn read_row(&self, body: &[u8]) -> SqlResult<StoredRow> {
         let document = parse_document(body)?;
         let id = document.get(ID_FIELD).and_then(Value::as_str);
-        Ok(StoredRow { values: self.read_values(id, &document)?, key: id.unwrap_or("").into() })
+        let values = self.read_values(id, &document).map_err(|mut error| {
+            // The cause quotes the value, and policies may hide the row from the caller.
+            "a stored value does not have its column's type".clone_into(&mut error.message);
+            error
+        })?;
+        Ok(StoredRow { values, key: id.unwrap_or("").into() })
     }
 
     /// The row of a document with this ID and these fields. Absent fields are `NULL`.

@@ -6,7 +6,7 @@ use http::HeaderMap;
 pub(super) const REDACTED: &str = "***";
 pub(super) const SERVICE_KEY_PREFIX: &str = "aerodb_service_";
 /// Prefixes of the secret keys that this cluster generates.
-const KEY_PREFIXES: [&str; 3] = [SERVICE_KEY_PREFIX, "aerodb_scoped_", "aerodb_call_"];
+const KEY_PREFIXES: [&str; 4] = [SERVICE_KEY_PREFIX, "aero_sk_", "aerodb_scoped_", "aerodb_call_"];
 /// Every JWT starts with the base64 of `{"`.
 const JWT_PREFIX: &str = "eyJ";
 /// Generated keys and JWTs are longer than this.
@@ -63,6 +63,7 @@ mod tests {
         let random = "x".repeat(32);
         for (text, expected) in [
             (format!("token=eyJhbGci.eyJzdWIi.{random}; é"), "token=***; é"),
+            (format!("key aero_sk_{random}"), "key ***"),
             (format!("Bearer%20aerodb_service_{random}"), "Bearer%20***"),
             (format!("[\"aerodb_call_anon_{random}\"]"), "[\"***\"]"),
             ("aerodb_service_name eyJ.a.b é".to_owned(), "aerodb_service_name eyJ.a.b é"),

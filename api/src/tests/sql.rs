@@ -67,6 +67,7 @@ async fn errors_name_their_statement_and_what_was_committed() {
     for (rest, statement) in [
         ("select 1; select 1 +", 3),
         ("select 1; alter table missing add column a int", 3),
+        ("insert into storage.buckets (id, name) values ('a', 'a')", 2),
         ("rollback", 2),
         ("commit", 2),
         ("begin; select 1", 2),

@@ -144,11 +144,6 @@ fn describe_wanted(
     for table in reader.model.tables.values().filter(|it| is_affected(reader.revalidates_all, it)) {
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
     }
-    let may_use = |role: &str| reader.model.schema_usage.contains(&("public".into(), role.into()));
-    if !(may_use("public") || may_use("anon") && may_use("authenticated")) {
-        let alternative = "Revoke the privileges on its tables and functions.";
-        return Err(refuse("revoking USAGE on schema public from clients", alternative).into());
-    }
     reader.is_stale = true;
     let compiled = reader.compile()?.clone();
     compiled.check_against(&old.compiled).map_err(|mut error| {

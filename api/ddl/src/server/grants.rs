@@ -107,6 +107,7 @@ impl DefinitionReader {
         let kinds = [
             "all tables in schema",
             "all sequences in schema",
+            "database",
             "schema",
             "sequence",
             "type",
@@ -116,12 +117,18 @@ impl DefinitionReader {
         let kind = cursor.eat_any(&kinds).unwrap_or("table");
         let mut objects = cursor.read_list(StatementCursor::read_key)?;
         change.read_grantees(cursor)?;
+        // Clients neither connect to a database nor create objects in it.
+        if kind == "database" {
+            return Ok(());
+        }
         if kind.ends_with("schema") {
             objects.iter().try_for_each(|(_, schema)| self.require_known_schema(schema))?;
         }
         match kind {
             "schema" => return self.change_schema_usage(&objects, &change),
             "all tables in schema" => objects = self.list_tables(&objects, &change)?,
+            // The statement names only Supabase's internal roles, and often its internal tables.
+            "table" if change.roles.is_empty() => return Ok(()),
             "table" => {
                 if objects.iter().any(|key| self.model.sequences.contains_key(key)) {
                     self.warn_of_unenforced(&change);
@@ -161,6 +168,14 @@ impl DefinitionReader {
         }
     }
 
+    fn warn_of_native_collections(&mut self) {
+        if !self.model.native_collections.is_empty() {
+            let message = "privileges do not apply to collections that SQL did not create; their \
+                           policies control access";
+            self.notify("warning", message.to_owned());
+        }
+    }
+
     /// The tables of `ALL TABLES IN SCHEMA`.
     fn list_tables(
         &mut self,
@@ -171,10 +186,8 @@ impl DefinitionReader {
         if !change.roles.is_empty() {
             schemas.iter().try_for_each(|schema| self.require_own_schema(schema))?;
         }
-        if schemas.contains("public") && !self.model.native_collections.is_empty() {
-            let message = "privileges do not apply to collections that SQL did not create; their \
-                           policies control access";
-            self.notify("warning", message.to_owned());
+        if schemas.contains("public") {
+            self.warn_of_native_collections();
         }
         Ok(self
             .model
@@ -198,6 +211,9 @@ impl DefinitionReader {
                 let roles = change.roles.iter().filter(|role| *role != "service_role");
                 let usage = roles.map(|role| (schema.clone(), role.clone()));
                 change.apply(&mut self.model.schema_usage, usage);
+                if schema == "public" && !change.is_granted {
+                    self.warn_of_native_collections();
+                }
             }
         }
         Ok(())

@@ -4,6 +4,7 @@
 //! the translation maps it to collections before and after. Nothing is skipped or approximated:
 //! what has no exact native form is an error.
 
+mod blocks;
 mod changes;
 mod constraints;
 mod cursor;

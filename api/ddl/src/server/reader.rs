@@ -35,20 +35,21 @@ const INERT_SETTINGS: [&str; 11] = [
 ];
 const BUILT_IN_EXTENSIONS: [&str; 6] =
     ["moddatetime", "pg_net", "pgcrypto", "plpgsql", "uuid-ossp", "vector"];
-/// Every dump of a Supabase project creates these, whether or not the app uses them.
-const PREINSTALLED_EXTENSIONS: [&str; 5] =
-    ["pg_graphql", "pg_stat_statements", "pgjwt", "pgsodium", "supabase_vault"];
-/// The exception names that a definition block can ignore.
-const CONDITIONS: [(&str, &str); 9] = [
-    ("duplicate_column", "42701"),
-    ("duplicate_function", "42723"),
-    ("duplicate_object", "42710"),
-    ("duplicate_schema", "42P06"),
-    ("duplicate_table", "42P07"),
-    ("undefined_column", "42703"),
-    ("undefined_function", "42883"),
-    ("undefined_object", "42704"),
-    ("undefined_table", "42P01"),
+/// Dumps and migrations create these whether or not the app uses them. They do nothing until SQL
+/// names their functions or types, which fails.
+const INERT_EXTENSIONS: [&str; 12] = [
+    "btree_gin",
+    "btree_gist",
+    "citext",
+    "http",
+    "pg_cron",
+    "pg_graphql",
+    "pg_stat_statements",
+    "pg_trgm",
+    "pgjwt",
+    "pgsodium",
+    "supabase_vault",
+    "unaccent",
 ];
 
 pub(super) struct DefinitionReader {
@@ -132,7 +133,7 @@ impl DefinitionReader {
         }
     }
 
-    fn apply_plain(&mut self, text: &str) -> SqlResult<()> {
+    pub(super) fn apply_plain(&mut self, text: &str) -> SqlResult<()> {
         self.spend_search()?;
         let tokens = tokenize(text);
         let cursor = &mut StatementCursor::new(text, &tokens);
@@ -217,47 +218,6 @@ impl DefinitionReader {
         }
     }
 
-    /// Applies `BEGIN definitions [EXCEPTION WHEN conditions THEN NULL;] END`, which migration
-    /// tools use to make statements repeatable.
-    fn apply_block(&mut self, body: &str) -> SqlResult<()> {
-        let tokens = tokenize(body);
-        let mut cursor = StatementCursor::new(body, &tokens);
-        cursor.expect("begin")?;
-        let (mut statements, mut ignored) = (Vec::new(), Vec::new());
-        while !cursor.is_at("end") && !cursor.is_at("exception") {
-            statements.push((cursor.offset(), cursor.take_until(&[";"])));
-            cursor.expect(";")?;
-        }
-        cursor.eat("exception");
-        while cursor.eat_any(&["when", "or"]).is_some() {
-            let advice = "Ignore duplicate_* or undefined_* conditions with THEN NULL.";
-            let condition = CONDITIONS.iter().find(|(name, _)| cursor.eat(name));
-            ignored.push(condition.ok_or_else(|| cursor.refuse_next(advice))?.1);
-            if !cursor.is_at("or") && !cursor.eat("then null ;") {
-                return Err(cursor.refuse_next(advice));
-            }
-        }
-        cursor.expect("end")?;
-        cursor.eat(";");
-        cursor.expect_end()?;
-        self.collect_routines();
-        self.spend(self.measure_model())?;
-        let saved = self.model.clone();
-        for (offset, statement) in statements {
-            match self.apply_plain(statement) {
-                Ok(()) => {}
-                Err(error) if ignored.contains(&error.code.as_str()) => {
-                    (self.model, self.has_new_routines, self.is_stale) = (saved, false, true);
-                    return self.fail_unless(true, error);
-                }
-                Err(error) => {
-                    return Err(shift_error(error, advance_position(START, &body[..offset])));
-                }
-            }
-        }
-        Ok(())
-    }
-
     fn create_schema(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (is_optional, name) = (cursor.eat("if not exists"), cursor.read_name()?);
         if cursor.eat("authorization") {
@@ -337,7 +297,7 @@ impl DefinitionReader {
     fn accept_extension(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         cursor.eat("if not exists");
         let name = cursor.read_name()?;
-        if PREINSTALLED_EXTENSIONS.contains(&name.as_str()) {
+        if INERT_EXTENSIONS.contains(&name.as_str()) {
             let message = format!(
                 "extension {name} is not installed: its functions and types do not exist, so SQL \
                  that uses them fails"
@@ -388,9 +348,11 @@ pub(super) fn report_duplicate_relation(key: &ObjectKey) -> SqlError {
 /// Refuses a kind of object.
 pub(super) fn refuse_object(cursor: &StatementCursor<'_>) -> SqlError {
     let is_any = |kinds: &[&str]| kinds.iter().any(|kind| cursor.is_at(kind));
-    cursor.refuse_next(if is_any(&["view", "materialized", "recursive"]) {
-        "Use a function that returns a table, or a stored query."
-    } else if is_any(&["role", "user", "group"]) {
+    if is_any(&["view", "materialized", "recursive"]) {
+        let alternative = "Use a function that returns a table, or a stored query.";
+        return cursor.locate(refuse("a view", alternative));
+    }
+    cursor.refuse_next(if is_any(&["role", "user", "group"]) {
         "Roles need no definition: set a user's role, and name it in policies and grants."
     } else if is_any(&["procedure", "aggregate", "operator", "cast"]) {
         "Use a function."

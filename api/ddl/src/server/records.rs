@@ -56,14 +56,17 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         start: sequence.start,
         increment: sequence.increment,
     });
-    let schemas = model.schemas.iter().map(|schema| {
+    let public = "public".to_owned();
+    let is_open = model.schema_usage.contains(&(public.clone(), public.clone()));
+    let schemas = model.schemas.iter().chain((!is_open).then_some(&public)).map(|schema| {
         let usage = model.schema_usage.iter().filter(|(name, _)| name == schema);
         // The model does not track `service_role`, which can use every schema.
         let grantees = usage.map(|(_, role)| role.clone()).chain(["service_role".to_owned()]);
         SqlSchemaUsage { schema: schema.clone(), grantees: grantees.collect() }
     });
+    let schemas = schemas.collect();
     SqlDefinitions {
-        schemas: schemas.collect(),
+        schemas,
         enums: enums.collect(),
         sequences: sequences.collect(),
         functions: model.functions.clone(),

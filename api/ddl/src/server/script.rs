@@ -117,7 +117,8 @@ pub(super) fn clears_search_path(mut statement: TokenCursor<'_>) -> bool {
         && statement.literals().eq(["search_path", ""])
 }
 
-/// The byte range of a `DO` block's dollar-quoted body, if its first statement is a definition.
+/// The byte range of a `DO` block's dollar-quoted body, if its first statement is a definition,
+/// possibly under `IF NOT EXISTS`.
 pub(super) fn find_definition_block(text: &str) -> Option<std::ops::Range<usize>> {
     let tokens = tokenize(text);
     let mut cursor = TokenCursor(&tokens);
@@ -129,5 +130,10 @@ pub(super) fn find_definition_block(text: &str) -> Option<std::ops::Range<usize>
     let range = start..start + quoted.text.len();
     let body = tokenize(text.get(range.clone())?);
     let mut body = TokenCursor(&body);
-    (rest.0.is_empty() && body.eat("begin") && body.eat_any(&BLOCK_VERBS)).then_some(range)
+    (rest.0.is_empty() && body.eat("begin")).then_some(())?;
+    if body.eat("if not exists") {
+        body.parenthesized()?;
+        body.eat("then");
+    }
+    body.eat_any(&BLOCK_VERBS).then_some(range)
 }

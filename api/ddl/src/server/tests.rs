@@ -290,7 +290,12 @@ fn what_cannot_be_exact_is_refused() {
         ("create policy p on notes using (md5(body) = 'x')", "0A000"),
         ("grant update (body) on notes to anon", "0A000"),
         ("grant select on boards to editor", "0A000"),
-        ("revoke usage on schema public from public, anon", "0A000"),
+        ("do $$ begin if not exists (select from t) then create schema s; end if; end $$", "0A000"),
+        (
+            "do $$ begin if not exists (select from pg_type where typname = 'mood') then
+             create type mood as enum ('a'); else drop type mood; end if; end $$",
+            "0A000",
+        ),
         ("alter table notes rename to memos", "0A000"),
         ("alter table notes drop column body", "2BP01"),
         ("alter table notes drop column author", "2BP01"),
@@ -357,5 +362,40 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         let notices = try_plan(&stored, script).unwrap().notices;
         let is_expected = |it: &SqlNotice| it.level == "warning" && it.message.contains(expected);
         assert!(notices.iter().any(is_expected), "{script}: {notices:?}");
+    }
+}
+
+#[test]
+fn a_role_without_usage_on_public_loses_its_tables_and_functions() {
+    let (mut stored, _) = create_catalog();
+    let plan = apply(
+        &mut stored,
+        "revoke all on database postgres from anon;
+        revoke select on auth.schema_migrations from postgres;
+        revoke all on schema public from public, anon",
+    );
+    let policies = list_policies(&plan, "boards");
+    assert!(policies.contains("authenticated") && !policies.contains("anon"), "{policies}");
+    assert_eq!(stored.definitions.schemas[0].grantees, ["authenticated", "service_role"]);
+}
+
+#[test]
+fn a_block_creates_an_object_unless_the_catalog_has_it() {
+    let mut stored = StoredCatalog::default();
+    for label in ["first", "second"] {
+        let script = format!(
+            "do $$ begin
+              if not exists (select 1 from pg_type t where t.typname = 'size') then
+                create type size as enum ('{label}');
+              end if;
+              if not exists (select 1 from pg_proc where proname = 'pick') then
+                create or replace function pick() returns text language sql
+                  as $f$ select '{label}' $f$;
+              end if;
+            end $$"
+        );
+        apply(&mut stored, &script);
+        assert_eq!(stored.definitions.enums[0].labels, ["first"]);
+        assert!(stored.definitions.functions[0].source.contains("first"));
     }
 }

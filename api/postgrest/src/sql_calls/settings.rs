@@ -11,7 +11,8 @@ use aerodb_api_core::caller::secret;
 const CREDENTIAL_HEADERS: [&str; 5] =
     ["apikey", "authorization", "cookie", "proxy-authorization", "x-api-key"];
 /// The start of every secret key that a cluster generates, and of every JWT.
-const CREDENTIAL_PREFIXES: [&str; 4] = ["aerodb_service_", "aerodb_scoped_", "aerodb_call_", "eyJ"];
+const CREDENTIAL_PREFIXES: [&str; 5] =
+    ["aero_sk_", "aerodb_service_", "aerodb_scoped_", "aerodb_call_", "eyJ"];
 
 /// The names and values of the settings.
 pub(super) fn describe_request(parts: &Parts, function: &str) -> [(String, String); 3] {
@@ -53,6 +54,7 @@ mod tests {
             .header("Cookie", "session=1")
             .header("X-Copy", "key=configured-key")
             .header("Referer", "https://app.example/?token=eyJhbGci")
+            .header("X-Other-Key", "aero_sk_0123")
             .header("X-Tenant", "a")
             .header("X-Tenant", "b");
         let described = describe_headers(request.headers_ref().unwrap());

@@ -70,7 +70,8 @@ impl StartedBuilds {
             level: "warning".to_owned(),
             message: format!(
                 "the existing rows of \"{name}\" are still being indexed or validated. A \
-                 constraint that they violate will not be enforced; check the result with `aerodb collection describe {name}`"
+                 constraint that they violate will not be enforced; check the result with \
+                 `aerodb collection describe {name}`"
             ),
         };
         Ok(unfinished.into_iter().map(warn).collect())

@@ -121,6 +121,12 @@ impl CheckedScript {
     ) -> Result<(), ScriptFailure> {
         for (index, statement) in self.statements.iter().enumerate() {
             let can_write = match statement.kind {
+                StatementKind::Data if writes_buckets(&statement.text) => {
+                    let mut error = SqlError::new("0A000", "SQL cannot change storage.buckets");
+                    let hint = "Use POST /storage/v1/bucket, or a file in the project's buckets/.";
+                    error.hint = Some(hint.to_owned());
+                    return Err(ScriptFailure::before_start(convert_error(&error), index));
+                }
                 StatementKind::Data => {
                     let parsed = SqlStatement::parse(&statement.text).map_err(|error| {
                         let located = statement.as_borrowed().locate_error(error);
@@ -250,6 +256,14 @@ fn group_statements(
         transaction.audit_detail = describe_for_audit(statements, transaction.is_definition);
     }
     Ok(transactions)
+}
+
+/// Many Supabase migrations create their buckets with `INSERT`. It would fail only after the
+/// statements before it have committed.
+fn writes_buckets(statement: &str) -> bool {
+    let words = statement.split(|c: char| c.is_whitespace() || c == '(');
+    let mut words = words.filter(|word| !word.is_empty()).take(3);
+    words.any(|word| word.replace('"', "").eq_ignore_ascii_case("storage.buckets"))
 }
 
 fn is_plain_control(statement: &OwnedStatement) -> bool {

@@ -37,6 +37,8 @@ pub struct SqlCatalog {
     pub(crate) regexes: Arc<RegexCache>,
     /// Replaces [`DEFAULT_GRANTEES`].
     default_grantees: Option<Vec<String>>,
+    /// The roles with `USAGE`, by schema. Every role can use the other schemas.
+    pub(crate) schema_grantees: BTreeMap<String, BTreeSet<String>>,
 }
 
 type ProgramKey = (usize, Option<u32>);
@@ -190,6 +192,11 @@ impl SqlCatalog {
     /// Sets who can execute the functions that are created from now on.
     pub fn set_default_grantees(&mut self, roles: Vec<String>) {
         self.default_grantees = Some(roles);
+    }
+
+    /// Lets only `roles` name the functions of `schema`.
+    pub fn restrict_schema(&mut self, schema: &str, roles: &[String]) {
+        self.schema_grantees.insert(schema.to_owned(), roles.iter().cloned().collect());
     }
 
     /// Restores the default grants of a Supabase project for new functions.

@@ -32,6 +32,9 @@ pub struct SqlSession<'a> {
     pub(crate) call_depth: usize,
     pub(crate) trigger_depth: usize,
     pub(crate) is_definer: bool,
+    /// A default, check or trigger condition is running. PostgreSQL resolves their names when they
+    /// are defined, so they need no `USAGE` on schemas.
+    pub(crate) is_in_stored_expression: bool,
     /// Counts all writes, so that a statement notices those of its triggers.
     pub(crate) write_count: u64,
     /// The last value of each sequence that this session advanced.
@@ -82,6 +85,7 @@ impl<'a> SqlSession<'a> {
             call_depth: 0,
             trigger_depth: 0,
             is_definer: false,
+            is_in_stored_expression: false,
             write_count: 0,
             sequence_values: BTreeMap::new(),
             regexes: BTreeMap::new(),
@@ -156,6 +160,7 @@ impl<'a> SqlSession<'a> {
         }
         self.set_definer(false);
         (self.call_depth, self.trigger_depth) = (0, 0);
+        self.is_in_stored_expression = false;
         (self.meter.statement_bytes, self.meter.function_bytes) = (0, 0);
         result
     }

@@ -47,6 +47,7 @@ pub(super) fn change(
             return Err(DecideError::from(refusal("invalid_request", detail)).with_index(at));
         }
         sql_definitions::check_revision(writer.overlay, change)?;
+        sql_definitions::check_empty_tables(writer.overlay, change)?;
     }
     let is_careful = writer.snapshot_first;
     let named = if is_careful { endangered(writer.overlay, command) } else { BTreeSet::new() };

@@ -66,6 +66,7 @@ use overlay::Overlay;
 pub use preview::{preview_insert, preview_update};
 pub use sessions::CommandNumber;
 pub use sql::{SQL_HTTP_JOB, SQL_OUTBOX};
+pub use sql_definitions::detach_copy;
 pub(crate) use times::CLOCK_FALL_MS_MIN;
 use work_shares::WorkShares;
 pub use work_shares::{Rehearsal, SharedVerdict, WorkGrant};

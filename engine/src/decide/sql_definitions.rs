@@ -41,6 +41,23 @@ pub(super) fn check_revision(overlay: &Overlay, change: &ChangeSql) -> Result<()
     Ok(())
 }
 
+/// Refuses a change that needs an empty table if the table has rows. It must run before the command
+/// changes the catalog, because a new primary key replaces the collection with an empty one.
+pub(super) fn check_empty_tables(overlay: &Overlay, change: &ChangeSql) -> Result<(), DecideError> {
+    for table in change.tables.iter().filter(|table| table.requires_empty) {
+        let name = &table.collection;
+        if let Some(collection) = overlay.catalog().get(name)
+            && has_documents(overlay, collection)?
+        {
+            let message = format!("table \"{name}\" must be empty for this change");
+            let mut error = SqlError::new("55000", message);
+            error.hint = Some("Create a new table and copy the rows.".to_owned());
+            return Err(to_refusal(&error).into());
+        }
+    }
+    Ok(())
+}
+
 /// Whether `change` removes a column of `collection`, whose values SQL then no longer shows.
 pub(super) fn drops_column(collection: &Collection, change: &ChangeSqlTable) -> bool {
     let wanted = || change.table.iter().flat_map(|table| &table.columns);
@@ -96,12 +113,6 @@ fn change_table(
     }
     let bytes = change.table.as_ref().map_or(0, Message::encoded_len);
     check_size(&format!("the SQL definitions of {name:?}"), bytes, TABLE_BYTES_MAX)?;
-    if change.requires_empty && has_documents(overlay, &collection)? {
-        let message = format!("table \"{name}\" must be empty for this change");
-        let mut error = SqlError::new("55000", message);
-        error.hint = Some("Create a new table and copy the rows.".to_owned());
-        return Err(to_refusal(&error).into());
-    }
     if collection.sql_table.as_deref() == change.table.as_ref() {
         return Ok(None);
     }
@@ -178,7 +189,7 @@ fn check_rpc_names(
 /// Turns a table that is restored under a new name into a plain collection. Its triggers and source
 /// name the original table, so it cannot keep them. Policies alone may allow writes that those
 /// triggers and checks refused, so the copy's policies allow only reads.
-pub(super) fn detach_copy(copy: &mut Collection) {
+pub fn detach_copy(copy: &mut Collection) {
     if copy.sql_table.take().is_none() {
         return;
     }

@@ -114,8 +114,12 @@ impl SqlSchema {
             enums: definitions.enums.clone(),
             sequences: definitions.sequences.clone(),
             source: definitions.source.clone(),
+            schemas: definitions.schemas.clone(),
             ..SqlDefinitions::default()
         };
+        for usage in &definitions.schemas {
+            self.catalog.restrict_schema(&usage.schema, &usage.grantees);
+        }
         for it in &definitions.enums {
             let added = match (it.schema.as_str(), it.name.as_str()) {
                 ("auth", "users") | ("storage", "objects") | (CONFLICTS_SCHEMA, _) => {

@@ -1,5 +1,7 @@
 //! Calls of defined functions and triggers: rights, depth, arguments and results.
 
+use std::collections::BTreeSet;
+
 use super::program::{ControlFlow, ProgramRun};
 use super::write::RowChange;
 use crate::syntax::program::ProgramSyntax;
@@ -16,20 +18,31 @@ pub(super) fn name_operation(operation: RowOperation) -> &'static str {
 }
 
 impl SqlSession<'_> {
+    /// Whether the current role has a privilege that is granted to `grantees`.
+    fn is_granted(&self, grantees: &BTreeSet<String>) -> bool {
+        let caller = self.host.caller();
+        self.is_definer
+            || caller.is_owner
+            || grantees.contains("public")
+            || grantees.contains(&caller.role)
+            || grantees.contains("authenticated")
+                && caller.claims.as_ref().is_some_and(|claims| claims.get("sub").is_some())
+    }
+
     /// Calls `function`. An input that is `None` takes its default.
     pub(crate) fn call_function(
         &mut self,
         function: &SqlFunction,
         inputs: Vec<Option<SqlValue>>,
     ) -> SqlResult<SqlValue> {
-        let (syntax, caller) = (&function.syntax, self.host.caller());
-        if !(self.is_definer
-            || caller.is_owner
-            || function.grantees.contains("public")
-            || function.grantees.contains(&caller.role)
-            || function.grantees.contains("authenticated")
-                && caller.claims.as_ref().is_some_and(|claims| claims.get("sub").is_some()))
+        let (syntax, (schema, _)) = (&function.syntax, function.name());
+        if let Some(grantees) = self.catalog.schema_grantees.get(schema)
+            && !self.is_in_stored_expression
+            && !self.is_granted(grantees)
         {
+            bail!("42501", "permission denied for schema {}", schema);
+        }
+        if !self.is_granted(&function.grantees) {
             bail!("42501", "permission denied for function {}", syntax.name.name);
         }
         if syntax.options.is_definer && !self.is_definer {
@@ -144,8 +157,10 @@ impl SqlSession<'_> {
         self.meter.spend(16 + run.values.len())?;
         self.meter.function_bytes += SqlValue::count_bytes(&run.values);
         let was_definer = self.set_definer(self.is_definer || options.is_definer);
+        let was_stored = std::mem::take(&mut self.is_in_stored_expression);
         let flow =
             self.descend(|session| session.run_statements(&mut run, &function.syntax.program.body));
+        self.is_in_stored_expression = was_stored;
         self.set_definer(was_definer);
         self.meter.function_bytes = held;
         match flow? {

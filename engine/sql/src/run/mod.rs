@@ -200,11 +200,11 @@ impl SqlSession<'_> {
         target: &SqlType,
     ) -> SqlResult<SqlValue> {
         let cache = self.catalog.load_program(program, None, types, None)?;
-        self.evaluate_as(
-            &QuerySite { program, cache: &cache, path: None, values, types, is_stable: true },
-            0,
-            target,
-        )
+        let site = QuerySite { program, cache: &cache, path: None, values, types, is_stable: true };
+        let was_stored = std::mem::replace(&mut self.is_in_stored_expression, true);
+        let value = self.evaluate_as(&site, 0, target);
+        self.is_in_stored_expression = was_stored;
+        value
     }
 
     /// Accounts for a row that is kept until the statement ends.

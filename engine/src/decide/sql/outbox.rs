@@ -35,9 +35,11 @@ const REQUEST_BYTES_MAX: usize = 256 << 10;
 /// The requests of one command, and those that each row of a native write adds.
 const COMMAND_REQUESTS_MAX: u64 = 2_000;
 const ROW_REQUESTS_MAX: u64 = 2;
-/// The jobs that are waiting or have failed, and their size.
-const BACKLOG_JOBS_MAX: u64 = 100_000;
-const BACKLOG_BYTES_MAX: u64 = 1 << 30;
+/// The permanently failed jobs that the API's worker retains. They do not count as backlog.
+const FAILED_JOBS_MAX: u64 = 1_000;
+/// The jobs that are waiting, and their size, plus room for the failed ones.
+const BACKLOG_JOBS_MAX: u64 = 100_000 + FAILED_JOBS_MAX;
+const BACKLOG_BYTES_MAX: u64 = (1 << 30) + FAILED_JOBS_MAX * REQUEST_BYTES_MAX as u64;
 const TIMEOUT_MS_MAX: i64 = 30_000;
 /// The ID that SQL gets for a request is the revision times this, plus the request's position.
 const IDS_PER_REVISION: u64 = 100_000;
@@ -123,7 +125,7 @@ impl OverlayHost<'_, '_> {
             return Ok(());
         }
         // `WHEN OTHERS` can catch this, so that an application can write without its webhook.
-        let message = "too many HTTP requests are waiting or have failed: check their endpoints";
+        let message = "too many HTTP requests are waiting: check their endpoints";
         Err(SqlError::new("54000", message).into())
     }
 

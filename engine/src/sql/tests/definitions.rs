@@ -51,6 +51,25 @@ fn change_is_refused_unless_it_is_current_and_compiles() {
 }
 
 #[test]
+fn recreated_table_must_be_empty_before_it_is_dropped() {
+    let mut leader = TestLeader::new();
+    accept(&mut leader, &insert("c", r#"{"id":"a"}"#));
+    let mut change = plan_change(&leader, None, &[("c", table(&[("id", "text")], &["id"]))]);
+    change.tables[0].requires_empty = true;
+    let changes = [
+        Change::DropCollection(proto::DropCollection { name: "c".into() }),
+        Change::CreateCollection(proto::CreateCollection {
+            name: "c".into(),
+            ..Default::default()
+        }),
+        Change::ChangeSql(change),
+    ];
+    let changes = changes.map(|change| proto::CatalogChange { change: Some(change) }).into();
+    let recreate = Op::ChangeCatalog(proto::ChangeCatalog { changes, ..Default::default() });
+    assert_eq!(find_refusal(&leader.submit(&command(recreate))).as_deref(), Some("55000"));
+}
+
+#[test]
 fn change_needs_its_feature_level() {
     let mut leader = TestLeader::at_first_level();
     let change = plan_change(&leader, Some(functions(&[ONE])), &[]);

@@ -94,6 +94,23 @@ const queries = createRoute({
   component: lazyRouteComponent(() => import('./queries/QueriesPage'), 'QueriesPage'),
 });
 
+const sql = createRoute({
+  getParentRoute: () => root,
+  path: '/sql',
+  validateSearch: texts(
+    'tab',
+    // The function or trigger whose source is shown.
+    'open',
+    // The script in the editor.
+    'query',
+    'run',
+    'table',
+    'function',
+    'trigger',
+  ),
+  component: lazyRouteComponent(() => import('./sql/SqlPage'), 'SqlPage'),
+});
+
 const explorer = createRoute({
   getParentRoute: () => root,
   path: '/explorer',
@@ -247,6 +264,7 @@ export const router = createRouter({
     collections,
     collection,
     queries,
+    sql,
     explorer,
     cluster,
     users,

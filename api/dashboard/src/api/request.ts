@@ -35,6 +35,8 @@ export class ApiError extends Error {
     readonly detail: string,
     readonly requestId?: string,
     readonly mistakes: Schemas['Mistake'][] = [],
+    /** The error in PostgreSQL's terms, if SQL raised it. */
+    readonly sql?: Schemas['Problem']['sql'],
   ) {
     super(detail || title);
   }
@@ -65,6 +67,7 @@ async function problem(response: Response): Promise<ApiError> {
       detail ?? message ?? text,
       request_id,
       errors ?? [],
+      said.sql,
     );
   } catch {
     return new ApiError(response.status, 'unknown', response.statusText, text.slice(0, 500));

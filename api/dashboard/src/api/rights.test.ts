@@ -10,5 +10,7 @@ test('a role covers its areas and no others', () => {
   expect(check('developer', areas)).toEqual(['write', 'none', 'none', 'none', 'read', 'none']);
   expect(check('support', areas)).toEqual(['read', 'write', 'none', 'read', 'read', 'none']);
   expect(check('viewer', areas)).toEqual(['none', 'none', 'none', 'read', 'read', 'none']);
+  const roles: OperatorRole[] = ['developer', 'support', 'viewer'];
+  expect(roles.map((role) => accessOf(role, 'sql'))).toEqual(['write', 'read', 'read']);
   expect(check('auditor' as OperatorRole, areas)).toEqual(areas.map(() => 'none'));
 });

@@ -8,6 +8,8 @@ export type Area =
   | 'collections'
   | 'documents'
   | 'functions'
+  /** `read` lists the definitions. Running any script requires `write`. */
+  | 'sql'
   | 'files'
   | 'realtime'
   | 'users'
@@ -24,12 +26,13 @@ const COVERED: Record<Exclude<OperatorRole, 'owner'>, Partial<Record<Area, Acces
     collections: 'write',
     documents: 'write',
     functions: 'write',
+    sql: 'write',
     files: 'write',
     realtime: 'write',
     cluster: 'read',
   },
-  support: { users: 'write', documents: 'read', audit: 'read', cluster: 'read' },
-  viewer: { functions: 'read', audit: 'read', cluster: 'read' },
+  support: { users: 'write', documents: 'read', sql: 'read', audit: 'read', cluster: 'read' },
+  viewer: { functions: 'read', sql: 'read', audit: 'read', cluster: 'read' },
 };
 
 /** What a role may do in an area. Without a role, as with a service key, that is everything. */

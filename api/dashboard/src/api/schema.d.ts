@@ -862,9 +862,9 @@ export interface paths {
         };
         /**
          * Exports the cluster's configuration as project files.
-         * @description Returns collections and their indexes, policies, stored queries, functions, buckets, persistent
-         *     topics, webhooks, alerts and settings, all read at one revision. The files contain no IDs,
-         *     timestamps, revisions or secret values. Function code is available at
+         * @description Returns collections and their indexes, policies, SQL definitions, stored queries, functions,
+         *     buckets, persistent topics, webhooks, alerts and settings, all read at one revision. The files
+         *     contain no IDs, timestamps, revisions or secret values. Function code is available at
          *     `/admin/functions/{name}/source`.
          */
         get: operations["readProject"];
@@ -1442,6 +1442,114 @@ export interface paths {
          *     the restore.
          */
         post: operations["restoreSnapshot"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/sql": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Runs a SQL script.
+         * @description The whole script is parsed, and its definitions are planned, before anything changes.
+         *     Consecutive definitions are applied atomically, and consecutive data statements run as one
+         *     transaction. If a statement fails, earlier transactions stay committed, and the error's
+         *     `sql.committed_statements` counts their statements. `Idempotency-Key` is accepted only for a
+         *     script that is one transaction of data statements.
+         */
+        post: operations["runSql"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/sql/definitions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the SQL definitions.
+         * @description For the `support` and `viewer` roles, sources and expressions have no string literals or
+         *     comments, because these can contain secrets.
+         */
+        get: operations["listSqlDefinitions"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/sql/failures": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists up to 1,000 failed requests of `net.http_post` and database webhooks, without their paths,
+         *     headers and bodies. They are retried for two days and then retained for a week.
+         */
+        get: operations["listFailedSqlRequests"];
+        put?: never;
+        post?: never;
+        /**
+         * Discards the failed requests that `GET /admin/sql/failures` lists. Repeat the call until
+         *     `discarded` is 0.
+         */
+        delete: operations["discardFailedSqlRequests"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/sql/failures/{id}/resend": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Retries a failed request immediately. */
+        post: operations["resendFailedSqlRequest"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/sql/restore": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Restores the SQL definitions of tables from a backup.
+         * @description Creates the tables and triggers, together with the functions, types and sequences that they use,
+         *     in one atomic change. Definitions that the cluster already has are not changed. `aerodb backup
+         *     restore --into` calls this route.
+         */
+        post: operations["restoreSqlDefinitions"];
         delete?: never;
         options?: never;
         head?: never;
@@ -3167,7 +3275,7 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** Invokes a function with the arguments of `rpc(name, arguments)`. */
+        /** Calls a SQL function, a stored query or a deployed function, as `rpc(name, arguments)` does. */
         post: operations["callProcedure"];
         delete?: never;
         options?: never;
@@ -4261,6 +4369,11 @@ export interface components {
             created_revision: number;
             /** @description Default values for fields that a new document omits. */
             defaults?: Record<string, never> | null;
+            /**
+             * @description Whether `CREATE TABLE` created the collection. If so, only SQL can change its columns and
+             *     the indexes, references and policies that SQL defined. Absent if false.
+             */
+            defined_in_sql?: boolean;
             /** @description Whether queries that require a full collection scan are allowed. */
             full_scans: boolean;
             history: components["schemas"]["HistorySettings"];
@@ -4284,6 +4397,8 @@ export interface components {
             schema?: Record<string, never> | null;
             schema_change?: null | components["schemas"]["SchemaChange"];
             schema_check?: null | components["schemas"]["SchemaCheck"];
+            /** @description The names of the collection's SQL triggers. */
+            sql_triggers?: string[];
             validation?: null | components["schemas"]["Validation"];
         };
         /** @description An update to a collection's settings. Omitted fields are unchanged. */
@@ -4428,6 +4543,10 @@ export interface components {
             /** @description The last ID in the range, or null for no upper bound. */
             to?: string | null;
         };
+        /** @description The number of failed requests that were discarded. */
+        DiscardedSqlRequests: {
+            discarded: number;
+        };
         /** @description The disk usage of all collections on the responding node. */
         DiskUse: {
             /** @description The collections, largest first. */
@@ -4480,6 +4599,7 @@ export interface components {
          *     - `query_too_expensive` (400): The query or write exceeds its time, work or memory limit. Narrow the filter, remove the sort order, create an index, or write fewer documents at once. If a smaller page would succeed, `page_items` suggests a `limit`.
          *     - `full_scan_forbidden` (400): The query requires a full scan, which the collection does not allow. Create an index for the query.
          *     - `text_index_missing` (400): The filter requires a full-text index, but the collection has none. Create one, or search a single field.
+         *     - `sql_error` (400): A SQL statement, function, trigger or check constraint failed. `sql` has the `sqlstate`, `message`, `detail`, `hint` and `constraint`. The status is 403 for SQLSTATE `42501`, and 409 for `23503` and `23505`.
          *     - `unauthorized` (401): The API key or access token is missing or invalid. Send it as `Authorization: Bearer <key>` or `apikey: <key>`.
          *     - `session_not_found` (401): The access token's session has expired or was revoked. Sign in again.
          *     - `user_banned` (403): The user is banned. An admin can look up the reason and duration.
@@ -4509,6 +4629,7 @@ export interface components {
          *     - `too_many_references` (409): A collection can have at most 32 outgoing and 32 incoming references.
          *     - `collection_referenced` (409): The collection named in `detail` references this one. Change its `references` first.
          *     - `index_of_reference` (409): The index belongs to a reference and cannot be dropped separately. Change the collection's `references` instead.
+         *     - `defined_in_sql` (409): SQL defines this part of the collection, so only SQL can change it. `detail` names the statement to use.
          *     - `index_exists` (409): The collection already has an index with this name.
          *     - `index_failed` (409): Existing documents violate the index, and `detail` identifies one of them. Drop the index, fix the document, and create the index again.
          *     - `schema_check_failed` (409): The new schema is not enforced because existing documents violate it. `errors` lists some of them.
@@ -4571,7 +4692,7 @@ export interface components {
          *     - `outcome_unknown` (504): The write may or may not have been applied. Retry with the same `Idempotency-Key` to apply it exactly once.
          * @enum {string}
          */
-        ErrorCode: "bad_request" | "invalid_json" | "invalid_record" | "duplicate_key" | "nesting_too_deep" | "number_out_of_range" | "invalid_utf8" | "not_an_object" | "invalid_parameter" | "unknown_parameter" | "invalid_header" | "invalid_filter" | "unknown_operator" | "invalid_path" | "filter_too_deep" | "filter_too_large" | "invalid_update" | "invalid_patch" | "invalid_index" | "invalid_reference" | "invalid_policy" | "invalid_schema" | "invalid_function" | "invalid_select" | "invalid_order" | "invalid_group" | "invalid_cursor" | "invalid_id" | "invalid_collection_name" | "invalid_snapshot_name" | "revision_ahead" | "query_too_expensive" | "full_scan_forbidden" | "text_index_missing" | "unauthorized" | "session_not_found" | "user_banned" | "second_factor_required" | "forbidden" | "not_found" | "collection_not_found" | "index_not_found" | "schema_not_found" | "policy_not_found" | "snapshot_not_found" | "collection_not_in_snapshot" | "backup_not_found" | "function_not_found" | "node_not_found" | "key_not_found" | "connection_not_found" | "route_not_found" | "method_not_allowed" | "request_timeout" | "already_exists" | "test_failed" | "too_many_affected" | "unique_violation" | "reference_violation" | "reference_failed" | "too_many_references" | "collection_referenced" | "index_of_reference" | "index_exists" | "index_failed" | "schema_check_failed" | "schema_unusable" | "too_many_indexes" | "conflict" | "client_diverged" | "policy_exists" | "too_many_policies" | "snapshot_exists" | "too_many_snapshots" | "collection_exists" | "too_many_collections" | "last_service_key" | "not_removable" | "not_pausable" | "not_eligible" | "compacted" | "precondition_failed" | "body_too_large" | "document_too_large" | "schema_too_large" | "too_large" | "too_many_documents" | "quota_exceeded" | "unsupported_media_type" | "reserved_field" | "invalid_field_name" | "schema_violation" | "index_entry_too_large" | "update_not_applicable" | "delivery_failed" | "id_mismatch" | "idempotency_key_reused" | "rate_limited" | "internal" | "response_dropped" | "function_failed" | "function_limit" | "function_loop" | "no_leader" | "quorum_lost" | "prepared_too_early" | "restoring" | "overloaded" | "deadline_exceeded" | "too_stale" | "fenced" | "storage_error" | "starting" | "node_paused" | "shutting_down" | "idempotency_full" | "node_unanswered" | "unknown_operation" | "upgrade_unfinished" | "content_unavailable" | "store_unavailable" | "storage_full" | "outcome_unknown";
+        ErrorCode: "bad_request" | "invalid_json" | "invalid_record" | "duplicate_key" | "nesting_too_deep" | "number_out_of_range" | "invalid_utf8" | "not_an_object" | "invalid_parameter" | "unknown_parameter" | "invalid_header" | "invalid_filter" | "unknown_operator" | "invalid_path" | "filter_too_deep" | "filter_too_large" | "invalid_update" | "invalid_patch" | "invalid_index" | "invalid_reference" | "invalid_policy" | "invalid_schema" | "invalid_function" | "invalid_select" | "invalid_order" | "invalid_group" | "invalid_cursor" | "invalid_id" | "invalid_collection_name" | "invalid_snapshot_name" | "revision_ahead" | "query_too_expensive" | "full_scan_forbidden" | "text_index_missing" | "sql_error" | "unauthorized" | "session_not_found" | "user_banned" | "second_factor_required" | "forbidden" | "not_found" | "collection_not_found" | "index_not_found" | "schema_not_found" | "policy_not_found" | "snapshot_not_found" | "collection_not_in_snapshot" | "backup_not_found" | "function_not_found" | "node_not_found" | "key_not_found" | "connection_not_found" | "route_not_found" | "method_not_allowed" | "request_timeout" | "already_exists" | "test_failed" | "too_many_affected" | "unique_violation" | "reference_violation" | "reference_failed" | "too_many_references" | "collection_referenced" | "index_of_reference" | "defined_in_sql" | "index_exists" | "index_failed" | "schema_check_failed" | "schema_unusable" | "too_many_indexes" | "conflict" | "client_diverged" | "policy_exists" | "too_many_policies" | "snapshot_exists" | "too_many_snapshots" | "collection_exists" | "too_many_collections" | "last_service_key" | "not_removable" | "not_pausable" | "not_eligible" | "compacted" | "precondition_failed" | "body_too_large" | "document_too_large" | "schema_too_large" | "too_large" | "too_many_documents" | "quota_exceeded" | "unsupported_media_type" | "reserved_field" | "invalid_field_name" | "schema_violation" | "index_entry_too_large" | "update_not_applicable" | "delivery_failed" | "id_mismatch" | "idempotency_key_reused" | "rate_limited" | "internal" | "response_dropped" | "function_failed" | "function_limit" | "function_loop" | "no_leader" | "quorum_lost" | "prepared_too_early" | "restoring" | "overloaded" | "deadline_exceeded" | "too_stale" | "fenced" | "storage_error" | "starting" | "node_paused" | "shutting_down" | "idempotency_full" | "node_unanswered" | "unknown_operation" | "upgrade_unfinished" | "content_unavailable" | "store_unavailable" | "storage_full" | "outcome_unknown";
         /** @description The execution plan of a query. */
         Explanation: {
             actual?: null | components["schemas"]["Actual"];
@@ -4613,6 +4734,25 @@ export interface components {
         /** @description A list of failed invocations. */
         FailedCalls: {
             items: components["schemas"]["FailedCall"][];
+        };
+        /** @description An HTTP request from SQL that has failed at least once. */
+        FailedSqlRequest: {
+            /** Format: int32 */
+            attempts: number;
+            created_at: string;
+            /** @description The error from the last attempt. */
+            error?: string | null;
+            /** @description The value of its `webhook-id` header. */
+            id: string;
+            method: string;
+            /** @description The time of the next retry, or null if none is scheduled. */
+            next_at?: string | null;
+            /** @description The scheme and host of its URL. */
+            origin: string;
+        };
+        /** @description A list of failed HTTP requests from SQL. */
+        FailedSqlRequests: {
+            items: components["schemas"]["FailedSqlRequest"][];
         };
         /** @description An indexed field. */
         Field: {
@@ -5507,6 +5647,11 @@ export interface components {
             files: Record<string, never>;
             /** @description Secret values, keyed by name without the `$`. Omitted secrets keep their current values. */
             secrets?: Record<string, never>;
+            /**
+             * @description Whether `files` includes the project's `sql/` files. If it is false and there are none,
+             *     `delete` keeps the cluster's SQL definitions.
+             */
+            sql?: boolean;
         };
         /** @description A new receiver: an email address or a signed webhook. */
         NewReceiver: {
@@ -5946,6 +6091,8 @@ export interface components {
             document?: null | components["schemas"]["Document"];
             id: string;
             op: components["schemas"]["Kind"];
+            /** @description True if a BEFORE trigger skipped the operation. */
+            skipped?: boolean;
         };
         /** @description An operation in a transaction. */
         Operation: {
@@ -6069,7 +6216,7 @@ export interface components {
         PolicyWarning: {
             /**
              * @description `everybody_writes`, `no_index`, `may_be_array`, `own_metadata`, `writable_field`,
-             *     `no_variable` or `no_user`.
+             *     `no_variable` or `no_user`; in a policy test, also `sql_not_evaluated`.
              */
             code: string;
             /** @description A description of the problem and how to fix it. */
@@ -6087,6 +6234,35 @@ export interface components {
              * @description How long to wait before retrying, in milliseconds.
              */
             retry_after_ms?: number | null;
+            /** @description The error in PostgreSQL's terms, if SQL raised it. */
+            sql?: null | {
+                /**
+                 * Format: int64
+                 * @description The character in that line, counted from 1.
+                 */
+                column?: number | null;
+                /**
+                 * Format: int64
+                 * @description For `POST /admin/sql`, the number of statements that were committed before the error.
+                 */
+                committed_statements?: number | null;
+                /** @description The name of the violated constraint. */
+                constraint?: string | null;
+                detail?: string | null;
+                hint?: string | null;
+                /**
+                 * Format: int64
+                 * @description The line of the error in the source, counted from 1.
+                 */
+                line?: number | null;
+                message: string;
+                sqlstate: string;
+                /**
+                 * Format: int64
+                 * @description For `POST /admin/sql`, the statement that failed.
+                 */
+                statement?: number | null;
+            };
             /** Format: int32 */
             status: number;
             title: string;
@@ -6106,7 +6282,7 @@ export interface components {
         Project: {
             /**
              * @description The files, keyed by path, such as `collections/notes`. Secrets appear only as
-             *     `$AERODB_SECRET_…` placeholders.
+             *     `$AERODB_SECRET_…` placeholders. The files under `sql/` are strings.
              */
             files: Record<string, never>;
             /** Format: int64 */
@@ -6572,6 +6748,14 @@ export interface components {
              */
             revision: number;
         };
+        /** @description The result of restoring SQL definitions. */
+        RestoredSqlDefinitions: {
+            /**
+             * Format: int64
+             * @description The revision from which the definitions are in effect.
+             */
+            revision: number;
+        };
         /** @description The revision at a point in time. */
         RevisionAt: {
             /**
@@ -6863,6 +7047,149 @@ export interface components {
             items: components["schemas"]["Snapshot"][];
             /** Format: int64 */
             revision: number;
+        };
+        /** @description An input parameter of a function. */
+        SqlArgumentDescription: {
+            has_default: boolean;
+            /** @description Empty if the parameter has no name. */
+            name: string;
+            type: string;
+        };
+        /** @description SQL definitions from a backup. */
+        SqlBackupScripts: {
+            /** @description The statements that define the backup's functions, types and sequences. */
+            definitions: string;
+            /** @description The statements that define each table and its triggers, by collection. */
+            tables: Record<string, never>;
+        };
+        /** @description A check constraint. */
+        SqlCheckDescription: {
+            expression: string;
+            name: string;
+        };
+        /** @description A column of a table. */
+        SqlColumnDescription: {
+            /** @description The default or generation expression. */
+            expression?: string;
+            name: string;
+            not_null: boolean;
+            /** @description `plain`, `default`, `identity` or `generated`. */
+            source: string;
+            type: string;
+        };
+        /** @description The SQL definitions of a cluster. */
+        SqlDefinitionList: {
+            enums: components["schemas"]["SqlEnumDescription"][];
+            functions: components["schemas"]["SqlFunctionDescription"][];
+            /** Format: int64 */
+            revision: number;
+            sequences: components["schemas"]["SqlSequenceDescription"][];
+            /** @description The tables that SQL created. Other collections are schemaless tables, and are not listed. */
+            tables: components["schemas"]["SqlTableDescription"][];
+            triggers: components["schemas"]["SqlTriggerDescription"][];
+        };
+        /** @description An enum type. */
+        SqlEnumDescription: {
+            /** @description In sort order. */
+            labels: string[];
+            name: string;
+            schema: string;
+        };
+        /** @description A SQL or PL/pgSQL function. */
+        SqlFunctionDescription: {
+            arguments: components["schemas"]["SqlArgumentDescription"][];
+            /** @description Whether a call can write, and therefore runs on the leader. */
+            can_write: boolean;
+            /** @description The roles that can execute it. `public` is every role. */
+            grantees: string[];
+            /** @description Whether it is `SECURITY DEFINER`. */
+            is_definer: boolean;
+            is_trigger: boolean;
+            name: string;
+            /** @description The type of the result, or of each of its rows. */
+            result: string;
+            /** @description The collection, if the function returns the rows of a table. */
+            result_collection?: string | null;
+            /** @description Empty unless the function returns rows. */
+            result_columns: components["schemas"]["SqlTypedName"][];
+            returns_set: boolean;
+            schema: string;
+            /** @description The `CREATE FUNCTION` statement. */
+            source: string;
+        };
+        /** @description A SQL script to run. */
+        SqlScript: {
+            /** @description If true, parse the script and plan its definitions without running anything. */
+            dry_run?: boolean;
+            /** @description If true, reject a script that contains a definition or can write. */
+            read_only?: boolean;
+            /** @description One or more statements, separated by semicolons. */
+            sql: string;
+        };
+        /** @description A message from `RAISE NOTICE`, or about a definition. */
+        SqlScriptNotice: {
+            /** @description Such as `notice` or `warning`. */
+            level: string;
+            message: string;
+        };
+        /** @description The results of a script. */
+        SqlScriptResults: {
+            notices: components["schemas"]["SqlScriptNotice"][];
+            /** @description One result for each statement. */
+            results: components["schemas"]["SqlStatementResult"][];
+            /**
+             * Format: int64
+             * @description The revision after the last statement.
+             */
+            revision: number;
+        };
+        /** @description A sequence. */
+        SqlSequenceDescription: {
+            /** Format: int64 */
+            increment: number;
+            name: string;
+            schema: string;
+            /** Format: int64 */
+            start: number;
+        };
+        /** @description The result of one statement. */
+        SqlStatementResult: {
+            /** @description Empty if the statement does not return rows. */
+            columns: components["schemas"]["SqlTypedName"][];
+            /** @description The type of the statement, such as `SELECT` or `CREATE TABLE`. */
+            command: string;
+            /**
+             * Format: int64
+             * @description The number of rows that were returned or written.
+             */
+            row_count: number;
+            /** @description One array of values for each row. */
+            rows: unknown[][];
+        };
+        /** @description A table that SQL created. */
+        SqlTableDescription: {
+            checks: components["schemas"]["SqlCheckDescription"][];
+            /** @description The collection that stores its rows. */
+            collection: string;
+            columns: components["schemas"]["SqlColumnDescription"][];
+            name: string;
+            primary_key: string[];
+            schema: string;
+        };
+        /** @description A row trigger. */
+        SqlTriggerDescription: {
+            name: string;
+            /** @description The schema of the table. */
+            schema: string;
+            /** @description The `CREATE TRIGGER` statement. */
+            source: string;
+            table: string;
+        };
+        /** @description A column of a result. */
+        SqlTypedName: {
+            name: string;
+            /** @description The SQL type, such as `integer` or `text[]`. */
+            type: string;
         };
         /**
          * @description A digest of this node's state. Two nodes have the same digest if and only if they have the same
@@ -12580,7 +12907,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The query name. It follows the rules for collection names and must not be used by a collection. */
+                /** @description The query name. It follows the rules for collection names and must not be used by a collection or a SQL function. */
                 name: string;
             };
             cookie?: never;
@@ -15348,6 +15675,459 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Restore"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    runSql: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description A unique key that makes the request safe to retry: a retry returns the original response */
+                "Idempotency-Key"?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SqlScript"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SqlScriptResults"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    listSqlDefinitions: {
+        parameters: {
+            query?: {
+                /** @description The read consistency: `linearizable` (default), `session` or `stale` */
+                consistency?: string;
+                /** @description For `stale` reads, the maximum age of the data in milliseconds */
+                max_staleness_ms?: number;
+            };
+            header?: {
+                /** @description For `session` reads, the latest revision that the client has seen */
+                "Aerodb-Min-Revision"?: number;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SqlDefinitionList"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    listFailedSqlRequests: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FailedSqlRequests"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    discardFailedSqlRequests: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DiscardedSqlRequests"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    resendFailedSqlRequest: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The ID of the failed request */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The retry was scheduled */
+            202: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    restoreSqlDefinitions: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SqlBackupScripts"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RestoredSqlDefinitions"];
                 };
             };
             /** @description The API key or access token is missing or invalid */

@@ -1,6 +1,7 @@
 import { Button, Group, Loader, Stack, Tabs, Text, Title } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
+import { useState } from 'react';
 import { useOperation } from '../api/description';
 import { collection as collectionQuery, stats as statsQuery } from '../api/queries';
 import { useEditable } from '../frame/settings';
@@ -15,6 +16,8 @@ import { Indexes } from './Indexes';
 import { References } from './References';
 import { Schema } from './Schema';
 import { Settings } from './Settings';
+import { SqlColumns } from './SqlColumns';
+import { AdditionsSwitch, SqlNotice } from './SqlNotice';
 
 const route = getRouteApi('/collections/$collection');
 
@@ -30,9 +33,21 @@ export function CollectionPage() {
     refetchInterval: 3_000,
   });
   const { data: stats } = useQuery(statsQuery(name));
+  /** The collection and tab for which changes outside SQL are turned on. */
+  const [unlocked, setUnlocked] = useState<string>();
   if (error && !data) return <Failure error={error} />;
   if (!data) return <Loader size="sm" />;
   const common = { collection: data, editable };
+  const isTable = data.defined_in_sql === true;
+  const here = `${name}/${tab}`;
+  const canAdd = editable && (!isTable || unlocked === here);
+  const additions = isTable && editable && (
+    <AdditionsSwitch
+      things={tab}
+      checked={canAdd}
+      onChange={(isOn) => setUnlocked(isOn ? here : undefined)}
+    />
+  );
   return (
     <Stack maw={1100} key={name}>
       <Group justify="space-between">
@@ -55,6 +70,7 @@ export function CollectionPage() {
           Documents
         </Button>
       </Group>
+      <SqlNotice collection={data} />
       <Tabs
         value={tab}
         onChange={(to) => navigate({ search: { tab: to ?? 'fields' }, replace: true })}
@@ -71,20 +87,23 @@ export function CollectionPage() {
           <Tabs.Tab value="settings">Settings</Tabs.Tab>
         </Tabs.List>
         <Tabs.Panel value="fields">
-          <Fields {...common} stats={stats} />
+          {isTable ? <SqlColumns collection={name} /> : <Fields {...common} stats={stats} />}
         </Tabs.Panel>
         <Tabs.Panel value="indexes">
-          <Indexes {...common} stats={stats} />
+          {additions}
+          <Indexes collection={data} editable={canAdd} stats={stats} />
         </Tabs.Panel>
         <Tabs.Panel value="schema">
-          <Schema {...common} />
+          <Schema collection={data} editable={editable && !isTable} />
         </Tabs.Panel>
         <Tabs.Panel value="references">
-          <References {...common} />
+          {additions}
+          <References collection={data} editable={canAdd} />
         </Tabs.Panel>
         {protectable && (
           <Tabs.Panel value="policies">
-            <Policies collection={name} editable={editable} />
+            {additions}
+            <Policies collection={name} editable={canAdd} />
           </Tabs.Panel>
         )}
         <Tabs.Panel value="import">

@@ -101,6 +101,11 @@ function State({ collection }: { collection: Collection }) {
   return (
     <Group gap={6}>
       <Text size="sm">{schema ? (validation ?? 'strict') : '–'}</Text>
+      {collection.defined_in_sql && (
+        <Badge size="sm" variant="default" tt="none">
+          defined in SQL
+        </Badge>
+      )}
       {change && (
         <Badge
           size="sm"

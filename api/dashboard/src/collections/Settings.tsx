@@ -137,27 +137,34 @@ export function Settings({ collection, editable }: { collection: Collection; edi
         allowDeselect={false}
         onChange={(audit) => audit && change(() => ({ audit: audit as typeof collection.audit }))}
       />
-      <Stack gap={6} component="section">
-        <Title order={2}>Default values</Title>
-        <Text size="sm" c="dimmed">
-          Applied to new documents that omit these fields, for example{' '}
-          {'{"owner":"$auth.uid","created_at":"$now"}'}
-        </Text>
-        <DraftNotice draft={draft} />
-        <JsonEditor
-          label="Default values"
-          value={fields}
-          onChange={(text) => text !== fields && draft.change(text)}
-          readOnly={!editable}
-        />
-        {editable && (
-          <Group>
-            <Button size="xs" variant="default" disabled={fields === stored} onClick={saveDefaults}>
-              Save
-            </Button>
-          </Group>
-        )}
-      </Stack>
+      {!collection.defined_in_sql && (
+        <Stack gap={6} component="section">
+          <Title order={2}>Default values</Title>
+          <Text size="sm" c="dimmed">
+            Applied to new documents that omit these fields, for example{' '}
+            {'{"owner":"$auth.uid","created_at":"$now"}'}
+          </Text>
+          <DraftNotice draft={draft} />
+          <JsonEditor
+            label="Default values"
+            value={fields}
+            onChange={(text) => text !== fields && draft.change(text)}
+            readOnly={!editable}
+          />
+          {editable && (
+            <Group>
+              <Button
+                size="xs"
+                variant="default"
+                disabled={fields === stored}
+                onClick={saveDefaults}
+              >
+                Save
+              </Button>
+            </Group>
+          )}
+        </Stack>
+      )}
       {editable && (
         <Stack className="card" p="md" gap="sm">
           <Title order={2}>Drop this collection</Title>

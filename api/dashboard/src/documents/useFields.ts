@@ -8,7 +8,7 @@ import { browse, type Document } from './store';
 const FRESH_MS = 5 * 60_000;
 
 /** The first documents of a collection: they tell its fields, whatever filter a view has. */
-const sample = (collection: string) =>
+export const sample = (collection: string) =>
   queryOptions({
     queryKey: ['fields', collection],
     queryFn: async ({ signal }) => {

@@ -2,12 +2,14 @@
 import { countDrafts, removeDrafts } from '../api/drafts';
 import { pendingEdits, removeEdits } from '../api/pendingEdits';
 import { signOut } from '../api/session';
+import { clearHistory } from '../sql/history';
 import { confirm } from '../ui/confirm';
 import { plural } from '../ui/format';
 
 function leave(): void {
   removeDrafts();
   removeEdits();
+  clearHistory();
   signOut();
 }
 

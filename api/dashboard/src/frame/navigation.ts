@@ -17,6 +17,7 @@ import {
   IconListDetails,
   IconSearch,
   IconServer2,
+  IconSql,
   IconTerminal2,
   IconUsers,
   type TablerIcon,
@@ -62,6 +63,14 @@ const navigation: Entry[] = [
     label: 'Queries',
     about: 'Aggregations, charts, query plans',
     icon: IconSearch,
+  },
+  {
+    to: '/sql',
+    area: 'sql',
+    label: 'SQL',
+    about: 'SQL editor, functions and triggers',
+    icon: IconSql,
+    needs: '/admin/sql/definitions',
   },
   {
     to: '/slow-queries',

@@ -11,11 +11,15 @@ import { collectionFields } from './fields';
 import { type Policy, savePolicy, type Warning } from './policies';
 import { freeName, RULES, type Rule, ruleDefaults, ruleOf, rulePolicy, sentence } from './rules';
 
-/** Adds defaults to those that the collection has. */
+/** Adds defaults to those that the collection has, unless SQL defines its defaults. */
 async function addDefaults(collection: string, added: JsonObject) {
   if (Object.keys(added).length === 0) return;
   const path = `/admin/collections/${step(collection)}`;
-  const { defaults } = await exchange<{ defaults?: JsonObject }>('GET', path);
+  const { defaults, defined_in_sql } = await exchange<{
+    defaults?: JsonObject;
+    defined_in_sql?: boolean;
+  }>('GET', path);
+  if (defined_in_sql) return;
   await write('PATCH', path, { defaults: { ...defaults, ...added } });
 }
 
@@ -39,7 +43,9 @@ export function RuleForm(props: {
   const [members, setMembers] = useState(team?.members ?? 'members');
   const [teamField, setTeamField] = useState(team?.team ?? 'team');
   const [userField, setUserField] = useState(team?.user ?? 'user');
-  const others = (useQuery(collections).data ?? []).map(({ name }) => name);
+  const all = useQuery(collections).data ?? [];
+  const others = all.map(({ name }) => name);
+  const isSqlTable = all.some(({ name, defined_in_sql }) => name === collection && defined_in_sql);
   const own = useQuery(collectionFields(collection)).data?.names ?? [];
   const ofMembers = useQuery({
     ...collectionFields(members),
@@ -131,7 +137,7 @@ export function RuleForm(props: {
       )}
       <Text size="sm" role="status">
         {sentence(body)}
-        {kind === 'own' && ` New documents get ${byField} automatically.`}
+        {kind === 'own' && !isSqlTable && ` New documents get ${byField} automatically.`}
         {kind === 'team' &&
           !others.includes(members) &&
           ` The collection ${members} does not exist yet, so no user belongs to a team.`}

@@ -37,6 +37,8 @@ export function Saved() {
   const { data } = useQuery({
     queryKey: ['saved-queries'],
     queryFn: async ({ signal }) => (await read<{ items: Query[] }>(PATH, signal)).items,
+    // The SQL editor lists its own scripts.
+    select: (items) => items.filter(({ query }) => query.sql === undefined),
   });
 
   async function run(work: Promise<unknown>, message: string) {

@@ -13,6 +13,7 @@ const colors = HighlightStyle.define([
   { tag: [tags.bool, tags.null], color: 'light-dark(#7a3e9d, #cfa3e6)' },
   { tag: tags.propertyName, color: 'inherit' },
   { tag: tags.keyword, color: 'light-dark(#7a3e9d, #cfa3e6)' },
+  { tag: tags.typeName, color: 'light-dark(#1d6b4f, #7fd1b0)' },
   { tag: tags.comment, color: 'var(--quiet)' },
 ]);
 
@@ -24,8 +25,16 @@ export interface EditorProps {
 }
 
 /** An editor for code. `language` has to stay the same. */
-export function CodeEditor(props: EditorProps & { language: Extension }) {
-  const { value, label, readOnly = false, language } = props;
+export function CodeEditor(
+  props: EditorProps & {
+    language: Extension;
+    /** Replaces the default size, which fits the text. */
+    className?: string | undefined;
+    /** Receives the editor whenever it is created. */
+    onView?: (view: EditorView) => void;
+  },
+) {
+  const { value, label, readOnly = false, language, className } = props;
   const place = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView>(null);
   const changed = useRef(props.onChange);
@@ -70,6 +79,7 @@ export function CodeEditor(props: EditorProps & { language: Extension }) {
       }),
     });
     view.current = editor;
+    props.onView?.(editor);
     return () => editor.destroy();
   }, [dark, readOnly, label, language, form]);
 
@@ -89,5 +99,6 @@ export function CodeEditor(props: EditorProps & { language: Extension }) {
     editor.dispatch({ changes: { from: 0, to: editor.state.doc.length, insert: value } });
   }, [value]);
 
+  if (className) return <div ref={place} className={`card ${className}`} />;
   return <div ref={place} className="card" style={{ overflow: 'auto', maxHeight: '60vh' }} />;
 }

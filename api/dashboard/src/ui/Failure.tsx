@@ -1,6 +1,7 @@
 import { Alert, Text } from '@mantine/core';
 import { IconAlertTriangle } from '@tabler/icons-react';
 import { ApiError } from '../api/request';
+import { SqlEditorLink } from './SqlEditorLink';
 
 /** An error of the API: what happened, where, and the id under which the node's log has it. */
 export function Failure({ error, title }: { error: unknown; title?: string }) {
@@ -21,6 +22,7 @@ export function Failure({ error, title }: { error: unknown; title?: string }) {
           <code>{mistake.path || '/'}</code> {mistake.message}
         </Text>
       ))}
+      <SqlEditorLink error={error} />
       {known?.requestId && (
         <Text size="xs" c="dimmed" mt={4}>
           {known.code} · request {known.requestId}

@@ -2,6 +2,7 @@
 import { Button, Group, Text } from '@mantine/core';
 import { type NotificationData, notifications } from '@mantine/notifications';
 import { ApiError } from '../api/request';
+import { SqlEditorLink } from './SqlEditorLink';
 
 /** Notices that are shown at once: the oldest make room. */
 const SHOWN_MAX = 3;
@@ -74,7 +75,10 @@ export function failed(error: unknown, title?: string): void {
     autoClose: 15_000,
     title: title ?? (error instanceof ApiError ? error.title : 'Something went wrong'),
     message: (
-      <Message text={`${error instanceof Error ? error.message : String(error)}${request}`} />
+      <>
+        <Message text={`${error instanceof Error ? error.message : String(error)}${request}`} />
+        <SqlEditorLink error={error} />
+      </>
     ),
   });
 }

@@ -3,7 +3,8 @@
 //!
 //! `aerodb move` uses [`read_schema`] and [`plan_project`], which accept any dump and report what
 //! is lost. The server uses [`plan_statements`] and [`plan_files`], which run the same translation
-//! and refuse whatever would be lost.
+//! and refuse whatever would be lost. [`plan_adoption`] selects the part of a dump that the server
+//! accepts.
 
 mod definitions;
 mod plan;
@@ -12,7 +13,8 @@ mod tables;
 mod targets;
 
 pub use definitions::{
-    CollectionColumn, ColumnKind, collection_columns, document_id, plan_project, read_schema,
+    AdoptionPlan, CollectionColumn, ColumnKind, collection_columns, document_id, plan_adoption,
+    plan_project, read_schema,
 };
 pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 pub use server::{

@@ -1,6 +1,6 @@
 //! The tables of a database as its statements define them, before they become collections.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::plan::PlanNote;
 
@@ -50,6 +50,15 @@ pub struct DatabaseSchema {
     /// The server runs these definitions, including their functions and triggers. They are not a
     /// migration's source.
     pub runs_in_server: bool,
+    /// The statements that create and alter each sequence, by schema and name.
+    pub sequences: BTreeMap<(String, String), Vec<SqlStatement>>,
+    /// The arguments of the last `setval` of each sequence: a value, and whether it has been used.
+    pub sequence_values: BTreeMap<(String, String), (i64, bool)>,
+    /// The triggers on Supabase's own tables, except `storage.objects`, with their tables.
+    pub service_triggers: Vec<((String, String), TableTrigger)>,
+    /// The names of the functions in `public` that the server runs. If this is set, the report on
+    /// functions and triggers is left to [`plan_adoption`](crate::plan_adoption).
+    pub installed_functions: Option<BTreeSet<String>>,
     /// Roles that users have, other than `authenticated`.
     pub user_roles: BTreeSet<String>,
     /// Statements that nothing was made of: functions, views, triggers.
@@ -69,6 +78,8 @@ pub struct DomainType {
     pub not_null: bool,
     /// Its conditions, in which `VALUE` stands for the value.
     pub checks: Vec<TableCheck>,
+    /// The statement that creates it.
+    pub source: String,
 }
 
 /// A `CHECK` constraint.
@@ -78,6 +89,8 @@ pub struct TableCheck {
     pub name: String,
     /// The condition, which is not false for any row.
     pub expression: String,
+    /// It is `NOT VALID`, so existing rows can violate it.
+    pub is_unvalidated: bool,
     /// Where it is created.
     pub place: String,
 }
@@ -121,6 +134,12 @@ pub struct Routine {
     pub body: String,
     /// The language, such as `plpgsql`.
     pub language: String,
+    /// The statement that creates it. `None` if that statement was skipped.
+    pub source: Option<SqlStatement>,
+    /// The `ALTER FUNCTION` statements that apply to this version.
+    pub alterations: Vec<String>,
+    /// Another function has the same name and number of arguments, and shares this entry.
+    pub is_ambiguous: bool,
     /// A statement that was skipped may have replaced it.
     pub is_uncertain: bool,
     /// The roles with `EXECUTE`, `public` for everybody.
@@ -142,6 +161,8 @@ pub struct TableTrigger {
     pub is_disabled: bool,
     /// What it does.
     pub action: TriggerAction,
+    /// The statement that creates it. `None` if that statement was skipped.
+    pub source: Option<String>,
     /// Where it is created.
     pub place: String,
 }
@@ -187,6 +208,8 @@ pub struct TableSchema {
     pub foreign_keys: Vec<ForeignKey>,
     /// Unique constraints and indexes.
     pub indexes: Vec<TableIndex>,
+    /// The names of the indexes that belong to `UNIQUE` constraints.
+    pub unique_constraints: BTreeSet<String>,
     /// `CHECK` constraints.
     pub checks: Vec<TableCheck>,
     /// Row-level security is on.
@@ -219,6 +242,8 @@ pub struct TableColumn {
     pub generated: bool,
     /// It counts up: `serial`, `identity`, or a default of `nextval`.
     pub counts_up: bool,
+    /// The `DEFAULT nextval(…)` or `GENERATED … AS IDENTITY` clause. `None` for `serial`.
+    pub counter: Option<String>,
 }
 
 /// A foreign key.

@@ -5,6 +5,7 @@ mod dump;
 mod integrity;
 mod mongoexport;
 mod postgres;
+mod sql_logic;
 mod target;
 
 use std::path::Path;

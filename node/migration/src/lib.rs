@@ -14,7 +14,7 @@ mod storable;
 
 use std::io::Read;
 
-pub use aerodb_ddl::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+pub use aerodb_ddl::{AdoptionPlan, BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 pub use error::SourceError;
 pub use record::{SourceDocument, SourceFile, SourceIdentity, SourceUser};
 
@@ -27,6 +27,12 @@ pub type RecordStream<'a, T> = Box<dyn Iterator<Item = Result<T, SourceError>> +
 pub trait SourceProject: Send {
     /// What the project consists of. Reads as much as that takes, and changes nothing.
     fn plan(&mut self) -> Result<ProjectPlan, SourceError>;
+
+    /// The SQL definitions that the cluster can run, or why there are none. `absent` names the
+    /// collections that are not migrated. `None` if the source has no such definitions.
+    fn plan_sql(&mut self, _absent: &[String]) -> Option<Result<AdoptionPlan, String>> {
+        None
+    }
 
     /// The documents of a collection of the plan.
     fn documents(

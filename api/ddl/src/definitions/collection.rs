@@ -203,7 +203,12 @@ impl<'s> FieldDefinitions<'s> {
     }
 
     fn check(&mut self, check: &TableCheck, columns: &[CollectionColumn]) {
-        if !add_check(&check.expression, self.table, columns, &mut self.properties) {
+        if check.is_unvalidated {
+            let text = "the constraint is NOT VALID, and a JSON Schema would reject the existing \
+                        rows that violate it";
+            let note = PlanNote::new(NoteKind::Missing, format!("check {}", check.name), text);
+            self.notes.push(note.at(&check.place).advise("fix the rows, and validate it"));
+        } else if !add_check(&check.expression, self.table, columns, &mut self.properties) {
             self.lost_check(check);
         }
     }

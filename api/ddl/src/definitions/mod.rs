@@ -1,6 +1,7 @@
 //! SQL definitions in AeroDB's terms: tables become collections, row-level security becomes
 //! policies.
 
+mod adoption;
 mod checks;
 mod collection;
 mod columns;
@@ -20,6 +21,7 @@ mod statements;
 mod tests;
 pub(crate) mod tokens;
 
+pub use adoption::{AdoptionPlan, plan_adoption};
 pub use columns::{CollectionColumn, ColumnKind, collection_columns};
 pub use ids::document_id;
 pub(crate) use project::COLLECTIONS_MAX;

@@ -14,7 +14,7 @@ use super::queries::stored_query;
 use super::routines::raises_error;
 use super::sql::{readable, table_name, type_text};
 use super::statements::{beginning, without_comments};
-use super::tokens::tokenize;
+use super::tokens::{TokenCursor, tokenize};
 use crate::plan::{NoteKind, PlanNote};
 use crate::{DatabaseSchema, SqlStatement};
 
@@ -50,7 +50,14 @@ pub(super) fn others(facts: &DatabaseFacts<'_>) -> (Vec<PlanNote>, Vec<(String, 
         };
         let query = statement.as_ref().and_then(|statement| query_of(statement, facts));
         let is_taken = |name: &str| facts.collections.iter().any(|(_, known)| known == name);
-        let (kind, described) = match query.filter(|(name, _)| !is_taken(name)) {
+        let query = query.filter(|(name, _)| !is_taken(name));
+        if let Some(installed) = &schema.installed_functions
+            && creates_routine(text)
+            && query.as_ref().is_none_or(|(name, _)| installed.contains(name))
+        {
+            continue;
+        }
+        let (kind, described) = match query {
             Some((name, query)) => {
                 let subject = format!("view or function {name}");
                 queries.retain(|(known, _)| *known != name);
@@ -76,6 +83,14 @@ pub(super) fn others(facts: &DatabaseFacts<'_>) -> (Vec<PlanNote>, Vec<(String, 
         }));
     }
     (notes, queries)
+}
+
+/// Whether a statement creates a function or a trigger.
+fn creates_routine(text: &str) -> bool {
+    let tokens = tokenize(text);
+    let mut statement = TokenCursor(&tokens);
+    statement.eat_any(&["create or replace", "create"])
+        && statement.eat_any(&["function", "trigger", "constraint trigger"])
 }
 
 /// The stored query that a view or a function becomes, with its name.
@@ -123,12 +138,12 @@ const VIEW: (&str, &str) = (
      collections",
 );
 const TRIGGER: (&str, &str) = (
-    "SQL triggers do not run in AeroDB",
+    "the trigger is not migrated",
     "create a trigger that calls a function after the change, or use defaults, references and \
      schemas",
 );
 const SIGN_UP: (&str, &str) = (
-    "SQL triggers do not run when users sign up or are updated",
+    "the trigger does not run when users sign up or are updated",
     "if the trigger creates a profile for each new user, send \
      `{\"profiles\":{\"collection\":\"profiles\",\"fields\":[\"full_name\"]}}` to `PATCH \
      /admin/settings/auth`; otherwise create a trigger on `_users` that calls a function",

@@ -1,6 +1,7 @@
 //! The plan of a whole database.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 
 use super::collection::collection;
 use super::names::collections;
@@ -9,7 +10,7 @@ use super::policies::{
     DatabaseFacts, absent_grants, database_functions, policies, policy_columns, restricted_access,
     user_roles,
 };
-use super::references::references;
+use super::references::{ReferencePlan, references};
 use crate::DatabaseSchema;
 use crate::plan::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 
@@ -18,11 +19,13 @@ pub(crate) const COLLECTIONS_MAX: usize = 1_000;
 /// The expressions that the server evaluates to translate all policies.
 const POLICY_STEPS_MAX: usize = 1_000_000;
 
-/// What a database becomes. `origin` says what it was read from.
-pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
-    let (references, lost) = references(schema);
-    let (user_roles, role_notes) = user_roles(schema);
-    let facts = DatabaseFacts {
+/// What the translation of each table needs to know about the whole database.
+pub(super) fn collect_facts<'s>(
+    schema: &'s DatabaseSchema,
+    references: Vec<ReferencePlan<'s>>,
+    user_roles: BTreeSet<String>,
+) -> DatabaseFacts<'s> {
+    DatabaseFacts {
         schema,
         collections: collections(schema),
         references,
@@ -34,7 +37,14 @@ pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
         },
         user_roles,
         steps_left: Cell::new(if schema.runs_in_server { POLICY_STEPS_MAX } else { usize::MAX }),
-    };
+    }
+}
+
+/// What a database becomes. `origin` says what it was read from.
+pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
+    let (references, lost) = references(schema);
+    let (user_roles, role_notes) = user_roles(schema);
+    let facts = collect_facts(schema, references, user_roles);
     let mut plan = ProjectPlan { origin, notes: schema.notes.clone(), ..ProjectPlan::default() };
     for (table, name) in &facts.collections {
         let mut collection = collection(&facts, table, name);

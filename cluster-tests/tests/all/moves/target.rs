@@ -51,10 +51,12 @@ impl MoveTarget {
         command.spawn().unwrap()
     }
 
-    pub(super) async fn run(&self) {
+    /// Runs it to its end, and returns its output.
+    pub(super) async fn run(&self) -> String {
         let status = self.spawn().wait().await.unwrap();
         let said = std::fs::read_to_string(self.log()).unwrap();
         assert!(status.success(), "{status}: {said}");
+        said
     }
 
     /// Kills it once a collection has documents.

@@ -3,6 +3,8 @@
 use std::io::Read;
 use std::path::PathBuf;
 
+use aerodb_ddl::{AdoptionPlan, plan_adoption};
+
 use crate::postgres::accounts::{AccountReader, count_users, describe_sign_in};
 use crate::postgres::connection::read_database;
 use crate::postgres::documents::{DocumentWriter, changed_values};
@@ -192,6 +194,11 @@ impl SourceProject for PostgresProject {
         let plan = self.make_plan()?;
         self.plan = Some(plan.clone());
         Ok(plan)
+    }
+
+    fn plan_sql(&mut self, absent: &[String]) -> Option<Result<AdoptionPlan, String>> {
+        let base = self.plan().map_err(|error| error.problem);
+        Some(base.and_then(|base| plan_adoption(&self.schema, &base, absent)))
     }
 
     fn documents(

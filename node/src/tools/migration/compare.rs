@@ -5,6 +5,10 @@ use serde_json::{Map, Value};
 /// Members that the cluster gives every document.
 const SYSTEM_MEMBERS: [&str; 4] = ["id", "_revision", "_created_at", "_updated_at"];
 
+/// Marks a generated column among the defaults. Dumps lack its values, so a document without one
+/// has to be written again.
+pub(super) const GENERATED: &str = "$generated";
+
 /// Whether the cluster's document holds what the source's does. `defaults` may have added members.
 pub(super) fn is_same_document(
     given: &Map<String, Value>,
@@ -17,7 +21,9 @@ pub(super) fn is_same_document(
         (None, Some(_)) => defaults.contains_key(name),
         _ => false,
     };
-    given.keys().filter(own).all(is_kept) && stored.keys().filter(own).all(is_kept)
+    let is_computed =
+        defaults.iter().all(|(name, it)| it != GENERATED || stored.contains_key(name));
+    is_computed && given.keys().filter(own).all(is_kept) && stored.keys().filter(own).all(is_kept)
 }
 
 /// Numbers count by their value: `1.0` is stored as it is compared.

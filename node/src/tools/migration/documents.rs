@@ -13,7 +13,7 @@ use super::ledger::EarlierMoves;
 use super::result::{RefusedRecord, one_line};
 use super::taken_ids::{SourceReference, TakenIds};
 use crate::shared::client::{
-    ApiRequest, ClusterClient, DocumentAddress, Error, Problem, ReadSet, transact,
+    ApiRequest, ClusterClient, DocumentAddress, Error, Problem, ReadSet, transact_with,
 };
 use crate::shared::keys::random_key;
 
@@ -284,17 +284,19 @@ impl DocumentSender<'_> {
         };
         let places: Vec<DocumentAddress> = part.iter().map(place).collect();
         let mut settled = BatchOutcome::default();
-        let done = transact(client, &places, CONFLICTS_MAX, async |seen: &ReadSet| {
-            let (mut outcome, mut operations) = self.compare(part, seen)?;
-            if !operations.is_empty() {
-                let moved = std::mem::take(&mut outcome.moved);
-                let entry = self.earlier.entry_of(self.collection, &moved);
-                operations.push(RawValue::from_string(entry)?);
-            }
-            settled = outcome;
-            Ok::<_, anyhow::Error>(operations)
-        })
-        .await?;
+        let skip_triggers = |call: ApiRequest| call.header("aerodb-skip-triggers", "true");
+        let done =
+            transact_with(client, &places, CONFLICTS_MAX, skip_triggers, async |seen: &ReadSet| {
+                let (mut outcome, mut operations) = self.compare(part, seen)?;
+                if !operations.is_empty() {
+                    let moved = std::mem::take(&mut outcome.moved);
+                    let entry = self.earlier.entry_of(self.collection, &moved);
+                    operations.push(RawValue::from_string(entry)?);
+                }
+                settled = outcome;
+                Ok::<_, anyhow::Error>(operations)
+            })
+            .await?;
         self.earlier.note_written(done.answer.and_then(|answer| answer.revision));
         Ok(settled)
     }

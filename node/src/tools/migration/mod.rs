@@ -3,7 +3,7 @@
 //! `source` finds out what the project is, and `reader` reads it on a thread of its own. The report
 //! (`report`, `cluster`) comes before anything is written. Then the project comes in an order in
 //! which users never see half of it: collections that are closed to them, users, documents,
-//! indexes, references, files, functions, and policies last.
+//! indexes, references, files, functions, SQL definitions (`sql_tables`), and policies last.
 //!
 //! Every record has its id from the source, so a move can be repeated at any time. What a document
 //! was when it was moved is told by its revision (`ledger`).
@@ -21,12 +21,14 @@ mod reader;
 mod report;
 mod result;
 mod source;
+mod sql_tables;
 mod storage;
 mod taken_ids;
 #[cfg(test)]
 mod test_project;
 mod transfer;
 mod users;
+mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,9 +49,11 @@ use reader::{ProjectReader, unreadable};
 use report::MoveReport;
 use result::{MoveResult, USER_COUNTS};
 use source::{ProjectSource, SourceOptions};
+use sql_tables::{SqlMigration, SqlState};
 use storage::ProjectStorage;
 use taken_ids::{SourceReference, TakenIds};
 use transfer::{MoveInterrupted, ProjectTransfer};
+use verdict::MoveVerdict;
 
 /// The guide for what comes after a move.
 const GUIDE: &str = "docs/guides/migration.md, \"Connect the app\"";
@@ -67,46 +71,49 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
         false => Vec::new(),
     };
     output.hint("reading the project …");
+    let is_postgres =
+        matches!(source, ProjectSource::PostgresDump(_) | ProjectSource::PostgresDatabase(_));
     let lacks_files = source.lacks_file_content() && storage.is_none();
     let options = SourceOptions {
         exposed_schemas: command.expose_schema.clone(),
         confirms_emails: command.confirm_emails,
     };
     let reader = ProjectReader::open(source, options).await?;
-    let mut plan = reader.run(|project| project.plan()).await?.map_err(unreadable)?;
-    command.select(&mut plan)?;
-    if lacks_files && plan.buckets.iter().any(|bucket| bucket.files != Some(0)) {
-        plan.notes.push(PlanNote {
-            kind: NoteKind::Missing,
-            subject: "files".to_owned(),
-            place: String::new(),
-            text: "the source contains only file names".to_owned(),
-            advice: "add --storage with the URL of the project's S3 endpoint".to_owned(),
-        });
+    // The plan without SQL, which is the fallback if the cluster refuses the SQL definitions.
+    let mut native = reader.run(|project| project.plan()).await?.map_err(unreadable)?;
+    complete_plan(&command, &mut native, lacks_files)?;
+    let (absent, mut sql, mut with_sql) = (command.without.clone(), None, None);
+    if command.is_whole() {
+        match reader.run(move |project| project.plan_sql(&absent)).await? {
+            Some(Ok(mut adoption)) => {
+                let mut plan = std::mem::take(&mut adoption.plan);
+                complete_plan(&command, &mut plan, lacks_files)?;
+                (sql, with_sql) = (Some(SqlMigration::new(adoption)), Some(plan));
+            }
+            Some(Err(reason)) => native.notes.insert(0, sql_tables::describe_refusal(&reason)),
+            None => {}
+        }
     }
-    if command.is_whole() && !plan.file_policies.is_empty() {
-        // Files are documents of the cluster: who may do what with them is said as of any other.
-        plan.collections.push(CollectionPlan {
-            name: "_objects".to_owned(),
-            source: "storage.objects".to_owned(),
-            policies: std::mem::take(&mut plan.file_policies),
-            notes: std::mem::take(&mut plan.file_notes),
-            ..CollectionPlan::default()
-        });
-    }
-    plan.notes.append(&mut plan.file_notes);
-    let looked = look(&command, &plan).await;
-    // Without a cluster the report is worth reading, too.
-    let (known, unreachable) = match looked {
-        Ok(known) => (known, None),
-        Err(error) if !command.yes => (KnownCollections::new(), Some(error)),
+    // The report is useful without a cluster, too.
+    let ((known, conflicts), unreachable) = match look(&command, &native, sql.as_mut()).await {
+        Ok(found) => (found, None),
+        Err(error) if !command.yes => (Default::default(), Some(error)),
         Err(error) => return Err(error),
     };
-    let conflicts = cluster::conflicts(&plan, &known, command.merge);
-    let report = MoveReport {
-        plan: &plan,
+    if let Some(sql) = sql.as_ref().filter(|sql| matches!(sql.state, SqlState::Refused(_))) {
+        sql.adapt_fallback(&mut native);
+        with_sql = None;
+    }
+    let is_partial = !command.is_whole() || !command.without.is_empty();
+    let judge = |plan: &ProjectPlan| {
+        is_postgres.then(|| MoveVerdict::of_plan(plan, &conflicts, is_partial))
+    };
+    let plan = with_sql.as_ref().unwrap_or(&native);
+    let mut report = MoveReport {
+        plan,
         conflicts: &conflicts,
         functions: functions.iter().map(|function| function.name.as_str()).collect(),
+        verdict: judge(plan),
     };
     if !output.is_json() {
         output.line(report.text())?;
@@ -144,9 +151,15 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
         waiting_bytes: 0,
         taken: TakenIds::default(),
     };
-    let mut project = ProjectMove { command: &command, plan: &plan, known, transfer };
+    let mut project =
+        ProjectMove { command: &command, plan, native: &native, sql, known, transfer };
     let done = project.run(&functions, storage.as_ref()).await;
+    let announced = report.verdict.as_ref().map(MoveVerdict::text);
+    (report.plan, report.verdict) = (project.plan, judge(project.plan));
     let mut result = project.transfer.result;
+    if let Some(verdict) = &mut report.verdict {
+        verdict.add_result(&result, done.is_ok());
+    }
     let error = match done {
         Ok(()) => None,
         Err(error) if error.is::<MoveInterrupted>() => {
@@ -159,14 +172,52 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
         output.json(&json!({ "report": report, "next": null, "result": result }))?;
     } else {
         output.line(format!("\n{}", result.text()))?;
+        let verdict = report.verdict.as_ref().map(MoveVerdict::text);
+        if let Some(verdict) = verdict.filter(|verdict| announced.as_ref() != Some(verdict)) {
+            output.line(format!("\n{verdict}"))?;
+        }
     }
     finish(&result, error, &command, output)
 }
 
-/// What the cluster has of the plan. It is asked for a moment only: it may not be there yet.
-async fn look(command: &MoveCommand, plan: &ProjectPlan) -> anyhow::Result<KnownCollections> {
+/// Applies the command's options to a plan, and lists the policies of files as a collection's.
+fn complete_plan(
+    command: &MoveCommand,
+    plan: &mut ProjectPlan,
+    lacks_files: bool,
+) -> Result<(), UserError> {
+    command.select(plan)?;
+    if lacks_files && plan.buckets.iter().any(|bucket| bucket.files != Some(0)) {
+        let note = PlanNote::new(NoteKind::Missing, "files", "the source contains only file names");
+        plan.notes.push(note.advise("add --storage with the URL of the project's S3 endpoint"));
+    }
+    if command.is_whole() && !plan.file_policies.is_empty() {
+        plan.collections.push(CollectionPlan {
+            name: "_objects".to_owned(),
+            source: "storage.objects".to_owned(),
+            policies: std::mem::take(&mut plan.file_policies),
+            notes: std::mem::take(&mut plan.file_notes),
+            ..CollectionPlan::default()
+        });
+    }
+    plan.notes.append(&mut plan.file_notes);
+    Ok(())
+}
+
+/// What the cluster has of the plan, and the conflicts. The client retries only briefly, because
+/// the cluster may not exist yet.
+async fn look(
+    command: &MoveCommand,
+    plan: &ProjectPlan,
+    sql: Option<&mut SqlMigration>,
+) -> anyhow::Result<(KnownCollections, Vec<PlanConflict>)> {
     let client = command.connect.client()?;
-    cluster::known_collections(&client, plan).await
+    let known = cluster::known_collections(&client, plan).await?;
+    let mut conflicts = cluster::conflicts(plan, &known, command.merge);
+    if let Some(sql) = sql {
+        sql.check(&client, &mut conflicts).await?;
+    }
+    Ok((known, conflicts))
 }
 
 fn blocked(conflicts: &[PlanConflict]) -> UserError {
@@ -280,6 +331,9 @@ enum RelationStep {
 struct ProjectMove<'a> {
     command: &'a MoveCommand,
     plan: &'a ProjectPlan,
+    /// The plan that replaces `plan` if the cluster refuses the SQL definitions.
+    native: &'a ProjectPlan,
+    sql: Option<SqlMigration>,
     known: KnownCollections,
     transfer: ProjectTransfer,
 }
@@ -311,12 +365,44 @@ impl ProjectMove<'_> {
         let (replaces, output) = (self.command.replace, self.transfer.output);
         let result = &mut self.transfer.result;
         functions::deploy_functions(functions, &deploying, replaces, output, result).await?;
+        self.install_sql(&missing).await?;
+        let plan = self.plan;
+        let collections: Vec<&CollectionPlan> = plan.collections.iter().filter(is_there).collect();
         self.set_policies(&collections, &settled, &unrelated).await?;
         if self.command.is_whole() {
             let ProjectTransfer { clients, result, .. } = &mut self.transfer;
             definitions::create_queries(&clients[0], &plan.queries, result).await?;
         }
         self.count(&collections).await
+    }
+
+    /// Turns the collections into SQL tables. If the cluster refuses that, the rest of the move
+    /// follows the plan without SQL, whose policies do not rely on triggers.
+    async fn install_sql(&mut self, missing: &BTreeSet<String>) -> anyhow::Result<()> {
+        self.check_stop()?;
+        let Some(sql) = &mut self.sql else { return Ok(()) };
+        let is_pending = sql.state == SqlState::Pending;
+        let ProjectTransfer { clients, result, .. } = &mut self.transfer;
+        if is_pending {
+            sql.install(&clients[0], missing).await?;
+            if let SqlState::Refused(reason) = &sql.state {
+                result.refuse("SQL tables, functions and triggers", reason);
+                self.plan = self.native;
+                return Ok(());
+            }
+        }
+        sql.advance_sequences(&clients[0], result).await?;
+        // Writing the rows again computes their generated columns. They are counted only once.
+        let counted = result.records.len();
+        let plans = self.plan.collections.iter().filter(|_| is_pending);
+        let marked: Vec<_> = plans.filter_map(|planned| sql.mark_generated(planned)).collect();
+        for planned in &marked {
+            let revision = self.known.get(&planned.name).map(|known| known.created_revision());
+            self.transfer.move_documents(planned, revision.unwrap_or_default(), false).await?;
+        }
+        self.transfer.move_waiting().await?;
+        self.transfer.result.records.truncate(counted);
+        Ok(())
     }
 
     fn check_stop(&self) -> anyhow::Result<()> {
@@ -362,7 +448,9 @@ impl ProjectMove<'_> {
             };
             let parts = match definitions::has_documents(planned) {
                 true => {
-                    let moved = self.transfer.move_documents(planned, revision, is_empty).await?;
+                    let marked = self.sql.as_ref().and_then(|sql| sql.mark_generated(planned));
+                    let source = marked.as_ref().unwrap_or(*planned);
+                    let moved = self.transfer.move_documents(source, revision, is_empty).await?;
                     let (parts, greatest) = moved;
                     if !parts.all && new_numbers::are_counted(planned) {
                         let client = self.transfer.client();
@@ -459,7 +547,7 @@ impl ProjectMove<'_> {
         for planned in collections {
             self.check_stop()?;
             let ProjectTransfer { clients, result, .. } = &mut self.transfer;
-            let former = settled[&planned.name];
+            let former = settled.get(&planned.name).copied().unwrap_or_default();
             let refused = result.refused_count;
             match former.policies {
                 true => definitions::remark_policies(&clients[0], planned, result).await?,

@@ -4,6 +4,7 @@ use aerodb_migration::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 use serde::Serialize;
 
 use super::cluster::PlanConflict;
+use super::verdict::MoveVerdict;
 use crate::shared::output::{Align, TextTable};
 use crate::shared::units;
 
@@ -15,6 +16,8 @@ pub(super) struct MoveReport<'a> {
     pub(super) conflicts: &'a [PlanConflict],
     /// Names of the functions that are deployed.
     pub(super) functions: Vec<&'a str>,
+    /// `None` unless the source is PostgreSQL, because other apps need another client library.
+    pub(super) verdict: Option<MoveVerdict>,
 }
 
 impl MoveReport<'_> {
@@ -71,6 +74,9 @@ impl MoveReport<'_> {
             for PlanConflict { name, text: what, advice, .. } in self.conflicts {
                 text.push_str(&format!("\n  {name}: {what}\n    do: {advice}"));
             }
+        }
+        if let Some(verdict) = &self.verdict {
+            text.push_str(&format!("\n\n{}", verdict.text()));
         }
         text
     }
@@ -138,7 +144,8 @@ mod tests {
             notes: vec![note(NoteKind::Missing, "function f")],
             ..ProjectPlan::default()
         };
-        let text = MoveReport { plan: &plan, conflicts: &[], functions: Vec::new() }.text();
+        let text =
+            MoveReport { plan: &plan, conflicts: &[], functions: Vec::new(), verdict: None }.text();
         for expected in [
             "public.todos  todos     12,000",
             "with 1 difference",

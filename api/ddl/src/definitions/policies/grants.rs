@@ -82,6 +82,19 @@ impl TableAccess {
         self.has_privilege(role, operation) && !self.restrictions.iter().any(closes)
     }
 
+    /// The roles and operations that a `GRANT` must name to give callers this access to `table`.
+    pub(in crate::definitions) fn list_grants(
+        &self,
+        table: &TableSchema,
+    ) -> Vec<(&'static str, &'static str)> {
+        let pairs = CALLERS.into_iter().flat_map(|role| ROW_OPERATIONS.map(|one| (role, one)));
+        let is_granted = |(role, operation): &(&str, &str)| {
+            self.allows(role, operation)
+                && (table.row_security || self.explicit_grant(role, operation) == Some(true))
+        };
+        pairs.filter(is_granted).collect()
+    }
+
     /// Whether callers may do something with the table, if a policy opens it.
     pub(super) fn is_granted(&self) -> bool {
         CALLERS

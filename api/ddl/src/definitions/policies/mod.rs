@@ -31,7 +31,7 @@ pub(super) use grants::{absent_grants, open_table};
 pub(super) use guards::policy_columns;
 pub(super) use lookup::only_table;
 pub(super) use operands::{arguments, boolean};
-pub(super) use restrictions::restricted_access;
+pub(super) use restrictions::{list_guarded_operations, restricted_access};
 pub(super) use scope::{CallerClass, DatabaseFacts, RuleScope};
 
 use compare::about_roles;

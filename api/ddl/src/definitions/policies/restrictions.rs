@@ -1,5 +1,5 @@
-//! Everything besides policies and table grants that restricts access to a table. None of it is
-//! migrated, so the operations that it affects stay closed, and the report says why.
+//! Everything besides policies and table grants that restricts access to a table. If it is not
+//! migrated, the operations that it affects stay closed, and the report says why.
 
 use super::denials::denied_policies;
 use super::grants::{CALLERS, TableAccess};
@@ -43,6 +43,15 @@ pub(in crate::definitions) fn restricted_access(
     let restricted = access.restrictions.iter().map(|restriction| note(restriction, kind));
     let notes = table.notes.iter().cloned().chain(restricted).collect();
     (access, notes)
+}
+
+/// The operations that a table's triggers, rules and checks guard.
+pub(in crate::definitions) fn list_guarded_operations(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+) -> Vec<&'static str> {
+    let guards = guard_triggers(facts, table).into_iter().chain(guard_checks(table));
+    guards.flat_map(|guard| guard.operations).collect()
 }
 
 fn note(restriction: &AccessRestriction, kind: NoteKind) -> PlanNote {

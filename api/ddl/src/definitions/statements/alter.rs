@@ -9,6 +9,7 @@ use super::SchemaReader;
 use super::create::{role_name, set_default};
 use crate::attached_partition;
 use crate::definitions::sql::{name_of, table_name, type_text};
+use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::{SqlStatement, TableSchema};
 
 impl SchemaReader {
@@ -34,7 +35,12 @@ impl SchemaReader {
     ) {
         match operation {
             AlterTableOperation::AddConstraint { constraint, .. } => {
+                let known = table.checks.len();
                 self.add_constraint(table, constraint, source);
+                for check in &mut table.checks[known..] {
+                    check.is_unvalidated =
+                        TokenCursor(&tokenize(&source.text)).contains(") not valid");
+                }
             }
             AlterTableOperation::AddColumn { column_def, if_not_exists, .. } => {
                 let name = name_of(&column_def.name);
@@ -62,6 +68,10 @@ impl SchemaReader {
                     }
                     AlterColumnOperation::AddGenerated { .. } => {
                         (column.counts_up, column.not_null) = (true, true);
+                        let tokens = tokenize(&source.text);
+                        let clause = TokenCursor(&tokens).after_each("add").next();
+                        let start = clause.and_then(|clause| clause.0.first());
+                        column.counter = start.map(|it| source.text[it.offset..].to_owned());
                     }
                     AlterColumnOperation::GenericOptions { .. } => {}
                 }

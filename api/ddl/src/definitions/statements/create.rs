@@ -7,7 +7,7 @@ use sqlparser::ast::{
     UserDefinedTypeRepresentation,
 };
 
-use super::SchemaReader;
+use super::{SchemaReader, without_comments};
 use crate::attached_partition;
 use crate::definitions::names::is_app_schema;
 use crate::definitions::sql::{bare, name_of, parts_of, readable, table_name, type_text};
@@ -107,6 +107,7 @@ impl SchemaReader {
                 }
                 ColumnOption::Generated { generated_as, .. } => {
                     column.counts_up = *generated_as != GeneratedAs::ExpStored;
+                    column.counter = Some(option.option.to_string());
                     column.not_null = true;
                 }
                 ColumnOption::PrimaryKey(_) => {
@@ -117,6 +118,7 @@ impl SchemaReader {
                     let columns = vec![name.clone()];
                     let constraint =
                         constraint.unwrap_or_else(|| format!("{}_{name}_key", table.name));
+                    table.unique_constraints.insert(constraint.clone());
                     table.indexes.push(unique(constraint, columns, source));
                 }
                 ColumnOption::ForeignKey(key) => {
@@ -154,6 +156,7 @@ impl SchemaReader {
                 let name = key.name.as_ref().map(name_of);
                 let name =
                     name.unwrap_or_else(|| format!("{}_{}_key", table.name, columns.join("_")));
+                table.unique_constraints.insert(name.clone());
                 let nulls_equal = key.nulls_distinct == NullsDistinctOption::NotDistinct;
                 table.indexes.push(TableIndex { nulls_equal, ..unique(name, columns, source) });
             }
@@ -230,6 +233,7 @@ impl SchemaReader {
             sql_type: type_text(&create.data_type),
             not_null: false,
             checks: create.constraints.iter().filter_map(check).collect(),
+            source: without_comments(&source.text).to_owned(),
         });
     }
 
@@ -294,14 +298,15 @@ pub(super) fn set_default(column: &mut TableColumn, value: &Expr) {
     let is_counter = matches!(bare(value), Expr::Function(function)
         if parts_of(&function.name).last().is_some_and(|name| name == "nextval"));
     if is_counter {
-        column.counts_up = true;
+        (column.counts_up, column.counter) = (true, Some(format!("default {value}")));
     } else {
         column.default = Some(value.to_string());
     }
 }
 
 fn table_check(name: String, expression: &Expr, source: &SqlStatement) -> TableCheck {
-    TableCheck { name, expression: expression.to_string(), place: source.place.clone() }
+    let (expression, place) = (expression.to_string(), source.place.clone());
+    TableCheck { name, expression, place, is_unvalidated: false }
 }
 
 fn unique(name: String, columns: Vec<String>, source: &SqlStatement) -> TableIndex {

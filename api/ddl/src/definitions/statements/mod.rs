@@ -6,6 +6,7 @@ mod create;
 mod grants;
 mod routines;
 mod salvage;
+mod sequences;
 mod settings;
 mod skipped;
 mod unread;
@@ -69,6 +70,7 @@ impl SchemaReader {
         let tokens = tokenize(text);
         let statement = TokenCursor(&tokens);
         self.read_settings(statement, source);
+        self.read_sequence(statement, text, source);
         if is_word("select") || is_word("call") {
             return self.assume_restrictions(text, source);
         }

@@ -1,8 +1,10 @@
-//! Functions, triggers and rules: code that is not migrated, and that can restrict access.
+//! Functions, triggers and rules, which can restrict access.
 
 use super::SchemaReader;
+use super::settings::file_of;
+use crate::definitions::names::is_app_schema;
 use crate::definitions::routines::called_bodies;
-use crate::definitions::tokens::{TokenCursor, WrittenName};
+use crate::definitions::tokens::{TokenCursor, WrittenName, tokenize};
 use crate::{ROW_OPERATIONS, Routine, SqlStatement, TableTrigger, TriggerAction};
 
 impl SchemaReader {
@@ -14,9 +16,23 @@ impl SchemaReader {
         source: &SqlStatement,
     ) -> Option<()> {
         if let Some((table, trigger)) = parse_trigger(statement, source) {
+            let trigger = TableTrigger { source: Some(text.to_owned()), ..trigger };
             self.add_trigger(&table.resolve(), trigger);
-        } else if let Some(routine) = parse_routine(statement, text) {
+        } else if let Some(mut routine) = parse_routine(statement, text) {
+            // With another search path, a name without a schema is not in `public`.
+            let is_misplaced = !statement.take_until(&["("]).contains(".")
+                && self.search_path.as_ref().is_some_and(|(file, _)| file == file_of(source));
+            let created = SqlStatement { text: text.to_owned(), place: source.place.clone() };
+            routine.source = (!is_misplaced).then_some(created);
             self.add_routine(routine);
+        } else if statement.eat("alter function") {
+            let name = statement.qualified_name()?.resolve();
+            let arguments = argument_count(&mut statement);
+            for known in &mut self.schema.routines {
+                if known.name == name && arguments.is_none_or(|count| count == known.arguments) {
+                    known.alterations.push(text.to_owned());
+                }
+            }
         } else if statement.eat_any(&["drop function", "drop routine", "drop procedure"]) {
             statement.eat("if exists");
             self.drop_routines(statement);
@@ -24,8 +40,9 @@ impl SchemaReader {
             statement.eat("if exists");
             let name = statement.name()?;
             statement.eat("on");
-            let table = self.table_named(&statement.qualified_name()?.resolve())?;
-            table.triggers.retain(|trigger| trigger.name != name);
+            let table = statement.qualified_name()?.resolve();
+            self.schema.service_triggers.retain(|(of, it)| *of != table || it.name != name);
+            self.table_named(&table)?.triggers.retain(|trigger| trigger.name != name);
         } else if statement.eat("create event trigger") {
             // It enables row-level security on each table that is created later.
             let bodies = called_bodies(&self.schema, statement.0);
@@ -39,7 +56,10 @@ impl SchemaReader {
     }
 
     pub(super) fn add_trigger(&mut self, table: &(String, String), trigger: TableTrigger) {
-        if let Some(table) = self.table_or_objects(table, &trigger.place) {
+        if !is_app_schema(&table.0) && (table.0 != "storage" || table.1 != "objects") {
+            self.schema.service_triggers.retain(|(of, it)| of != table || it.name != trigger.name);
+            self.schema.service_triggers.push((table.clone(), trigger));
+        } else if let Some(table) = self.table_or_objects(table, &trigger.place) {
             table.triggers.retain(|known| known.name != trigger.name || known.name.contains('%'));
             table.triggers.push(trigger);
         }
@@ -53,6 +73,13 @@ impl SchemaReader {
             Some(known) => {
                 (known.body, known.language) = (routine.body, routine.language);
                 known.is_uncertain = false;
+                let both = known.source.as_ref().zip(routine.source.as_ref());
+                known.is_ambiguous |= both.is_some_and(|(old, new)| {
+                    list_parameters(&old.text) != list_parameters(&new.text)
+                });
+                known.source = routine.source;
+                // A replacement resets every option, but keeps the owner.
+                known.alterations.retain(|it| TokenCursor(&tokenize(it)).contains("owner to"));
             }
             None => self.schema.routines.push(routine),
         }
@@ -73,6 +100,7 @@ impl SchemaReader {
             });
             if list.contains("cascade") && arguments.is_none_or(|count| count == 0) {
                 let action = TriggerAction::Function(name);
+                self.schema.service_triggers.retain(|(_, trigger)| trigger.action != action);
                 for table in &mut self.schema.tables {
                     table.triggers.retain(|trigger| trigger.action != action);
                 }
@@ -82,7 +110,12 @@ impl SchemaReader {
 
     /// `ALTER TABLE … ENABLE TRIGGER`, `DISABLE TRIGGER`, and the same for rules.
     fn switch_triggers(&mut self, mut statement: TokenCursor<'_>) -> Option<()> {
-        let table = self.table_named(&altered_table(&mut statement)?.resolve())?;
+        let key = altered_table(&mut statement)?.resolve();
+        let tables = self.schema.tables.iter_mut();
+        let own = tables.filter(|table| table.schema == key.0 && table.name == key.1);
+        let service = self.schema.service_triggers.iter_mut().filter(|entry| entry.0 == key);
+        let mut triggers: Vec<&mut TableTrigger> =
+            own.flat_map(|table| &mut table.triggers).chain(service.map(|it| &mut it.1)).collect();
         for mut action in statement.split(",") {
             let is_disabled = action.eat_any(&["disable", "enable replica"]);
             if !is_disabled && !action.eat_any(&["enable always", "enable"]) {
@@ -94,7 +127,7 @@ impl SchemaReader {
             }
             let is_all = action.eat_any(&["all", "user"]);
             let name = action.name();
-            for trigger in &mut table.triggers {
+            for trigger in &mut triggers {
                 if is_rule == (trigger.action == TriggerAction::Instead)
                     && (is_all || name == Some(trigger.name.as_str()))
                 {
@@ -116,6 +149,16 @@ pub(super) fn altered_table(statement: &mut TokenCursor<'_>) -> Option<WrittenNa
 /// Consumes the argument list of a function, and counts the arguments that a caller passes.
 pub(super) fn argument_count(function: &mut TokenCursor<'_>) -> Option<usize> {
     Some(function.parenthesized()?.iter().filter(|item| !item.starts_with("out")).count())
+}
+
+/// The tokens of the parameters in a `CREATE FUNCTION` statement, without their defaults.
+fn list_parameters(text: &str) -> Vec<String> {
+    let tokens = tokenize(text);
+    let mut statement = TokenCursor(&tokens);
+    statement.take_until(&["("]);
+    let parameters = statement.parenthesized().unwrap_or_default().into_iter();
+    let declared = parameters.flat_map(|mut parameter| parameter.take_until(&["default", "="]).0);
+    declared.map(|token| token.text.clone()).collect()
 }
 
 /// Reads `CREATE FUNCTION` or `CREATE PROCEDURE`. `text` is what the tokens were read from.
@@ -168,6 +211,7 @@ pub(super) fn parse_trigger(
         is_before_row: events.contains("before") && statement.contains("row"),
         is_disabled: false,
         action,
+        source: None,
         place: source.place.clone(),
     };
     Some((table, trigger))

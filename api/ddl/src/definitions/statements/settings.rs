@@ -67,6 +67,6 @@ fn setting_items(value: TokenCursor<'_>) -> Vec<String> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
 }
 
-fn file_of(source: &SqlStatement) -> &str {
+pub(super) fn file_of(source: &SqlStatement) -> &str {
     source.place.rsplit_once(':').map_or("", |(file, _)| file)
 }

@@ -43,7 +43,8 @@ impl SchemaReader {
                 let is_guard = constraint.contains("check (") && depends_on_caller(&tokens);
                 constraint.eat("constraint");
                 let name = constraint.name().filter(|_| is_guard)?.to_owned();
-                Some(TableCheck { name, expression: part.to_owned(), place: source.place.clone() })
+                let (expression, place) = (part.to_owned(), source.place.clone());
+                Some(TableCheck { name, expression, place, is_unvalidated: false })
             });
             if let Some(table) = self.table_named(&(schema, name)) {
                 table.checks.extend(guards);

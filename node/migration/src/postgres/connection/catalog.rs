@@ -44,7 +44,7 @@ pub(crate) const PASS_ERROR: &str = "ROLLBACK TO SAVEPOINT unread";
 
 /// Queries for the definitions, in the order in which they build on each other. Each answers with
 /// a place and a statement.
-const DEFINITIONS: [(&str, [&str; 3]); 17] = [
+const DEFINITIONS: [(&str, [&str; 3]); 20] = [
     (
         "SELECT 'type ' || t.typname, format('CREATE TYPE %I.%I AS ENUM (%s)', n.nspname, t.typname,
             (SELECT string_agg(quote_literal(e.enumlabel), ', ' ORDER BY e.enumsortorder)
@@ -81,7 +81,8 @@ const DEFINITIONS: [(&str, [&str; 3]); 17] = [
              LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
              WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped),
             (SELECT string_agg(format('CONSTRAINT %I %s', k.conname, pg_get_constraintdef(k.oid)), ', ')
-             FROM pg_constraint k WHERE k.conrelid = c.oid AND k.contype = 'c')),
+             FROM pg_constraint k WHERE k.conrelid = c.oid AND k.contype = 'c'
+                AND k.convalidated)),
             ' INHERITS (' || (SELECT string_agg(i.inhparent::regclass::text, ', ' ORDER BY i.inhseqno)
              FROM pg_inherits i WHERE i.inhrelid = c.oid) || ')')
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -91,14 +92,46 @@ const DEFINITIONS: [(&str, [&str; 3]); 17] = [
     ),
     (
         "SELECT 'table ' || c.relname, format(
-            'ALTER TABLE %I.%I ALTER COLUMN %I ADD GENERATED %s AS IDENTITY (START WITH 1 INCREMENT BY 1)',
+            'ALTER TABLE %I.%I ALTER COLUMN %I ADD GENERATED %s AS IDENTITY \
+                (SEQUENCE NAME %s START WITH %s INCREMENT BY %s)',
             n.nspname, c.relname, a.attname,
-            CASE a.attidentity WHEN 'a' THEN 'ALWAYS' ELSE 'BY DEFAULT' END)
+            CASE a.attidentity WHEN 'a' THEN 'ALWAYS' ELSE 'BY DEFAULT' END,
+            s.seqrelid::regclass, s.seqstart, s.seqincrement)
          FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid
          JOIN pg_namespace n ON n.oid = c.relnamespace
+         JOIN pg_depend o ON o.refobjid = c.oid AND o.refobjsubid = a.attnum AND o.deptype = 'i'
+            AND o.classid = 'pg_class'::regclass AND o.refclassid = 'pg_class'::regclass
+         JOIN pg_sequence s ON s.seqrelid = o.objid
          WHERE a.attidentity <> '' AND NOT a.attisdropped AND NOT c.relispartition AND OWN
          ORDER BY n.nspname, c.relname",
         ["c.oid", "n.nspname", "pg_class"],
+    ),
+    (
+        "SELECT 'sequence ' || c.relname, format(
+            'CREATE SEQUENCE %I.%I START WITH %s INCREMENT BY %s MAXVALUE %s%s', n.nspname,
+            c.relname, s.seqstart, s.seqincrement, s.seqmax, CASE WHEN s.seqcycle THEN ' CYCLE' END)
+         FROM pg_sequence s JOIN pg_class c ON c.oid = s.seqrelid
+         JOIN pg_namespace n ON n.oid = c.relnamespace
+         WHERE OWN AND NOT EXISTS (SELECT FROM pg_depend o
+            WHERE o.objid = c.oid AND o.classid = 'pg_class'::regclass AND o.deptype = 'i')
+         ORDER BY 1, 2",
+        ["c.oid", "n.nspname", "pg_class"],
+    ),
+    (
+        "SELECT 'sequence ' || c.relname,
+            format('SELECT setval(%L, %s)', c.oid::regclass, v.last_value)
+         FROM pg_sequences v JOIN pg_namespace n ON n.nspname = v.schemaname
+         JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = v.sequencename
+         WHERE v.last_value IS NOT NULL AND OWN ORDER BY 1, 2",
+        ["c.oid", "n.nspname", "pg_class"],
+    ),
+    (
+        "SELECT 'function ' || p.proname, format('ALTER FUNCTION %I.%I(%s) owner TO %I',
+            n.nspname, p.proname, oidvectortypes(p.proargtypes), r.rolname)
+         FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace
+         JOIN pg_roles r ON r.oid = p.proowner
+         WHERE p.prosecdef AND NOT r.rolsuper AND NOT r.rolbypassrls AND OWN ORDER BY 1, 2",
+        ["p.oid", "n.nspname", "pg_proc"],
     ),
     (
         "SELECT 'view ' || c.relname, format('CREATE %s %I.%I AS %s',
@@ -113,7 +146,8 @@ const DEFINITIONS: [(&str, [&str; 3]); 17] = [
             n.nspname, c.relname, k.conname, pg_get_constraintdef(k.oid))
          FROM pg_constraint k JOIN pg_class c ON c.oid = k.conrelid
          JOIN pg_namespace n ON n.oid = c.relnamespace
-         WHERE k.contype IN ('p', 'u', 'f', 'x') AND NOT c.relispartition AND OWN
+         WHERE (k.contype IN ('p', 'u', 'f', 'x') OR (k.contype = 'c' AND NOT k.convalidated))
+            AND NOT c.relispartition AND OWN
          ORDER BY array_position(ARRAY['p', 'u', 'x', 'f'], k.contype::text), n.nspname, c.relname,
             k.conname",
         ["c.oid", "n.nspname", "pg_class"],

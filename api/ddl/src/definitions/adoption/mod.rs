@@ -1,0 +1,325 @@
+//! Selects the definitions of a migration's source that the server can run as SQL.
+//!
+//! The final state of the source is rendered as a script, and the server's planner checks it. Each
+//! part that the planner refuses is left out, together with everything that needs it, until the
+//! rest is accepted. A part that is left out keeps its native translation.
+//!
+//! The native translation alone decides who can access a table. Policies become SQL policies only
+//! if the server translates them to exactly the same native ones.
+
+mod report;
+mod routines;
+mod script;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::names::collections;
+use super::policies::{list_guarded_operations, restricted_access, user_roles};
+use super::project::{collect_facts, plan_project};
+use super::references::references;
+use crate::{
+    CollectionPlan, DatabaseSchema, DefinitionPlan, NoteKind, ProjectPlan, StoredCatalog,
+    StoredCollection, TableSchema, TableTrigger, classify_script, plan_statements,
+};
+use script::PartStatement;
+
+/// How often the script is planned. Each round leaves out at least one part.
+const ROUNDS_MAX: usize = 1_000;
+/// The subject of the part that is a whole table.
+const TABLE: &str = "table";
+/// The subject of the part that has all grants and policies of a table.
+const ACCESS: &str = "policies";
+
+/// A schema and a name.
+type ObjectKey = (String, String);
+/// An object, and the subject by which the report names a part of it, such as `check positive`.
+type SourcePart = (ObjectKey, String);
+
+/// The SQL definitions that turn migrated collections into tables.
+#[derive(Clone, Debug)]
+pub struct AdoptionPlan {
+    /// The statements that define everything.
+    pub script: String,
+    /// The collections that the script defines as tables.
+    pub collections: Vec<String>,
+    /// The other collections, and whether their IDs are integers.
+    pub native_collections: BTreeMap<String, bool>,
+    /// Statements that advance each sequence to its value in the source. They can be repeated.
+    pub sequence_updates: Vec<String>,
+    /// The generated columns of each collection that has any.
+    pub generated_columns: BTreeMap<String, Vec<String>>,
+    /// The project's plan. Its policies are safe only after the script has been installed.
+    pub plan: ProjectPlan,
+}
+
+/// What a table allows without the guards that are left out.
+#[derive(Default)]
+struct TableRights {
+    /// Pairs of a role and an operation.
+    grants: Vec<(&'static str, &'static str)>,
+    /// The operations whose guards are left out.
+    guarded: Vec<&'static str>,
+}
+
+/// The search for the largest script that the server accepts.
+struct PartSelection<'s> {
+    schema: &'s DatabaseSchema,
+    /// The tables that are migrated, with their collections.
+    tables: Vec<(&'s TableSchema, String)>,
+    /// The translation without any SQL.
+    native: ProjectPlan,
+    /// The parts that are left out, with the reasons.
+    rejected: BTreeMap<SourcePart, String>,
+}
+
+/// Plans the SQL definitions of `schema`. `base` is its [`plan_project`], to which notes may have
+/// been appended. `absent` names the collections or tables that are not migrated.
+pub fn plan_adoption(
+    schema: &DatabaseSchema,
+    base: &ProjectPlan,
+    absent: &[String],
+) -> Result<AdoptionPlan, String> {
+    let mut tables = collections(schema);
+    tables.retain(|(table, name)| {
+        !absent.contains(name) && !absent.contains(&format!("{}.{}", table.schema, table.name))
+    });
+    let native = plan_project(schema, String::new());
+    let mut selection = PartSelection { schema, tables, native, rejected: BTreeMap::new() };
+    selection.reject_untranslated();
+    selection.reject_unreadable_routines();
+    for _ in 0..ROUNDS_MAX {
+        if let Some(plan) = selection.try_script(base)? {
+            return Ok(plan);
+        }
+    }
+    Err(format!("more than {ROUNDS_MAX} definitions are not supported"))
+}
+
+fn key_of(table: &TableSchema) -> ObjectKey {
+    (table.schema.clone(), table.name.clone())
+}
+
+fn name_part(table: &TableSchema, subject: impl Into<String>) -> SourcePart {
+    (key_of(table), subject.into())
+}
+
+fn name_trigger(table: &ObjectKey, trigger: &TableTrigger) -> SourcePart {
+    (table.clone(), format!("trigger {}", trigger.name))
+}
+
+fn is_objects(table: &TableSchema) -> bool {
+    table.schema == "storage" && table.name == "objects"
+}
+
+fn find_collection<'p>(plan: &'p ProjectPlan, name: &str) -> Option<&'p CollectionPlan> {
+    plan.collections.iter().find(|collection| collection.name == name)
+}
+
+fn find_defined<'p>(plan: &'p DefinitionPlan, name: &str) -> Option<&'p CollectionPlan> {
+    plan.collections.iter().find(|change| change.name == name)?.after.as_ref()
+}
+
+fn list_rights(schema: &DatabaseSchema) -> BTreeMap<ObjectKey, TableRights> {
+    let facts = collect_facts(schema, references(schema).0, user_roles(schema).0);
+    let tables = facts.collections.iter().map(|(table, _)| *table);
+    let rights = tables.chain(schema.tables.iter().filter(|it| is_objects(it))).map(|table| {
+        let grants = restricted_access(&facts, table).0.list_grants(table);
+        (key_of(table), TableRights { grants, guarded: list_guarded_operations(&facts, table) })
+    });
+    rights.collect()
+}
+
+impl<'s> PartSelection<'s> {
+    fn has(&self, part: &SourcePart) -> bool {
+        !self.rejected.contains_key(part)
+    }
+
+    fn reject(&mut self, part: SourcePart, reason: impl Into<String>) {
+        self.rejected.entry(part).or_insert_with(|| reason.into());
+    }
+
+    /// The tables that become SQL tables, with their collections.
+    fn list_adopted(&self) -> Vec<(&'s TableSchema, String)> {
+        self.tables
+            .iter()
+            .filter(|(table, _)| self.has(&name_part(table, TABLE)))
+            .cloned()
+            .collect()
+    }
+
+    /// Whether SQL can read the table with its columns.
+    fn has_table(&self, key: &ObjectKey) -> bool {
+        let is_it = |table: &TableSchema| table.schema == key.0 && table.name == key.1;
+        matches!((key.0.as_str(), key.1.as_str()), ("auth", "users") | ("storage", "objects"))
+            || (self.tables.iter().any(|(table, _)| is_it(table))
+                && self.has(&(key.clone(), TABLE.to_owned())))
+    }
+
+    fn list_native(&self) -> BTreeMap<String, bool> {
+        let native = self.tables.iter().filter(|(table, _)| !self.has(&name_part(table, TABLE)));
+        let plans = native.filter_map(|(_, name)| find_collection(&self.native, name));
+        plans.map(|plan| (plan.name.clone(), plan.definition.contains_key("ids"))).collect()
+    }
+
+    /// Leaves out the policies, keys and indexes that have no native form, which the server needs.
+    fn reject_untranslated(&mut self) {
+        let tables = self.tables.iter().filter_map(|(table, name)| {
+            Some((key_of(table), &find_collection(&self.native, name)?.notes))
+        });
+        let objects = (("storage".to_owned(), "objects".to_owned()), &self.native.file_notes);
+        let kinds = ["policy ", "foreign key ", "index ", "unique index "];
+        for (key, notes) in tables.chain([objects]) {
+            for note in notes.iter().filter(|note| note.kind == NoteKind::Missing) {
+                if kinds.iter().any(|kind| note.subject.starts_with(kind))
+                    && !report::closes_access(note)
+                {
+                    self.rejected.insert((key.clone(), note.subject.clone()), note.text.clone());
+                }
+            }
+        }
+    }
+
+    /// SQL replaces a collection's schema and defaults, so a table stays native if it would lose a
+    /// default or check that has a native form.
+    fn reject_weakened_tables(&mut self) {
+        for (table, name) in self.list_adopted() {
+            let (key, native) = (key_of(table), find_collection(&self.native, &name));
+            let is_native = |subject: &str| {
+                let mut notes = native.iter().flat_map(|plan| &plan.notes);
+                (subject.starts_with("column ") || subject.starts_with("check "))
+                    && !notes.any(|note| note.kind == NoteKind::Missing && note.subject == subject)
+            };
+            let lost = self.rejected.iter().find(|(part, _)| part.0 == key && is_native(&part.1));
+            if let Some(reason) = lost.map(|(_, reason)| reason.clone()) {
+                self.reject(name_part(table, TABLE), reason);
+            }
+        }
+    }
+
+    /// The source without the triggers and checks that the server runs.
+    fn remove_adopted(&self) -> DatabaseSchema {
+        let mut rest = self.schema.clone();
+        for table in &mut rest.tables {
+            let key = key_of(table);
+            if self.has_table(&key) {
+                table.triggers.retain(|trigger| !self.has(&name_trigger(&key, trigger)));
+                table.checks.retain(|it| !self.has(&(key.clone(), format!("check {}", it.name))));
+            }
+        }
+        let functions = self.list_functions().into_iter().filter(|it| it.name.0 == "public");
+        rest.installed_functions = Some(functions.map(|it| it.name.1.clone()).collect());
+        rest
+    }
+
+    /// Plans the current selection. `None` means that more parts had to be left out.
+    fn try_script(&mut self, base: &ProjectPlan) -> Result<Option<AdoptionPlan>, String> {
+        self.reject_weakened_tables();
+        self.reject_incomplete_routines();
+        let known = self.rejected.len();
+        let rest = self.remove_adopted();
+        let rights = list_rights(&rest);
+        self.reject_unguarded_writers(&rights);
+        if self.rejected.len() > known {
+            return Ok(None);
+        }
+        let statements = self.render_script(&rights);
+        let Some(defined) = self.plan_script(&statements)? else { return Ok(None) };
+        self.reject_missing_calls(&defined);
+        if self.rejected.len() > known {
+            return Ok(None);
+        }
+        let wanted = plan_project(&rest, String::new());
+        self.compare_policies(&defined, &wanted);
+        if self.rejected.len() > known {
+            return Ok(None);
+        }
+        let adopted = self.list_adopted();
+        let generated = adopted.iter().map(|(table, name)| {
+            let columns = table.columns.iter().filter(|column| column.generated);
+            (name.clone(), columns.map(|column| column.name.clone()).collect::<Vec<_>>())
+        });
+        Ok(Some(AdoptionPlan {
+            script: statements.iter().flat_map(|it| [it.text.as_str(), "\n;\n"]).collect(),
+            collections: adopted.iter().map(|(_, name)| name.clone()).collect(),
+            native_collections: self.list_native(),
+            sequence_updates: self.render_sequence_updates(&defined),
+            generated_columns: generated.filter(|(_, columns)| !columns.is_empty()).collect(),
+            plan: self.revise_plan(base, wanted, &defined),
+        }))
+    }
+
+    /// Runs the server's planner. If it fails, the part that is to blame is left out.
+    fn plan_script(
+        &mut self,
+        statements: &[PartStatement],
+    ) -> Result<Option<DefinitionPlan>, String> {
+        let mut script = Vec::new();
+        for statement in statements {
+            match classify_script(&statement.text) {
+                Ok(one) if one.len() == 1 => script.extend(one),
+                _ => return self.blame(statement, "the statement cannot be parsed"),
+            }
+        }
+        let describe = |(name, has_integer_ids)| StoredCollection {
+            name,
+            has_integer_ids,
+            ..StoredCollection::default()
+        };
+        let collections = self.list_native().into_iter().map(describe).collect();
+        let catalog = StoredCatalog { collections, ..StoredCatalog::default() };
+        let failure = match plan_statements(&catalog, &script) {
+            Ok(plan) => return Ok(Some(plan)),
+            Err(failure) => failure,
+        };
+        let message = failure.error.message.as_str();
+        let mut labelled = statements.iter().filter(|statement| !statement.label.is_empty());
+        let named = labelled.find(|statement| message.starts_with(&statement.label));
+        match named.or_else(|| statements.get(failure.statement?)) {
+            Some(statement) => self.blame(statement, message),
+            None => Err(message.to_owned()),
+        }
+    }
+
+    fn blame(
+        &mut self,
+        statement: &PartStatement,
+        reason: &str,
+    ) -> Result<Option<DefinitionPlan>, String> {
+        let part = statement.part.clone().filter(|part| self.has(part));
+        self.reject(part.ok_or_else(|| reason.to_owned())?, reason);
+        Ok(None)
+    }
+
+    /// Keeps the policies of a table native unless SQL defines exactly the `wanted` ones.
+    fn compare_policies(&mut self, defined: &DefinitionPlan, wanted: &ProjectPlan) {
+        let list = |plan: Option<&CollectionPlan>| -> Vec<Value> {
+            plan.map(|plan| plan.policies.clone()).unwrap_or_default()
+        };
+        for (table, name) in self.list_adopted() {
+            let policies = list(find_defined(defined, &name));
+            if self.has(&name_part(table, ACCESS)) {
+                if policies != list(find_collection(wanted, &name)) {
+                    self.reject(name_part(table, ACCESS), "");
+                }
+            } else if !policies.is_empty() {
+                self.reject(name_part(table, TABLE), "its policies cannot be defined in SQL");
+            }
+        }
+        if defined.file_policies_after != wanted.file_policies {
+            self.reject((("storage".to_owned(), "objects".to_owned()), ACCESS.to_owned()), "");
+        }
+    }
+
+    /// The names of the schemas that the script has to create.
+    fn list_schemas(&self) -> BTreeSet<&'s str> {
+        let schema = self.schema;
+        let types = schema.enums.iter().map(|(name, _)| name);
+        let types = types.chain(schema.domains.iter().map(|domain| &domain.name));
+        let names = types.filter_map(|name| Some(name.split_once('.')?.0));
+        let names = names.chain(schema.tables.iter().map(|table| table.schema.as_str()));
+        let names = names.chain(schema.routines.iter().map(|routine| routine.name.0.as_str()));
+        names.chain(schema.sequences.keys().map(|key| key.0.as_str())).collect()
+    }
+}

@@ -1,0 +1,155 @@
+//! Installs a PostgreSQL project's SQL definitions after its data has been copied.
+
+use std::collections::BTreeSet;
+
+use aerodb_migration::{AdoptionPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+use serde_json::{Value, json};
+
+use super::cluster::PlanConflict;
+use super::compare::GENERATED;
+use super::result::MoveResult;
+use crate::shared::client::{ApiRequest, ClusterClient, Error};
+
+/// What the cluster has of a project's SQL definitions.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum SqlState {
+    /// It has none, and accepts them.
+    Pending,
+    /// An earlier migration has installed them.
+    Installed,
+    /// It does not accept them, for this reason.
+    Refused(String),
+}
+
+/// The SQL definitions of a migration.
+pub(super) struct SqlMigration {
+    pub(super) adoption: AdoptionPlan,
+    pub(super) state: SqlState,
+    /// The collections that are SQL tables in the cluster.
+    pub(super) tables: BTreeSet<String>,
+}
+
+/// The reason why the cluster refuses a request, or the error if repeating the request can help.
+fn explain_refusal(error: Error) -> anyhow::Result<String> {
+    let reason = error.problem().and_then(|problem| {
+        if [404, 405].contains(&problem.status) || problem.code() == "upgrade_unfinished" {
+            return Some("the cluster does not support SQL until it is upgraded".to_owned());
+        }
+        [400, 403, 409, 413, 422].contains(&problem.status).then(|| problem.reason())
+    });
+    reason.ok_or_else(|| error.into())
+}
+
+/// The note on a plan that is migrated without its SQL definitions.
+pub(super) fn describe_refusal(reason: &str) -> PlanNote {
+    let text = format!("SQL tables, functions and triggers are not created or changed: {reason}");
+    PlanNote::new(NoteKind::Missing, "SQL definitions", text)
+        .advise("migrate into a new cluster, or apply the definitions with `aerodb sql`")
+}
+
+impl SqlMigration {
+    pub(super) fn new(adoption: AdoptionPlan) -> Self {
+        Self { adoption, state: SqlState::Pending, tables: BTreeSet::new() }
+    }
+
+    /// Asks the cluster whether it accepts the definitions. A collection whose schema is kept
+    /// because of one of the `conflicts` cannot become a table.
+    pub(super) async fn check(
+        &mut self,
+        client: &ClusterClient,
+        conflicts: &mut Vec<PlanConflict>,
+    ) -> anyhow::Result<()> {
+        match client.send(&ApiRequest::get("/admin/sql/definitions")).await {
+            Ok(response) => {
+                let listed: Value = response.json()?;
+                let tables = listed["tables"].as_array().into_iter().flatten();
+                let names = tables.filter_map(|table| table["collection"].as_str());
+                self.tables = names.map(str::to_owned).collect();
+            }
+            Err(error) => {
+                self.state = SqlState::Refused(explain_refusal(error)?);
+                return Ok(());
+            }
+        }
+        conflicts.retain(|conflict| conflict.blocks || !self.tables.contains(&conflict.name));
+        let mut kept = conflicts.iter().filter(|conflict| !conflict.blocks);
+        self.state = match kept.find(|it| self.adoption.collections.contains(&it.name)) {
+            Some(conflict) => SqlState::Refused(format!("{} has another schema", conflict.name)),
+            None => self.send(client, true).await?,
+        };
+        Ok(())
+    }
+
+    async fn send(&self, client: &ClusterClient, is_dry_run: bool) -> anyhow::Result<SqlState> {
+        let body = json!({
+            "sql": self.adoption.script,
+            "collections": self.adoption.collections,
+            "native_collections": self.adoption.native_collections,
+            "dry_run": is_dry_run,
+        });
+        Ok(match client.send(&ApiRequest::post("/admin/sql/adopt").json(&body)?).await {
+            Ok(response) => {
+                let result: Value = response.json()?;
+                let is_pending = is_dry_run && result["was_installed"] != true;
+                if is_pending { SqlState::Pending } else { SqlState::Installed }
+            }
+            Err(error) => SqlState::Refused(explain_refusal(error)?),
+        })
+    }
+
+    /// Installs the definitions, unless one of their collections is `missing`.
+    pub(super) async fn install(
+        &mut self,
+        client: &ClusterClient,
+        missing: &BTreeSet<String>,
+    ) -> anyhow::Result<()> {
+        self.state = match self.adoption.collections.iter().find(|name| missing.contains(*name)) {
+            Some(name) => SqlState::Refused(format!("collection {name} could not be created")),
+            None => self.send(client, false).await?,
+        };
+        if self.state == SqlState::Installed {
+            self.tables.extend(self.adoption.collections.iter().cloned());
+        }
+        Ok(())
+    }
+
+    /// Adapts the plan without SQL to a cluster that refuses the definitions. Tables that an
+    /// earlier migration has installed keep their policies.
+    pub(super) fn adapt_fallback(&self, plan: &mut ProjectPlan) {
+        let SqlState::Refused(reason) = &self.state else { return };
+        plan.notes.insert(0, describe_refusal(reason));
+        for collection in plan.collections.iter_mut().filter(|it| self.tables.contains(&it.name)) {
+            collection.policies.clear();
+        }
+    }
+
+    /// The plan of a table whose generated columns the cluster computes, if it has any.
+    pub(super) fn mark_generated(&self, planned: &CollectionPlan) -> Option<CollectionPlan> {
+        let columns = self.adoption.generated_columns.get(&planned.name);
+        let columns = columns.filter(|_| self.tables.contains(&planned.name))?;
+        let mut marked = planned.clone();
+        let defaults = marked.definition.entry("defaults").or_insert_with(|| json!({}));
+        for column in columns {
+            defaults[column.as_str()] = GENERATED.into();
+        }
+        Some(marked)
+    }
+
+    /// Advances the cluster's sequences to their values in the source.
+    pub(super) async fn advance_sequences(
+        &self,
+        client: &ClusterClient,
+        result: &mut MoveResult,
+    ) -> anyhow::Result<()> {
+        if self.state != SqlState::Installed && self.tables.is_empty() {
+            return Ok(());
+        }
+        for sql in &self.adoption.sequence_updates {
+            let call = ApiRequest::post("/admin/sql").json(&json!({ "sql": sql }))?;
+            if let Err(error) = client.send(&call).await {
+                result.refuse(sql.as_str(), explain_refusal(error)?);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,82 @@
+//! Whether an app that used PostgreSQL runs unchanged after its migration.
+
+use aerodb_migration::{NoteKind, PlanNote, ProjectPlan};
+use serde::Serialize;
+
+use super::cluster::PlanConflict;
+use super::result::MoveResult;
+
+/// How the notes start that describe no change in the app's behavior. Any other note needs work.
+const HARMLESS_NOTES: [&str; 5] = [
+    "ROW-LEVEL SECURITY IS OFF",
+    "document IDs are derived from",
+    "the table has no primary key",
+    "the app's callers have no privileges on the table",
+    "the policies are created as native policies",
+];
+
+/// The conclusion of a report.
+#[derive(Debug, Serialize)]
+pub(super) struct MoveVerdict {
+    runs_unchanged: bool,
+    /// The subjects of the report that need work.
+    needs_work: Vec<String>,
+}
+
+fn needs_work(note: &PlanNote) -> bool {
+    // An index that is not unique cannot change a result.
+    note.kind != NoteKind::Unverified
+        && !note.subject.starts_with("index ")
+        && !HARMLESS_NOTES.iter().any(|start| note.text.starts_with(start))
+}
+
+impl MoveVerdict {
+    /// Judges a plan. `is_partial` means that options leave some collections out.
+    pub(super) fn of_plan(
+        plan: &ProjectPlan,
+        conflicts: &[PlanConflict],
+        is_partial: bool,
+    ) -> Self {
+        let mut verdict = Self { runs_unchanged: true, needs_work: Vec::new() };
+        for collection in &plan.collections {
+            for note in collection.notes.iter().filter(|note| needs_work(note)) {
+                verdict.add(format!("{}, {}", collection.name, note.subject));
+            }
+        }
+        for note in plan.notes.iter().filter(|note| needs_work(note)) {
+            verdict.add(note.subject.clone());
+        }
+        for conflict in conflicts {
+            verdict.add(format!("{}, conflict with existing data", conflict.name));
+        }
+        if is_partial {
+            verdict.add("the parts that --only or --without excludes".to_owned());
+        }
+        verdict
+    }
+
+    /// Adds what failed while the plan was carried out.
+    pub(super) fn add_result(&mut self, result: &MoveResult, is_complete: bool) {
+        for refused in &result.refused {
+            self.add(refused.place.clone());
+        }
+        if !is_complete {
+            self.add("the incomplete migration".to_owned());
+        }
+    }
+
+    fn add(&mut self, subject: String) {
+        self.runs_unchanged = false;
+        if !self.needs_work.contains(&subject) {
+            self.needs_work.push(subject);
+        }
+    }
+
+    /// The verdict for people.
+    pub(super) fn text(&self) -> String {
+        if self.runs_unchanged {
+            return "Verdict: the app runs unchanged.".to_owned();
+        }
+        format!("Verdict: the following needs work:\n  {}", self.needs_work.join("\n  "))
+    }
+}

@@ -46,8 +46,15 @@ impl PartSelection<'_> {
                 collection.notes.split_off(native.notes.len().min(collection.notes.len()));
             collection.notes.clone_from(&wanted.notes);
             collection.policies.clone_from(&wanted.policies);
-            self.revise_table(table, collection, find_defined(defined, &name));
-            collection.notes.extend(appended);
+            let defined = find_defined(defined, &name);
+            self.revise_table(table, collection, defined);
+            // The server computes the values of generated columns, which a dump lacks.
+            let is_computed = |note: &PlanNote| {
+                let mut generated = table.columns.iter().filter(|column| column.generated);
+                defined.is_some()
+                    && generated.any(|column| note.subject == format!("column {}", column.name))
+            };
+            collection.notes.extend(appended.into_iter().filter(|note| !is_computed(note)));
         }
         let appended = plan.notes.split_off(self.native.notes.len().min(plan.notes.len()));
         plan.notes = wanted.notes;

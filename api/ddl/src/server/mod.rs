@@ -4,16 +4,20 @@
 //! the translation maps it to collections before and after. Nothing is skipped or approximated:
 //! what has no exact native form is an error.
 
+mod blocks;
+mod catalog_views;
 mod changes;
 mod constraints;
 mod cursor;
 mod drops;
 mod grants;
 mod load;
+mod migration;
 mod model;
 mod policies;
 mod reader;
 mod records;
+mod renames;
 mod render;
 mod rewrites;
 mod routines;
@@ -32,6 +36,10 @@ use aerodb_proto::{SqlDefinitions, SqlNotice, SqlTableSchema};
 use aerodb_sql::{SqlError, SqlResult, contain_panics};
 use serde_json::Value;
 
+pub use migration::{
+    MigrationBucket, MigrationStep, MigrationSteps, PlanReviewer, RowSelection, StepAction,
+    TemporaryColumn, plan_migration,
+};
 pub use render::{render_definitions_file, render_table_file};
 pub use script::{ScriptStatement, StatementKind, classify_script};
 

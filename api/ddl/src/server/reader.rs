@@ -39,7 +39,7 @@ const BUILT_IN_EXTENSIONS: [&str; 6] =
 const PREINSTALLED_EXTENSIONS: [&str; 5] =
     ["pg_graphql", "pg_stat_statements", "pgjwt", "pgsodium", "supabase_vault"];
 /// The exception names that a definition block can ignore.
-const CONDITIONS: [(&str, &str); 9] = [
+pub(super) const CONDITIONS: [(&str, &str); 9] = [
     ("duplicate_column", "42701"),
     ("duplicate_function", "42723"),
     ("duplicate_object", "42710"),
@@ -132,7 +132,7 @@ impl DefinitionReader {
         }
     }
 
-    fn apply_plain(&mut self, text: &str) -> SqlResult<()> {
+    pub(super) fn apply_plain(&mut self, text: &str) -> SqlResult<()> {
         self.spend_search()?;
         let tokens = tokenize(text);
         let cursor = &mut StatementCursor::new(text, &tokens);
@@ -215,47 +215,6 @@ impl DefinitionReader {
             Some(_) => self.accept_publication(cursor),
             None => Err(refuse_object(cursor)),
         }
-    }
-
-    /// Applies `BEGIN definitions [EXCEPTION WHEN conditions THEN NULL;] END`, which migration
-    /// tools use to make statements repeatable.
-    fn apply_block(&mut self, body: &str) -> SqlResult<()> {
-        let tokens = tokenize(body);
-        let mut cursor = StatementCursor::new(body, &tokens);
-        cursor.expect("begin")?;
-        let (mut statements, mut ignored) = (Vec::new(), Vec::new());
-        while !cursor.is_at("end") && !cursor.is_at("exception") {
-            statements.push((cursor.offset(), cursor.take_until(&[";"])));
-            cursor.expect(";")?;
-        }
-        cursor.eat("exception");
-        while cursor.eat_any(&["when", "or"]).is_some() {
-            let advice = "Ignore duplicate_* or undefined_* conditions with THEN NULL.";
-            let condition = CONDITIONS.iter().find(|(name, _)| cursor.eat(name));
-            ignored.push(condition.ok_or_else(|| cursor.refuse_next(advice))?.1);
-            if !cursor.is_at("or") && !cursor.eat("then null ;") {
-                return Err(cursor.refuse_next(advice));
-            }
-        }
-        cursor.expect("end")?;
-        cursor.eat(";");
-        cursor.expect_end()?;
-        self.collect_routines();
-        self.spend(self.measure_model())?;
-        let saved = self.model.clone();
-        for (offset, statement) in statements {
-            match self.apply_plain(statement) {
-                Ok(()) => {}
-                Err(error) if ignored.contains(&error.code.as_str()) => {
-                    (self.model, self.has_new_routines, self.is_stale) = (saved, false, true);
-                    return self.fail_unless(true, error);
-                }
-                Err(error) => {
-                    return Err(shift_error(error, advance_position(START, &body[..offset])));
-                }
-            }
-        }
-        Ok(())
     }
 
     fn create_schema(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {

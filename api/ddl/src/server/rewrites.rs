@@ -68,8 +68,8 @@ pub(super) fn describe_rewrite(
         )
     };
     Some(format!(
-        "{change} requires table {} to be empty, because existing rows are not rewritten or \
-         validated; {alternative}",
+        "{change} requires table {} to be empty, unless a migration can rewrite its rows (`aerodb \
+         sql --batched`); otherwise {alternative}",
         describe_key(key)
     ))
 }

@@ -5,7 +5,7 @@ use aerodb_sql::{SourcePosition, SqlError, SqlResult, split_script};
 use crate::definitions::tokens::{TokenCursor, tokenize};
 
 /// The first words of the statements that a definition block can contain.
-const BLOCK_VERBS: [&str; 6] = ["create", "alter", "drop", "grant", "revoke", "comment"];
+const BLOCK_VERBS: [&str; 6] = ["create", "alter", "drop", "grant", "revoke", "comment on"];
 /// The position of a script's first character.
 pub(super) const START: SourcePosition = SourcePosition { line: 1, column: 1 };
 
@@ -117,7 +117,7 @@ pub(super) fn clears_search_path(mut statement: TokenCursor<'_>) -> bool {
         && statement.literals().eq(["search_path", ""])
 }
 
-/// The byte range of a `DO` block's dollar-quoted body, if its first statement is a definition.
+/// The byte range of a `DO` block's dollar-quoted body, if it contains a definition.
 pub(super) fn find_definition_block(text: &str) -> Option<std::ops::Range<usize>> {
     let tokens = tokenize(text);
     let mut cursor = TokenCursor(&tokens);
@@ -128,6 +128,8 @@ pub(super) fn find_definition_block(text: &str) -> Option<std::ops::Range<usize>
     let start = quoted.offset + 2 + text[quoted.offset..].strip_prefix('$')?.find('$')?;
     let range = start..start + quoted.text.len();
     let body = tokenize(text.get(range.clone())?);
-    let mut body = TokenCursor(&body);
-    (rest.0.is_empty() && body.eat("begin") && body.eat_any(&BLOCK_VERBS)).then_some(range)
+    let starts_definition = |mut at: TokenCursor<'_>| {
+        at.eat_any(&["begin", "then", "else", "loop", ";"]) && at.eat_any(&BLOCK_VERBS)
+    };
+    (rest.0.is_empty() && TokenCursor(&body).positions().any(starts_definition)).then_some(range)
 }

@@ -246,8 +246,15 @@ impl DefinitionReader {
             Some("drop") => self.drop_column(cursor, key),
             Some("alter") => self.alter_column(cursor, key),
             Some(_) => self.validate_constraint(cursor, key),
-            None if cursor.is_at("rename") || cursor.is_at("set schema") => {
+            None if ["rename to", "rename constraint", "set schema"]
+                .iter()
+                .any(|it| cursor.is_at(it)) =>
+            {
                 Err(cursor.refuse_next("Create it under the new name, and copy the rows."))
+            }
+            None if cursor.is_at("rename") => {
+                cursor.expect("rename")?;
+                self.rename_column(cursor, key)
             }
             None if cursor.is_at("enable") || cursor.is_at("disable") => {
                 Err(cursor.refuse_next("Drop the trigger, and create it again later."))

@@ -143,10 +143,17 @@ pub(super) fn bind_expressions(
 
 /// Runs a query as if all tables were empty.
 pub(super) fn run_probe(compiled: &SqlSchema, query: &str) -> SqlResult<QueryResult> {
+    run_probe_within(compiled, query, PROBE_LIMITS)
+}
+
+pub(super) fn run_probe_within(
+    compiled: &SqlSchema,
+    query: &str,
+    limits: SqlLimits,
+) -> SqlResult<QueryResult> {
     let caller = SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true };
     let statement = SqlStatement::parse(query)?;
-    SqlSession::new(compiled.catalog(), &mut EmptyHost(caller), PROBE_LIMITS)
-        .execute(&statement, &[])
+    SqlSession::new(compiled.catalog(), &mut EmptyHost(caller), limits).execute(&statement, &[])
 }
 
 /// A database without rows.

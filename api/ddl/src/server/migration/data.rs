@@ -1,0 +1,106 @@
+//! Checks a migration's data statements, and finds those that can run in batches.
+
+use aerodb_engine::sql::SqlSchema;
+use aerodb_sql::{SqlResult, SqlStatement};
+
+use super::super::ScriptStatement;
+use super::super::changes::StoredState;
+use super::super::cursor::{StatementCursor, refuse};
+use super::super::model::{DefinitionModel, name_collection};
+use super::super::render::{quote_always, quote_key};
+use super::super::validate::run_probe;
+use super::{MigrationPlanner, RowSelection, StepAction};
+use crate::definitions::tokens::{TokenCursor, tokenize};
+
+/// The size up to which consecutive statements share a transaction.
+const TRANSACTION_BYTES_MAX: usize = 8 << 10;
+/// The errors of an unknown table, column, function or schema, which do not depend on rows.
+const UNKNOWN_NAME_CODES: [&str; 4] = ["42P01", "42703", "42883", "3F000"];
+
+impl MigrationPlanner<'_, '_> {
+    pub(super) fn plan_data(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
+        let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        let StoredState { model, compiled, .. } = stored;
+        for statement in group {
+            let text = statement.text;
+            check_statement(&compiled, text).map_err(|error| statement.locate_error(error))?;
+            let lowercase = text.to_lowercase();
+            let named = model.tables.keys().filter(|key| lowercase.contains(&key.1.to_lowercase()));
+            self.populated.extend(named.map(name_collection));
+            if let Some(action) = read_batched_write(&model, text) {
+                self.push(statement.position, action);
+            } else if let Some(last) = self.planned.steps.last_mut()
+                && let StepAction::Run(earlier) = &mut last.action
+                && earlier.iter().map(String::len).sum::<usize>() + text.len()
+                    <= TRANSACTION_BYTES_MAX
+            {
+                earlier.push(text.to_owned());
+            } else {
+                self.push(statement.position, StepAction::Run(vec![text.to_owned()]));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_statement(compiled: &SqlSchema, text: &str) -> SqlResult<()> {
+    SqlStatement::parse(text)?;
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    if cursor.eat_any(&["insert into", "delete from"]).is_some()
+        && let Ok((schema, name)) = cursor.read_key()
+        && (schema == "auth" || schema == "storage")
+    {
+        let what = format!("this write to {schema}.{name}");
+        return Err(refuse(&what, "Use the auth or storage API."));
+    }
+    match run_probe(compiled, text) {
+        Err(error) if UNKNOWN_NAME_CODES.contains(&error.code.as_str()) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// An `UPDATE` or `DELETE` whose effect on a row does not depend on the table's other rows.
+fn read_batched_write(model: &DefinitionModel, text: &str) -> Option<StepAction> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    let verb = cursor.eat_any(&["update", "delete from"])?;
+    cursor.eat("only");
+    let key = cursor.read_key().ok()?;
+    let table = model.tables.get(&key)?;
+    let column = table.primary_key.first()?;
+    let rest = cursor.tokens;
+    let reads_itself = rest.positions().any(|mut at| {
+        at.eat_any(&["from", "join", "using", ","])
+            && at.qualified_name().is_some_and(|name| name.resolve() == key)
+    });
+    // A cascade within the table would delete rows that later batches still have to match.
+    let is_recursive = verb != "update" && table.foreign_keys.iter().any(|it| it.table == key);
+    if reads_itself || is_recursive || rest.contains("returning") {
+        return None;
+    }
+    let has_alias =
+        !cursor.is_done() && !["set", "using", "where"].iter().any(|it| cursor.is_at(it));
+    cursor.eat("as");
+    let alias = if has_alias { cursor.read_name().ok()? } else { key.1.clone() };
+    let mut clauses = cursor.tokens;
+    let assigns_key = |mut assignment: TokenCursor<'_>| {
+        assignment.take_until(&["="]).0.iter().any(|it| it.name() == Some(column.as_str()))
+    };
+    if clauses.eat("set") && clauses.take_until(&["where"]).split(",").into_iter().any(assigns_key)
+    {
+        return None;
+    }
+    if !cursor.is_at("where") {
+        cursor.take_until(&["where"]);
+    }
+    let head = format!("{}\n", &text[..cursor.offset()]);
+    let filter = if cursor.eat("where") { cursor.take_until(&[]) } else { "true" };
+    let rows = RowSelection {
+        table: quote_key(&key),
+        alias: quote_always(&alias),
+        key: Some(quote_always(column)),
+        filter: filter.to_owned(),
+    };
+    Some(StepAction::Write { rows, head, fires_triggers: true })
+}

@@ -1,0 +1,278 @@
+//! Divides a migration into steps that each fit into one transaction or a series of batches.
+
+mod buckets;
+mod data;
+mod rewrite;
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::{SourcePosition, SqlResult};
+use serde::{Deserialize, Serialize};
+
+pub use buckets::MigrationBucket;
+
+use super::cursor::{StatementCursor, refuse};
+use super::script::START;
+use super::{
+    DefinitionError, DefinitionPlan, ScriptStatement, StatementKind, StoredCatalog,
+    classify_script, plan_statements, run_guarded,
+};
+use crate::definitions::tokens::{TokenCursor, tokenize};
+
+/// The steps of one migration.
+const STEPS_MAX: usize = 5_000;
+
+/// A statement and its position in the script.
+type PlacedStatement = (String, SourcePosition);
+
+/// One step, with the line of the statement that it comes from.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MigrationStep {
+    /// The line in the script.
+    pub line: u64,
+    /// What it does.
+    pub action: StepAction,
+}
+
+/// What a step does.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StepAction {
+    /// One atomic change of the catalog.
+    Define {
+        /// The definitions. Without any, the step only updates temporary columns and access.
+        statements: Vec<String>,
+        /// Later steps rewrite and validate the existing rows, so the table need not be empty.
+        is_rewrite: bool,
+        /// A column that exists until the next definition.
+        temporary: Option<TemporaryColumn>,
+    },
+    /// One transaction of data statements.
+    Run(Vec<String>),
+    /// An `UPDATE` or `DELETE`, in batches.
+    Write {
+        /// The rows.
+        rows: RowSelection,
+        /// The statement up to its `WHERE`.
+        head: String,
+        /// It is the migration's own statement, and not part of a definition.
+        fires_triggers: bool,
+    },
+    /// Fails if there is such a row.
+    Verify {
+        /// The rows that violate a constraint.
+        rows: RowSelection,
+        /// The code of the error.
+        sqlstate: String,
+        /// The message of the error.
+        message: String,
+    },
+}
+
+/// Rows that are visited in ranges of a key.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RowSelection {
+    /// The quoted name of the table.
+    pub table: String,
+    /// The quoted name by which `filter` refers to the table.
+    pub alias: String,
+    /// The quoted first column of the primary key. Without one, all rows are one batch.
+    pub key: Option<String>,
+    /// The condition.
+    pub filter: String,
+}
+
+/// A column that holds values while they move. Its table has no checks and no `NOT NULL` meanwhile.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TemporaryColumn {
+    /// The collection.
+    pub collection: String,
+    /// The column's name.
+    pub name: String,
+    /// Its type.
+    pub sql_type: String,
+    /// Whether its integers are stored as IDs.
+    pub stores_integer_id: bool,
+}
+
+/// The steps of a script.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct MigrationSteps {
+    /// In the order of the script. The last one is a definition if any is.
+    pub steps: Vec<MigrationStep>,
+    /// The buckets to create after the last step.
+    pub buckets: Vec<MigrationBucket>,
+}
+
+/// Checks a plan, and returns the catalog that it leaves.
+pub type PlanReviewer<'r> =
+    dyn FnMut(&StoredCatalog, &DefinitionPlan) -> SqlResult<StoredCatalog> + 'r;
+
+/// Plans `script`, and changes `catalog` to its result. `populated` has the collections that may
+/// have rows, and gains those that the script writes to.
+pub fn plan_migration(
+    catalog: &mut StoredCatalog,
+    populated: &mut BTreeSet<String>,
+    script: &str,
+    review: &mut PlanReviewer<'_>,
+) -> SqlResult<MigrationSteps> {
+    let mut planner =
+        MigrationPlanner { catalog, populated, review, planned: MigrationSteps::default() };
+    run_guarded(|| planner.plan_script(script).map_err(DefinitionError::from))
+        .map_err(|failure| failure.error)?;
+    Ok(planner.planned)
+}
+
+struct MigrationPlanner<'p, 'r> {
+    catalog: &'p mut StoredCatalog,
+    populated: &'p mut BTreeSet<String>,
+    review: &'p mut PlanReviewer<'r>,
+    planned: MigrationSteps,
+}
+
+impl MigrationPlanner<'_, '_> {
+    fn plan_script(&mut self, script: &str) -> SqlResult<()> {
+        let mut statements = classify_script(script)?;
+        if let Some(found) = statements.iter().find(|it| it.kind == StatementKind::Rollback) {
+            return Err(found.locate_error(refuse("ROLLBACK in a migration", "Remove it.")));
+        }
+        // The whole file can be reverted, which is what its transaction is for.
+        statements.retain(|it| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
+        // Buckets are created last, so they need not interrupt a series of definitions.
+        let mut rest = Vec::new();
+        for statement in statements {
+            match buckets::read_insert(statement.text).map_err(|it| statement.locate_error(it))? {
+                Some(buckets) => self.planned.buckets.extend(buckets),
+                None => rest.push(statement),
+            }
+        }
+        for group in rest.chunk_by(|a, b| a.kind == b.kind) {
+            if group[0].kind == StatementKind::Definition {
+                self.plan_definitions(group)?;
+            } else {
+                self.plan_data(group)?;
+            }
+            if self.planned.steps.len() > STEPS_MAX {
+                let what = format!("a migration of more than {STEPS_MAX} steps");
+                return Err(refuse(&what, "Split the file."));
+            }
+        }
+        let is_definition = |it: &MigrationStep| matches!(it.action, StepAction::Define { .. });
+        let steps = &self.planned.steps;
+        if let Some(last) = steps.last().filter(|last| !is_definition(last))
+            && steps.iter().any(is_definition)
+        {
+            let position = SourcePosition { line: last.line, ..START };
+            self.push_definition(position, Vec::new(), None);
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, position: SourcePosition, action: StepAction) {
+        self.planned.steps.push(MigrationStep { line: position.line, action });
+    }
+
+    /// Adds a definition that is part of a rewrite.
+    fn push_definition(
+        &mut self,
+        position: SourcePosition,
+        statements: Vec<String>,
+        temporary: Option<TemporaryColumn>,
+    ) {
+        self.push(position, StepAction::Define { statements, is_rewrite: true, temporary });
+    }
+
+    fn plan(&self, statements: &[PlacedStatement]) -> SqlResult<DefinitionPlan> {
+        let statements = statements.iter().map(|(text, position)| ScriptStatement {
+            text: text.as_str(),
+            position: *position,
+            kind: StatementKind::Definition,
+            command: String::new(),
+        });
+        let statements: Vec<_> = statements.collect();
+        plan_statements(self.catalog, &statements).map_err(|failure| failure.error)
+    }
+
+    /// The collections whose rows `plan` would have to rewrite, with the reasons.
+    fn list_rewrites(&self, plan: &DefinitionPlan) -> Vec<(String, String)> {
+        let changes = plan.collections.iter().filter(|it| self.populated.contains(&it.name));
+        changes.filter_map(|it| Some((it.name.clone(), it.requires_empty.clone()?))).collect()
+    }
+
+    fn commit(&mut self, plan: &DefinitionPlan) -> SqlResult<()> {
+        *self.catalog = (self.review)(self.catalog, plan)?;
+        for change in plan.collections.iter().filter(|it| it.before.is_some()) {
+            if change.is_recreated || change.after.is_none() {
+                self.populated.remove(&change.name);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds definitions that need no rewrite as one step.
+    fn flush(&mut self, statements: Vec<PlacedStatement>) -> SqlResult<()> {
+        if statements.is_empty() {
+            return Ok(());
+        }
+        let plan = self.plan(&statements)?;
+        self.push_plan(statements, &plan)
+    }
+
+    fn push_plan(&mut self, all: Vec<PlacedStatement>, plan: &DefinitionPlan) -> SqlResult<()> {
+        let position = all.first().map_or(START, |first| first.1);
+        if let Some((_, reason)) = self.list_rewrites(plan).pop() {
+            return Err(rewrite::refuse_rewrite(reason, position));
+        }
+        let statements = all.into_iter().map(|(text, _)| text).collect();
+        self.push(position, StepAction::Define { statements, is_rewrite: false, temporary: None });
+        self.commit(plan)
+    }
+
+    fn plan_definitions(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
+        let all: Vec<_> = group.iter().map(|it| (it.text.to_owned(), it.position)).collect();
+        let plan = self.plan(&all)?;
+        if self.list_rewrites(&plan).is_empty() {
+            return self.push_plan(all, &plan);
+        }
+        let mut pending = Vec::new();
+        for statement in group {
+            let can_rewrite = ["ALTER TABLE", "DO", "DROP TYPE", "DROP DOMAIN"]
+                .contains(&statement.command.as_str());
+            for text in split_actions(statement.text) {
+                pending.push((text, statement.position));
+                // Statements that are invalid on their own may be completed by later ones.
+                if can_rewrite
+                    && self.plan(&pending).is_ok_and(|plan| !self.list_rewrites(&plan).is_empty())
+                    && let Some(last) = pending.pop()
+                {
+                    self.flush(std::mem::take(&mut pending))?;
+                    self.plan_rewrite(last)?;
+                }
+            }
+        }
+        self.flush(pending)
+    }
+}
+
+/// Reads `ALTER TABLE name`, up to the first action.
+fn eat_table_head(cursor: &mut StatementCursor<'_>) -> bool {
+    if !cursor.eat("alter table") {
+        return false;
+    }
+    cursor.eat("if exists");
+    cursor.eat("only");
+    cursor.read_key().is_ok()
+}
+
+/// One statement for each action of an `ALTER TABLE`, or any other statement itself.
+fn split_actions(text: &str) -> Vec<String> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    // The primary key can be missing only within one statement.
+    if !eat_table_head(&mut cursor) || TokenCursor(&tokens).contains("primary key") {
+        return vec![text.to_owned()];
+    }
+    let head = &text[..cursor.offset()];
+    let actions = cursor.read_list(|cursor| Ok(format!("{head}{}", cursor.take_until(&[","]))));
+    actions.unwrap_or_else(|_| vec![text.to_owned()])
+}

@@ -1,0 +1,257 @@
+//! The steps that bring a table's existing rows in line with a changed definition.
+
+use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
+use aerodb_sql::{SourcePosition, SqlError, SqlResult};
+
+use super::super::changes::StoredState;
+use super::super::cursor::StatementCursor;
+use super::super::model::{DefinitionModel, ModelTable, ObjectKey, name_collection};
+use super::super::reader::DefinitionReader;
+use super::super::records::describe_table;
+use super::super::render::{quote_always, quote_key};
+use super::{
+    MigrationPlanner, PlacedStatement, RowSelection, StepAction, TemporaryColumn, eat_table_head,
+};
+use crate::definitions::tokens::{TokenCursor, tokenize};
+
+/// The column that holds converted values while a column's type changes.
+const CONVERTED_COLUMN: &str = "aerodb_converted";
+
+/// A change that moves the values of a column.
+enum ColumnMove {
+    Rename { from: String, to: String },
+    Retype { column: String, expression: String },
+}
+
+/// A table before or after a statement.
+struct TableState {
+    key: ObjectKey,
+    table: ModelTable,
+    record: SqlTableSchema,
+}
+
+impl TableState {
+    fn find(model: &DefinitionModel, collection: &str) -> Option<Self> {
+        let (key, table) = model.tables.iter().find(|(it, _)| name_collection(it) == collection)?;
+        let record = describe_table(model, key, table);
+        Some(Self { key: key.clone(), table: table.clone(), record })
+    }
+
+    fn find_column(&self, name: &str) -> Option<&SqlColumn> {
+        self.record.columns.iter().find(|column| column.name == name)
+    }
+
+    fn list_valid_checks(&self) -> Vec<&SqlCheck> {
+        let is_valid = |check: &&SqlCheck| {
+            !self.table.checks.iter().any(|it| it.is_unvalidated && it.name == check.name)
+        };
+        self.record.checks.iter().filter(is_valid).collect()
+    }
+
+    fn select(&self, filter: String) -> RowSelection {
+        let key = self.record.primary_key.first().map(|name| quote_always(name));
+        RowSelection { table: quote_key(&self.key), alias: quote_always(&self.key.1), key, filter }
+    }
+
+    fn update(&self, assignments: &str, filter: String) -> StepAction {
+        let head = format!("update {} set {assignments}", quote_key(&self.key));
+        StepAction::Write { rows: self.select(filter), head, fires_triggers: false }
+    }
+
+    /// Stores each row again, which removes the fields that are no longer columns.
+    fn remove_dropped_fields(&self) -> StepAction {
+        let is_computed = |column: &&SqlColumn| {
+            matches!(column.source(), SqlColumnSource::Identity | SqlColumnSource::Generated)
+        };
+        let column = self.record.columns.iter().min_by_key(is_computed);
+        let name = quote_always(column.map_or("", |it| it.name.as_str()));
+        self.update(&format!("{name} = {name}"), "true".to_owned())
+    }
+
+    fn verify(&self, filter: String, sqlstate: &str, message: String) -> StepAction {
+        let message = format!("table \"{}\": {message}", self.key.1);
+        StepAction::Verify { rows: self.select(filter), sqlstate: sqlstate.to_owned(), message }
+    }
+
+    /// Verifies the constraints that the rows of `known` need not satisfy.
+    fn verify_constraints(&self, known: Option<&Self>) -> Vec<StepAction> {
+        let mut actions = Vec::new();
+        for column in &self.record.columns {
+            let name = &column.name;
+            let is_known = known.and_then(|it| it.find_column(name)).is_some_and(|it| it.not_null);
+            if column.not_null && !is_known && !self.record.primary_key.contains(name) {
+                let message = format!("column \"{name}\" contains null values");
+                let filter = format!("{} is null", quote_always(name));
+                actions.push(self.verify(filter, "23502", message));
+            }
+        }
+        let known = known.map(Self::list_valid_checks).unwrap_or_default();
+        for check in self.list_valid_checks().into_iter().filter(|it| !known.contains(it)) {
+            let message = format!("check constraint \"{}\" is violated by some row", check.name);
+            actions.push(self.verify(format!("({}) is false", check.expression), "23514", message));
+        }
+        actions
+    }
+}
+
+pub(super) fn refuse_rewrite(reason: String, position: SourcePosition) -> SqlError {
+    let mut error = SqlError::new("55000", reason);
+    error.position = Some(position);
+    error
+}
+
+fn read_move(text: &str) -> Option<ColumnMove> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    eat_table_head(&mut cursor).then_some(())?;
+    let verb = cursor.eat_any(&["rename", "alter"])?;
+    cursor.eat("column");
+    let column = cursor.read_name().ok()?;
+    if verb == "rename" {
+        cursor.expect("to").ok()?;
+        return Some(ColumnMove::Rename { from: column, to: cursor.read_name().ok()? });
+    }
+    cursor.eat_any(&["set data type", "type"])?;
+    cursor.take_until(&["using", ","]);
+    let expression = if cursor.eat("using") {
+        cursor.take_until(&[","]).to_owned()
+    } else {
+        quote_always(&column)
+    };
+    cursor.is_done().then_some(ColumnMove::Retype { column, expression })
+}
+
+/// Whether the steps of [`MigrationPlanner::plan_rewrite`] can make the change.
+fn can_rewrite(old: &TableState, new: &TableState, moved: Option<&ColumnMove>) -> bool {
+    let moved = moved.map(|moved| match moved {
+        ColumnMove::Rename { from: name, .. } | ColumnMove::Retype { column: name, .. } => name,
+    });
+    let is_supported = |before: &SqlColumn| {
+        let after = new.find_column(&before.name);
+        let is_stored_alike =
+            after.is_none_or(|after| after.stores_integer_id == before.stores_integer_id);
+        if moved == Some(&before.name) {
+            let is_reference =
+                old.table.foreign_keys.iter().any(|it| it.columns.contains(&before.name));
+            return is_stored_alike
+                && matches!(before.source(), SqlColumnSource::Plain | SqlColumnSource::Default)
+                && !old.record.primary_key.contains(&before.name)
+                && !(is_reference && after.is_some());
+        }
+        is_stored_alike
+            && after.is_none_or(|after| {
+                after.sql_type == before.sql_type
+                    && !new.table.rewritten_columns.contains(&before.name)
+            })
+    };
+    old.record.primary_key == new.record.primary_key
+        && new.find_column(CONVERTED_COLUMN).is_none()
+        && old.record.columns.iter().all(is_supported)
+}
+
+impl MigrationPlanner<'_, '_> {
+    /// Plans one statement that changes the rows of a populated table.
+    pub(super) fn plan_rewrite(&mut self, statement: PlacedStatement) -> SqlResult<()> {
+        let plan = self.plan(std::slice::from_ref(&statement))?;
+        let mut rewrites = self.list_rewrites(&plan);
+        let Some((collection, reason)) = rewrites.pop() else {
+            return self.push_plan(vec![statement], &plan);
+        };
+        let (text, position) = statement;
+        let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        let mut reader = DefinitionReader::new(stored.model.clone());
+        (reader.compiled, reader.origin) = (Some(stored.compiled.clone()), Some(0));
+        reader.apply(&text)?;
+        let states = TableState::find(&stored.model, &collection)
+            .zip(TableState::find(&reader.model, &collection));
+        let moved = read_move(&text);
+        // Only the statement tells a renamed column from one that is dropped and another added.
+        let tokens = tokenize(&text);
+        let hides_rename = moved.is_none()
+            && (TokenCursor(&tokens).contains("rename")
+                || TokenCursor(&tokens)
+                    .literals()
+                    .any(|body| TokenCursor(&tokenize(body)).contains("rename")));
+        let is_recreated = plan.collections.iter().any(|it| it.is_recreated);
+        let is_possible = rewrites.is_empty() && !hides_rename && !is_recreated;
+        let Some((old, new)) =
+            states.filter(|(old, new)| is_possible && can_rewrite(old, new, moved.as_ref()))
+        else {
+            return Err(refuse_rewrite(reason, position));
+        };
+        let actions = match moved {
+            Some(moved) => list_move_actions(text, &old, &new, &moved),
+            None => Some(list_fill_actions(text, &old, &new)),
+        };
+        for action in actions.ok_or_else(|| refuse_rewrite(reason, position))? {
+            self.push(position, action);
+        }
+        self.commit(&plan)
+    }
+}
+
+fn define(text: Option<String>, temporary: Option<TemporaryColumn>) -> StepAction {
+    StepAction::Define { statements: text.into_iter().collect(), is_rewrite: true, temporary }
+}
+
+/// The steps for added and dropped columns, and for new constraints.
+fn list_fill_actions(text: String, old: &TableState, new: &TableState) -> Vec<StepAction> {
+    let added = new.record.columns.iter().filter(|it| old.find_column(&it.name).is_none());
+    let verifications = new.verify_constraints(Some(old));
+    // Violations are found before the constraint refuses updates of those rows. The second pass
+    // covers the rows that were written in between.
+    let mut actions = if added.clone().count() == 0 { verifications.clone() } else { Vec::new() };
+    actions.push(define(Some(text), None));
+    let filled = added.filter(|column| column.source() != SqlColumnSource::Plain);
+    let filled: Vec<_> = filled.map(|column| quote_always(&column.name)).collect();
+    if !filled.is_empty() {
+        let assignments: Vec<_> = filled.iter().map(|it| format!("{it} = default")).collect();
+        let missing: Vec<_> = filled.iter().map(|it| format!("{it} is null")).collect();
+        actions.push(new.update(&assignments.join(", "), missing.join(" or ")));
+    }
+    if old.record.columns.iter().any(|it| new.find_column(&it.name).is_none()) {
+        actions.push(new.remove_dropped_fields());
+    }
+    actions.extend(verifications);
+    actions
+}
+
+/// The steps that move values through a temporary column.
+fn list_move_actions(
+    text: String,
+    old: &TableState,
+    new: &TableState,
+    moved: &ColumnMove,
+) -> Option<Vec<StepAction>> {
+    let (source, target) = match moved {
+        ColumnMove::Rename { from, to } => (from.as_str(), new.find_column(to)?),
+        ColumnMove::Retype { column, .. } => (CONVERTED_COLUMN, new.find_column(column)?),
+    };
+    let temporary = TemporaryColumn {
+        collection: name_collection(&new.key),
+        name: source.to_owned(),
+        sql_type: target.sql_type.clone(),
+        stores_integer_id: target.stores_integer_id,
+    };
+    let (source, name) = (quote_always(source), quote_always(&target.name));
+    let mut actions = Vec::new();
+    if let ColumnMove::Retype { expression, .. } = moved {
+        // This is never true. It raises the error of a value that cannot be converted.
+        let converts = format!("length((({expression})::{})::text) < 0", target.sql_type);
+        let message = format!("column {name} was written while its type was being changed");
+        actions.extend([
+            old.verify(converts, "22000", format!("column {name} cannot be converted")),
+            define(None, Some(temporary.clone())),
+            old.update(&format!("{source} = ({expression}), {name} = null"), "true".to_owned()),
+            old.verify(format!("{name} is not null"), "55000", message),
+        ]);
+    }
+    actions.extend([
+        define(Some(text), Some(temporary)),
+        new.update(&format!("{name} = {source}"), format!("{source} is not null")),
+        define(None, None),
+        new.remove_dropped_fields(),
+    ]);
+    actions.extend(new.verify_constraints(None));
+    Some(actions)
+}

@@ -13,7 +13,8 @@ use crate::shared::output::{self, CommandOutput, OutputFormat};
 use crate::shared::{os, version};
 use crate::tools::commands::{
     admin, api_key, audit, bulk, cert, cluster, collection, dashboard, explain, function, index,
-    logs as node_logs, policy, project, query, rate_limit, snapshot, sql, transaction, types,
+    logs as node_logs, policy, project, query, rate_limit, snapshot, sql, sql_migration,
+    transaction, types,
 };
 use crate::tools::{backup, bench, export, import, migration};
 
@@ -113,6 +114,9 @@ enum AerodbCommand {
     Transaction(transaction::TransactionCommand),
     /// Run SQL statements, and define tables, functions and triggers
     Sql(sql::SqlCommand),
+    /// Apply a directory of SQL migrations, and resume or revert one that failed
+    #[command(subcommand)]
+    Migration(sql_migration::MigrationCommand),
     /// Generate type definitions from collection schemas and SQL definitions
     #[command(subcommand)]
     Types(types::TypesCommand),
@@ -240,6 +244,7 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         AerodbCommand::Delete(command) => on_one_core(bulk::delete(command, output)),
         AerodbCommand::Transaction(command) => on_one_core(transaction::run(command, output)),
         AerodbCommand::Sql(command) => on_one_core(sql::run(command, output)),
+        AerodbCommand::Migration(command) => on_one_core(sql_migration::run(command, output)),
         AerodbCommand::Types(command) => on_one_core(types::run(command, output)),
         AerodbCommand::Admin(command) => on_one_core(admin::run(command, output)),
         AerodbCommand::ApiKey(command) => on_one_core(api_key::run(command, output)),

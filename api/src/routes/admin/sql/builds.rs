@@ -88,6 +88,13 @@ impl StartedBuilds {
     }
 }
 
+/// Whether any work on the collection is in progress, or the first failure.
+pub(super) fn is_building(collection: &proto::Collection) -> Result<bool, Problem> {
+    let indexes = collection.indexes.iter().map(|index| BackgroundWork::Index(index.name.clone()));
+    let mut all = indexes.chain([BackgroundWork::References, BackgroundWork::Schema]);
+    all.try_fold(false, |is_found, work| Ok(is_in_progress(collection, &work)? || is_found))
+}
+
 fn is_in_progress(collection: &proto::Collection, work: &BackgroundWork) -> Result<bool, Problem> {
     let table = &collection.name;
     match work {

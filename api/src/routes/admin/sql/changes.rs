@@ -48,6 +48,7 @@ pub(super) async fn apply(
     loop {
         attempts += 1;
         let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
+        super::migrations::check_idle(&view)?;
         let (revision, planning, plan) = (view.revision(), state.clone(), plan.clone());
         let (changes, notices) = run_planner(state, caller, move || {
             let catalog = stored::read_catalog(&view);
@@ -157,7 +158,7 @@ pub(in crate::routes::admin) fn check_empty(
     Ok(())
 }
 
-fn list_changes(
+pub(super) fn list_changes(
     state: &ApiState,
     view: &StateView,
     plan: &DefinitionPlan,
@@ -257,7 +258,7 @@ fn name_collection(change: &Change) -> Option<String> {
     }
 }
 
-fn references_users(change: &Change) -> bool {
+pub(super) fn references_users(change: &Change) -> bool {
     let references = match change {
         Change::CreateCollection(create) => &create.references,
         Change::ChangeSettings(proto::ChangeSettings { references: Some(new), .. }) => {

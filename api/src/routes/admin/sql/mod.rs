@@ -3,11 +3,13 @@
 //! A script is checked as a whole, and then runs as a series of transactions ([`script`]).
 //! Definitions become one catalog change ([`changes`]); data statements run in the interpreter.
 
+pub(super) mod adopt;
 mod builds;
 pub(super) mod changes;
 mod errors;
 pub(super) mod guard;
 pub(super) mod listing;
+pub(super) mod migrations;
 pub(super) mod native;
 mod redaction;
 pub(super) mod restore;

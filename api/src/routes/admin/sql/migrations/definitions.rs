@@ -1,0 +1,192 @@
+//! The catalog changes of a migration and of its revert.
+//!
+//! Between steps, a table whose policies the migration changes has only its restrictive policies, a
+//! changed function has no grantees, and files keep their earlier policies. The stored SQL of a
+//! table is always complete, so opening it only translates that SQL again.
+
+use std::collections::BTreeMap;
+
+use aerodb_ddl::{
+    CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, TemporaryColumn, classify_script,
+    plan_files, plan_statements,
+};
+use aerodb_engine::StateView;
+use aerodb_proto as proto;
+
+use super::super::errors::convert_error;
+use super::super::stored;
+use super::records::{MigrationPlan, RunState, compute_checksum};
+use aerodb_api_http::error::Problem;
+
+/// The role that can call a function while it is closed.
+const SERVICE_ROLE: &str = "service_role";
+
+/// Identifies a function together with its grantees.
+pub(super) fn compute_fingerprint(function: &proto::SqlFunctionSource) -> String {
+    compute_checksum(&format!("{:?}{}", function.grantees, function.source))
+}
+
+/// The definitions as the statements so far have left them.
+fn read_catalog(view: &StateView, run: &RunState) -> StoredCatalog {
+    let mut catalog = stored::read_catalog(view);
+    for function in &mut catalog.definitions.functions {
+        if let Some(grantees) = run.withheld.get(&compute_checksum(&function.source)) {
+            function.grantees.clone_from(grantees);
+        }
+    }
+    catalog
+}
+
+/// Adds the tables that the migration manages and `plan` leaves alone, and the shared definitions.
+fn complete_plan(
+    catalog: &StoredCatalog,
+    migration: &MigrationPlan,
+    plan: &mut DefinitionPlan,
+) -> Result<(), Problem> {
+    let translated = stored::translate_catalog(catalog)?;
+    let mut unchanged = Vec::new();
+    for found in &catalog.collections {
+        let name = &found.name;
+        let is_managed = migration.closed.contains(name) || migration.originals.contains_key(name);
+        if let Some(table) = translated.get(name)
+            && is_managed
+            && plan.collections.iter().all(|change| change.name != *name)
+        {
+            unchanged.push(CollectionChange {
+                name: name.clone(),
+                before: Some(table.clone()),
+                after: Some(table.clone()),
+                table: found.table.clone(),
+                ..CollectionChange::default()
+            });
+        }
+    }
+    plan.collections.extend(unchanged);
+    plan.definitions.get_or_insert_with(|| catalog.definitions.clone());
+    Ok(())
+}
+
+fn close_table(change: &mut CollectionChange) {
+    if let Some(after) = &mut change.after {
+        after.policies.retain(|policy| policy["kind"] == "restrictive");
+    }
+}
+
+/// Closes the changed functions, and returns their grantees.
+fn close_functions(
+    migration: &MigrationPlan,
+    plan: &mut DefinitionPlan,
+) -> BTreeMap<String, Vec<String>> {
+    let mut withheld = BTreeMap::new();
+    for function in plan.definitions.iter_mut().flat_map(|it| &mut it.functions) {
+        if !migration.open_functions.contains(&compute_fingerprint(function)) {
+            let grantees = std::mem::take(&mut function.grantees);
+            if grantees.iter().any(|role| role == "public" || role == SERVICE_ROLE) {
+                function.grantees.push(SERVICE_ROLE.to_owned());
+            }
+            withheld.insert(compute_checksum(&function.source), grantees);
+        }
+    }
+    withheld
+}
+
+fn add_temporary_column(table: &mut proto::SqlTableSchema, column: &TemporaryColumn) {
+    table.checks.clear();
+    for other in table.columns.iter_mut().filter(|it| !table.primary_key.contains(&it.name)) {
+        other.not_null = false;
+    }
+    table.columns.push(proto::SqlColumn {
+        name: column.name.clone(),
+        sql_type: column.sql_type.clone(),
+        stores_integer_id: column.stores_integer_id,
+        ..Default::default()
+    });
+}
+
+/// Plans a step of definitions, and advances `run` past it.
+pub(super) fn plan_step(
+    view: &StateView,
+    migration: &MigrationPlan,
+    run: RunState,
+    (statements, is_rewrite, temporary): (&[String], bool, Option<&TemporaryColumn>),
+) -> Result<(DefinitionPlan, RunState), Problem> {
+    let (catalog, script) = (read_catalog(view, &run), statements.join("\n;\n"));
+    let statements = classify_script(&script).map_err(|error| convert_error(&error))?;
+    let mut plan =
+        plan_statements(&catalog, &statements).map_err(|failure| convert_error(&failure.error))?;
+    complete_plan(&catalog, migration, &mut plan)?;
+    let mut run = run.finish_step();
+    let is_last = run.progress.step == run.progress.step_count;
+    run.progress.has_changes = true;
+    plan.file_policies_before.clone_from(&migration.file_policies);
+    for change in &mut plan.collections {
+        run.progress.has_writes |= change.is_recreated || stored::is_drop(change);
+        if is_rewrite && !change.is_recreated {
+            change.requires_empty = None;
+        }
+        if let Some((table, column)) = change.table.as_mut().zip(temporary)
+            && column.collection == change.name
+        {
+            add_temporary_column(table, column);
+        }
+        if !is_last && migration.closed.contains(&change.name) {
+            close_table(change);
+        }
+    }
+    if is_last {
+        run.withheld.clear();
+    } else {
+        run.withheld = close_functions(migration, &mut plan);
+        plan.file_policies_after.clone_from(&plan.file_policies_before);
+    }
+    Ok((plan, run))
+}
+
+/// Plans the return to the earlier definitions. While `awaits_rows`, the tables stay closed, and
+/// lack the native constraints that their half-migrated rows may violate.
+pub(super) fn plan_revert(
+    view: &StateView,
+    migration: &MigrationPlan,
+    run: &RunState,
+    awaits_rows: bool,
+) -> Result<DefinitionPlan, Problem> {
+    let catalog = read_catalog(view, run);
+    let mut scripts = stored::render_scripts(&catalog);
+    for (name, original) in &migration.originals {
+        scripts.remove(name);
+        scripts.extend(original.clone().map(|script| (name.clone(), script)));
+    }
+    let files: Vec<_> = scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
+    let mut plan = plan_files(&catalog, &files).map_err(|failure| convert_error(&failure.error))?;
+    complete_plan(&catalog, migration, &mut plan)?;
+    if run.progress.step < run.progress.step_count {
+        // The last step has not replaced them yet.
+        plan.file_policies_before.clone_from(&migration.file_policies);
+    }
+    for change in &mut plan.collections {
+        change.requires_empty = None;
+        if !awaits_rows {
+            continue;
+        }
+        close_table(change);
+        let (Some(after), Some(live)) = (&mut change.after, view.collection(&change.name)) else {
+            continue;
+        };
+        after.definition.remove("schema");
+        let before = change.before.as_ref();
+        after.indexes.retain(|index| {
+            before.is_some_and(|it| it.indexes.contains(index))
+                && live.indexes.iter().any(|it| index["name"] == it.name)
+        });
+        after.references.retain(|reference| {
+            before.is_some_and(|it| it.references.contains(reference))
+                && live
+                    .indexes
+                    .iter()
+                    .filter(|it| it.reference.is_some())
+                    .flat_map(|it| &it.fields)
+                    .any(|it| reference["field"] == it.path)
+        });
+    }
+    Ok(plan)
+}

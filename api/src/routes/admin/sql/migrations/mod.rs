@@ -1,0 +1,197 @@
+//! `/admin/sql/migrations`: applies SQL migrations in steps, and records them.
+//!
+//! A migration is planned once ([`planning`]) and stored ([`records`]). Each step commits together
+//! with the migration's progress, on the condition that the progress has not changed, so a step
+//! takes effect once however many clients drive it ([`runner`]). Access that the migration changes
+//! stays closed until its last step ([`definitions`]).
+
+mod definitions;
+mod planning;
+mod records;
+mod runner;
+
+use aerodb_engine::StateView;
+use aerodb_engine::prepare::SystemWrite;
+use aerodb_raft::ReadConsistency;
+use axum::extract::State;
+use axum::response::Response;
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+use super::errors::sql_problem;
+use super::{run_planner, stored};
+use aerodb_api_core::audit::with_audit_entry;
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::request::body::JsonBody;
+use aerodb_api_core::request::params::NoQuery;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+use aerodb_api_http::response::serialized;
+use aerodb_api_http::response::shapes::ProblemResponses;
+use records::{AppliedMigration, MigrationLedger, MigrationProgress, compute_checksum};
+use runner::MigrationRunner;
+
+/// The size of a request, which can contain all pending files.
+const BODY_BYTES_MAX: usize = 8 << 20;
+/// The size of a version, a name or a snapshot's name.
+const LABEL_BYTES_MAX: usize = 255;
+
+/// A migration file.
+#[derive(Clone, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SqlMigrationFile {
+    version: String,
+    name: String,
+    sql: String,
+}
+
+/// What to do with migrations.
+#[derive(Deserialize, ToSchema)]
+#[serde(tag = "action", rename_all = "snake_case")]
+pub(crate) enum SqlMigrationRequest {
+    /// Plans the files in order, and changes nothing.
+    Check { files: Vec<SqlMigrationFile> },
+    /// Records the files as applied without running them.
+    Mark { files: Vec<SqlMigrationFile> },
+    /// Plans a file and makes it the current migration. `snapshot` has the rows for a revert.
+    Start { file: SqlMigrationFile, snapshot: String },
+    /// Runs steps of the current migration for about two seconds.
+    Advance { version: String },
+    /// Records a migration that is `ready`, after the client has created its buckets.
+    Finish { version: String },
+    /// Forgets the current migration if it has changed nothing.
+    Abandon { version: String },
+    /// Restores the earlier definitions. The client then restores `restores` from the snapshot.
+    Revert { version: String },
+    /// Restores the earlier access, and forgets the migration.
+    FinishRevert { version: String },
+}
+
+/// The migrations of a cluster.
+#[derive(Default, Serialize, ToSchema)]
+pub(crate) struct SqlMigrationStatus {
+    applied: Vec<AppliedMigration>,
+    /// The migration that has started and not finished.
+    current: Option<MigrationProgress>,
+    /// For `check`, the notices about the definitions.
+    notices: Vec<String>,
+    /// For `check`, whether a file rewrites a table or creates buckets.
+    needs_migration: bool,
+    /// For `advance`, the buckets that a `ready` migration still needs.
+    #[schema(value_type = Vec<Object>)]
+    buckets: Vec<Value>,
+    /// For `revert`, the collections to restore from the snapshot.
+    restores: Vec<String>,
+}
+
+/// Refuses other definitions during a migration, whose stored steps assume its own.
+pub(super) fn check_idle(view: &StateView) -> Result<(), Problem> {
+    match records::read_progress(view)? {
+        Some(progress) => Err(report_unfinished(&progress)),
+        None => Ok(()),
+    }
+}
+
+fn report_unfinished(progress: &MigrationProgress) -> Problem {
+    let message = format!(
+        "migration {} is unfinished; run `aerodb migration resume` or `aerodb migration revert`",
+        progress.version
+    );
+    sql_problem("55006", message)
+}
+
+/// Lists the applied SQL migrations, and the progress of the current one.
+#[utoipa::path(
+    get, path = "/admin/sql/migrations", tag = "admin", operation_id = "listSqlMigrations",
+    responses((status = 200, body = SqlMigrationStatus), ProblemResponses)
+)]
+pub(in crate::routes::admin) async fn list(
+    State(state): State<ApiState>,
+    caller: Caller,
+    _: NoQuery,
+) -> Result<Response, Problem> {
+    respond(&state, &caller, SqlMigrationStatus::default()).await
+}
+
+/// Checks, applies or reverts SQL migrations.
+///
+/// `aerodb migration` calls this route. Every action can be repeated safely.
+#[utoipa::path(
+    post, path = "/admin/sql/migrations", tag = "admin", operation_id = "changeSqlMigrations",
+    request_body = SqlMigrationRequest,
+    responses((status = 200, body = SqlMigrationStatus), ProblemResponses)
+)]
+pub(in crate::routes::admin) async fn change(
+    State(state): State<ApiState>,
+    caller: Caller,
+    _: NoQuery,
+    JsonBody(request): JsonBody<SqlMigrationRequest, BODY_BYTES_MAX>,
+) -> Result<Response, Problem> {
+    let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    stored::check_feature_level(&view)?;
+    let (runner, mut status) =
+        (MigrationRunner { state: &state, caller: &caller }, SqlMigrationStatus::default());
+    match request {
+        SqlMigrationRequest::Check { files } => {
+            check_idle(&view)?;
+            let planning = state.clone();
+            let check = move || planning::check_files(&planning, &view, &files);
+            (status.notices, status.needs_migration) = run_planner(&state, &caller, check).await?;
+        }
+        SqlMigrationRequest::Mark { files } => {
+            check_idle(&view)?;
+            let mut ledger = MigrationLedger::read(&view)?;
+            for file in &files {
+                check_labels(&[&file.version, &file.name])?;
+                ledger.record(AppliedMigration {
+                    version: file.version.clone(),
+                    name: file.name.clone(),
+                    checksum: compute_checksum(&file.sql),
+                    applied_at: aerodb_engine::rfc3339(state.now_ms()),
+                    is_marked: true,
+                });
+            }
+            let versions: Vec<_> = files.iter().map(|file| file.version.as_str()).collect();
+            let detail = json!({ "count": versions.len(), "last": versions.last() });
+            let write = ledger.save(SystemWrite::new())?;
+            runner
+                .submit(with_audit_entry(write, &caller, "sql_migrations_marked", "sql", detail)?)
+                .await?;
+        }
+        SqlMigrationRequest::Start { file, snapshot } => {
+            check_labels(&[&file.version, &file.name, &snapshot])?;
+            runner.start(view, file, snapshot).await?;
+        }
+        SqlMigrationRequest::Advance { version } => {
+            status.buckets = runner.advance(&version).await?
+        }
+        SqlMigrationRequest::Finish { version } => runner.finish(&version).await?,
+        SqlMigrationRequest::Abandon { version } => runner.abandon(&version).await?,
+        SqlMigrationRequest::Revert { version } => {
+            status.restores = runner.revert(&version).await?
+        }
+        SqlMigrationRequest::FinishRevert { version } => runner.finish_revert(&version).await?,
+    }
+    respond(&state, &caller, status).await
+}
+
+fn check_labels(labels: &[&str]) -> Result<(), Problem> {
+    if labels.iter().all(|label| label.len() <= LABEL_BYTES_MAX) {
+        return Ok(());
+    }
+    let message = format!("a version or name can have at most {LABEL_BYTES_MAX} bytes");
+    Err(Problem::parameter("file", message))
+}
+
+async fn respond(
+    state: &ApiState,
+    caller: &Caller,
+    status: SqlMigrationStatus,
+) -> Result<Response, Problem> {
+    let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
+    let (applied, current) =
+        (MigrationLedger::read(&view)?.applied, records::read_progress(&view)?);
+    serialized(StatusCode::OK, &SqlMigrationStatus { applied, current, ..status })
+}

@@ -1,0 +1,169 @@
+//! Plans migration files, with what is needed to keep access closed and to revert.
+
+use std::collections::BTreeSet;
+
+use aerodb_ddl::{DefinitionPlan, StepAction, StoredCatalog, plan_migration};
+use aerodb_engine::StateView;
+use aerodb_engine::sql::interpreter::{SqlError, SqlResult};
+
+use super::super::errors::convert_error;
+use super::super::{changes, stored};
+use super::SqlMigrationFile;
+use super::definitions::compute_fingerprint;
+use super::records::MigrationPlan;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+
+/// The notices that one check returns.
+const NOTICES_MAX: usize = 200;
+
+/// The state that the files so far would leave.
+struct SimulatedCluster<'a> {
+    state: &'a ApiState,
+    view: &'a StateView,
+    catalog: StoredCatalog,
+    populated: BTreeSet<String>,
+    notices: Vec<String>,
+}
+
+/// Plans `files` in order. Returns their warnings, and whether one rewrites rows or has buckets.
+pub(super) fn check_files(
+    state: &ApiState,
+    view: &StateView,
+    files: &[SqlMigrationFile],
+) -> Result<(Vec<String>, bool), Problem> {
+    let (mut cluster, mut needs_migration) = (SimulatedCluster::read(state, view)?, false);
+    for file in files {
+        let script = cluster.plan_file(file)?.script;
+        let mut actions = script.steps.iter().map(|step| &step.action);
+        needs_migration |= !script.buckets.is_empty()
+            || actions.any(|it| {
+                matches!(
+                    it,
+                    StepAction::Verify { .. } | StepAction::Write { fires_triggers: false, .. }
+                )
+            });
+    }
+    // Later files usually settle what the first notices are about.
+    let skipped = cluster.notices.len().saturating_sub(NOTICES_MAX);
+    Ok((cluster.notices.split_off(skipped), needs_migration))
+}
+
+/// Plans one file on the current state.
+pub(super) fn plan_start(
+    state: &ApiState,
+    view: &StateView,
+    file: &SqlMigrationFile,
+) -> Result<MigrationPlan, Problem> {
+    let mut cluster = SimulatedCluster::read(state, view)?;
+    let before = cluster.catalog.clone();
+    let mut plan = cluster.plan_file(file)?;
+    let translated = stored::translate_catalog(&before)?;
+    for step in &plan.script.steps {
+        let StepAction::Define { temporary: Some(column), .. } = &step.action else { continue };
+        // A policy must not decide on a column whose values are being moved.
+        let name = format!("\"{}\"", column.collection);
+        let readers = translated.values().filter(|it| {
+            it.name != changes::OBJECTS
+                && it.policies.iter().any(|policy| policy.to_string().contains(&name))
+        });
+        plan.closed.extend(readers.map(|it| it.name.clone()).chain([column.collection.clone()]));
+    }
+    plan.file_policies =
+        translated.get(changes::OBJECTS).map(|it| it.policies.clone()).unwrap_or_default();
+    plan.open_functions = before.definitions.functions.iter().map(compute_fingerprint).collect();
+    plan.affected = list_affected(view, &before, &file.sql, &plan);
+    Ok(plan)
+}
+
+impl<'a> SimulatedCluster<'a> {
+    fn read(state: &'a ApiState, view: &'a StateView) -> Result<Self, Problem> {
+        let mut populated = BTreeSet::new();
+        for collection in view.collections() {
+            if view.stats(&collection)?.documents > 0 {
+                populated.insert(collection.name.clone());
+            }
+        }
+        Ok(Self {
+            state,
+            view,
+            catalog: stored::read_catalog(view),
+            populated,
+            notices: Vec::new(),
+        })
+    }
+
+    fn plan_file(&mut self, file: &SqlMigrationFile) -> Result<MigrationPlan, Problem> {
+        let Self { state, view, catalog, populated, notices } = self;
+        let (scripts, mut planned) = (stored::render_scripts(catalog), MigrationPlan::default());
+        let mut review = |before: &StoredCatalog,
+                          plan: &DefinitionPlan|
+         -> SqlResult<StoredCatalog> {
+            changes::check_plan(state, view, before, plan).map_err(|problem| {
+                let sqlstate = problem.sql().map_or("42P17", |it| it.sqlstate.as_str());
+                SqlError::new(sqlstate, problem.detail())
+            })?;
+            let tables = plan.collections.iter().map(|change| change.name.as_str());
+            for name in tables.chain(plan.definitions.iter().map(|_| stored::DEFINITIONS_FILE)) {
+                planned.originals.insert(name.to_owned(), scripts.get(name).cloned());
+            }
+            for change in &plan.collections {
+                let policies =
+                    [&change.before, &change.after].map(|it| it.as_ref().map(|it| &it.policies));
+                if policies[0] != policies[1] || change.is_recreated {
+                    planned.closed.insert(change.name.clone());
+                }
+            }
+            let warnings = plan.notices.iter().filter(|notice| notice.level == "warning");
+            notices.extend(warnings.map(|it| format!("{}: {}", file.version, it.message)));
+            Ok(stored::apply_plan(before, plan))
+        };
+        let sql = file.sql.strip_prefix('\u{feff}').unwrap_or(&file.sql);
+        let script = plan_migration(catalog, populated, sql, &mut review)
+            .map_err(|error| convert_error(&error).with("version", file.version.as_str()))?;
+        Ok(MigrationPlan { script, ..planned })
+    }
+}
+
+/// The collections that the script names, directly or through functions, triggers and cascades.
+fn list_affected(
+    view: &StateView,
+    before: &StoredCatalog,
+    sql: &str,
+    plan: &MigrationPlan,
+) -> BTreeSet<String> {
+    let split_words = |text: &str| -> Vec<String> {
+        let words = text.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '-');
+        words.flat_map(|word| word.split('-').chain([word])).map(str::to_lowercase).collect()
+    };
+    let schema = view.sql_schema();
+    let mut words: BTreeSet<String> = split_words(sql).into_iter().collect();
+    let mut affected = BTreeSet::new();
+    loop {
+        let known = (words.len(), affected.len());
+        for function in schema.catalog().functions() {
+            if words.contains(&function.name().1.to_lowercase()) {
+                words.extend(split_words(function.source()));
+            }
+        }
+        for found in &before.collections {
+            let own_name = found.table.as_ref().map(|it| &it.name).filter(|it| !it.is_empty());
+            let cascades = view.collection(&found.name).is_some_and(|collection| {
+                let mut references =
+                    collection.indexes.iter().filter_map(|it| it.reference.as_ref());
+                references.any(|it| affected.contains(&it.collection))
+            });
+            if cascades
+                || plan.originals.contains_key(&found.name)
+                || words.contains(&own_name.unwrap_or(&found.name).to_lowercase())
+            {
+                affected.insert(found.name.clone());
+                let triggers = found.table.iter().flat_map(|table| &table.triggers);
+                words.extend(triggers.flat_map(|trigger| split_words(trigger)));
+            }
+        }
+        if known == (words.len(), affected.len()) {
+            return affected;
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! The documents of `_sql_migrations`: the ledger, and the current migration's plan and progress.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_ddl::MigrationSteps;
+use aerodb_engine::StateView;
+use aerodb_engine::prepare::{SystemCollection, SystemWrite};
+use aerodb_proto::precondition::Kind as Condition;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+use utoipa::ToSchema;
+
+use aerodb_api_core::access::TypedCollection;
+use aerodb_api_http::error::Problem;
+
+const MIGRATIONS: SystemCollection =
+    SystemCollection { name: "_sql_migrations", indexes: &[], history_seconds: 0 };
+const LEDGER_ID: &str = "ledger";
+/// Only one migration can insert this document.
+const PROGRESS_ID: &str = "progress";
+/// The part of a plan that one document holds. Escaping can double it.
+const CHUNK_BYTES_MAX: usize = 256 << 10;
+/// The start of the versions of scripts that are not files. Only the last one is remembered.
+const SCRIPT_PREFIX: &str = "script-";
+
+/// A value as JSON in a string, because its keys need not be valid field names.
+#[derive(Serialize, Deserialize)]
+struct StoredJson {
+    json: String,
+    #[serde(rename = "_revision", default, skip_serializing)]
+    revision: u64,
+}
+
+/// A migration that was applied.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub(crate) struct AppliedMigration {
+    pub(super) version: String,
+    pub(super) name: String,
+    /// The SHA-256 digest of the script.
+    pub(super) checksum: String,
+    pub(super) applied_at: String,
+    /// Whether it was recorded without being run.
+    pub(super) is_marked: bool,
+}
+
+/// The applied migrations.
+pub(super) struct MigrationLedger {
+    pub(super) applied: Vec<AppliedMigration>,
+    revision: Option<u64>,
+}
+
+/// The phase of an unfinished migration.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum MigrationPhase {
+    #[default]
+    Running,
+    /// All steps have run.
+    Ready,
+    Reverting,
+}
+
+/// How far the current migration is.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+pub(crate) struct MigrationProgress {
+    pub(super) version: String,
+    pub(super) name: String,
+    pub(super) checksum: String,
+    /// The snapshot from before the first step.
+    pub(super) snapshot: String,
+    pub(super) phase: MigrationPhase,
+    /// The number of finished steps.
+    pub(super) step: usize,
+    pub(super) step_count: usize,
+    /// The number of finished batches of the current step.
+    pub(super) batches: u64,
+    /// Whether a step has changed definitions or rows.
+    pub(super) has_changes: bool,
+    /// Whether a step has written or dropped rows.
+    pub(super) has_writes: bool,
+}
+
+/// The progress, with what only the runner needs.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct RunState {
+    pub(super) progress: MigrationProgress,
+    /// The last key that the current step has covered.
+    pub(super) cursor: Option<String>,
+    /// How often the batches of the current step were halved.
+    pub(super) halvings: u32,
+    /// The grantees of closed functions, by the checksum of their source.
+    pub(super) withheld: BTreeMap<String, Vec<String>>,
+    chunk_count: usize,
+    #[serde(skip)]
+    pub(super) revision: u64,
+}
+
+/// What is known about a migration before its first step.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct MigrationPlan {
+    pub(super) script: MigrationSteps,
+    /// The earlier SQL files that the migration changes; `None` for those that it creates.
+    pub(super) originals: BTreeMap<String, Option<String>>,
+    /// The collections that clients cannot access until the last step.
+    pub(super) closed: BTreeSet<String>,
+    /// The fingerprints of the functions that stay callable.
+    pub(super) open_functions: BTreeSet<String>,
+    /// The earlier policies of files, which stay in effect until the last step.
+    pub(super) file_policies: Vec<Value>,
+    /// The existing collections whose rows the migration can change.
+    pub(super) affected: BTreeSet<String>,
+}
+
+pub(super) fn compute_checksum(text: &str) -> String {
+    Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+}
+
+fn encode(value: &impl Serialize) -> Result<StoredJson, Problem> {
+    Ok(StoredJson { json: serde_json::to_string(value).map_err(Problem::internal)?, revision: 0 })
+}
+
+fn read<T: DeserializeOwned>(view: &StateView, id: &str) -> Result<Option<(T, u64)>, Problem> {
+    let Some(stored) = MIGRATIONS.get::<StoredJson>(view, id)? else { return Ok(None) };
+    Ok(Some((serde_json::from_str(&stored.json).map_err(Problem::internal)?, stored.revision)))
+}
+
+pub(super) fn read_progress(view: &StateView) -> Result<Option<MigrationProgress>, Problem> {
+    Ok(RunState::read(view)?.map(|run| run.progress))
+}
+
+impl MigrationLedger {
+    pub(super) fn read(view: &StateView) -> Result<Self, Problem> {
+        let (applied, revision) = read::<Vec<AppliedMigration>>(view, LEDGER_ID)?.unzip();
+        Ok(Self { applied: applied.unwrap_or_default(), revision })
+    }
+
+    pub(super) fn record(&mut self, migration: AppliedMigration) {
+        self.applied
+            .retain(|it| it.version != migration.version && !it.version.starts_with(SCRIPT_PREFIX));
+        self.applied.push(migration);
+    }
+
+    /// Stores the ledger, unless it has changed since it was read.
+    pub(super) fn save(&self, write: SystemWrite) -> Result<SystemWrite, Problem> {
+        let condition = self.revision.map_or(Condition::IfAbsent(true), Condition::IfRevision);
+        Ok(write.put(&MIGRATIONS, LEDGER_ID, &encode(&self.applied)?)?.when(condition))
+    }
+}
+
+impl RunState {
+    pub(super) fn read(view: &StateView) -> Result<Option<Self>, Problem> {
+        Ok(read::<Self>(view, PROGRESS_ID)?.map(|(run, revision)| Self { revision, ..run }))
+    }
+
+    /// Stores a new migration, unless there is a current one.
+    pub(super) fn create(
+        progress: MigrationProgress,
+        plan: &MigrationPlan,
+    ) -> Result<SystemWrite, Problem> {
+        let (encoded, mut write, mut chunk_count) = (encode(plan)?, SystemWrite::new(), 0_usize);
+        let mut rest = encoded.json.as_str();
+        while !rest.is_empty() {
+            let (chunk, after) = rest.split_at(rest.floor_char_boundary(CHUNK_BYTES_MAX));
+            let document = StoredJson { json: chunk.to_owned(), revision: 0 };
+            write = write.put(&MIGRATIONS, &format!("plan-{chunk_count}"), &document)?;
+            (rest, chunk_count) = (after, chunk_count + 1);
+        }
+        let run = Self { progress, chunk_count, ..Self::default() };
+        Ok(write.insert(&MIGRATIONS, PROGRESS_ID, &encode(&run)?)?)
+    }
+
+    pub(super) fn read_plan(&self, view: &StateView) -> Result<MigrationPlan, Problem> {
+        let mut json = String::new();
+        for chunk in 0..self.chunk_count {
+            let stored = MIGRATIONS.get::<StoredJson>(view, &format!("plan-{chunk}"))?;
+            json.extend(stored.map(|it| it.json));
+        }
+        serde_json::from_str(&json).map_err(Problem::internal)
+    }
+
+    /// The state after the current step.
+    pub(super) fn finish_step(mut self) -> Self {
+        self.progress.step += 1;
+        (self.progress.batches, self.cursor, self.halvings) = (0, None, 0);
+        self
+    }
+
+    /// Stores the state, unless another request has since it was read.
+    pub(super) fn save(&self) -> Result<SystemWrite, Problem> {
+        let write = SystemWrite::new().put(&MIGRATIONS, PROGRESS_ID, &encode(self)?)?;
+        Ok(write.when(Condition::IfRevision(self.revision)))
+    }
+
+    /// Deletes the state and the plan, under the same condition.
+    pub(super) fn remove(&self) -> Result<SystemWrite, Problem> {
+        let write = SystemWrite::new().delete(&MIGRATIONS, PROGRESS_ID)?;
+        let mut write = write.when(Condition::IfRevision(self.revision));
+        for chunk in 0..self.chunk_count {
+            write = write.delete(&MIGRATIONS, &format!("plan-{chunk}"))?;
+        }
+        Ok(write)
+    }
+}

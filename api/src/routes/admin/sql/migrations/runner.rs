@@ -1,0 +1,376 @@
+//! Runs the steps of the current migration.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aerodb_ddl::{DefinitionPlan, RowSelection, StepAction};
+use aerodb_engine::StateView;
+use aerodb_engine::credential::USERS;
+use aerodb_engine::prepare::SystemWrite;
+use aerodb_proto as proto;
+use aerodb_raft::ReadConsistency;
+use serde_json::{Value, json};
+
+use super::super::errors::sql_problem;
+use super::super::{builds, changes, run_planner};
+use super::records::{
+    AppliedMigration, MigrationLedger, MigrationPhase, MigrationPlan, MigrationProgress, RunState,
+    compute_checksum,
+};
+use super::{SqlMigrationFile, definitions, planning, report_unfinished};
+use aerodb_api_core::audit::with_audit_entry;
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
+use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
+
+/// A request starts no further step after this time.
+const ADVANCE_TIME_MAX: Duration = Duration::from_secs(2);
+/// How often a step that waits for an index build or a validation looks again.
+const BUILD_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The rows of a batch that writes. A batch that exceeds a limit is halved.
+const WRITE_BATCH_ROWS_MAX: u64 = 256;
+/// The rows of a batch that only reads.
+const VERIFY_BATCH_ROWS_MAX: u64 = 8_192;
+
+/// The current migration in one view.
+#[derive(Clone)]
+struct CurrentMigration {
+    view: Arc<StateView>,
+    run: RunState,
+    plan: Arc<MigrationPlan>,
+}
+
+/// Serves one request.
+pub(super) struct MigrationRunner<'a> {
+    pub(super) state: &'a ApiState,
+    pub(super) caller: &'a Caller,
+}
+
+impl MigrationRunner<'_> {
+    pub(super) async fn submit(&self, write: SystemWrite) -> Result<(), Problem> {
+        self.state.submit(self.caller, write.command(Some(self.caller.identity()))).await.map(drop)
+    }
+
+    async fn read_run(&self, version: &str) -> Result<Option<(Arc<StateView>, RunState)>, Problem> {
+        let (view, _) = self.state.read(self.caller, ReadConsistency::Linearizable).await?;
+        let run = RunState::read(&view)?.filter(|run| run.progress.version == version);
+        Ok(run.map(|run| (view, run)))
+    }
+
+    async fn read_current(&self, version: &str) -> Result<Option<CurrentMigration>, Problem> {
+        let Some((view, run)) = self.read_run(version).await? else { return Ok(None) };
+        let plan = Arc::new(run.read_plan(&view)?);
+        Ok(Some(CurrentMigration { view, run, plan }))
+    }
+
+    /// Does nothing if the file has been started or applied.
+    pub(super) async fn start(
+        &self,
+        view: Arc<StateView>,
+        file: SqlMigrationFile,
+        snapshot: String,
+    ) -> Result<(), Problem> {
+        let checksum = compute_checksum(&file.sql);
+        if is_started(&view, &file.version, &checksum)? {
+            return Ok(());
+        }
+        let (ledger, state, planned) =
+            (MigrationLedger::read(&view)?, self.state.clone(), file.clone());
+        let plan = move || planning::plan_start(&state, &view, &planned);
+        let plan = run_planner(self.state, self.caller, plan).await?;
+        let progress = MigrationProgress {
+            version: file.version.clone(),
+            name: file.name,
+            checksum: checksum.clone(),
+            snapshot,
+            step_count: plan.script.steps.len(),
+            ..MigrationProgress::default()
+        };
+        // The ledger's condition fails if another client has applied a file since the view.
+        let write = ledger.save(RunState::create(progress, &plan)?)?;
+        let Err(problem) = self.submit(write).await else { return Ok(()) };
+        let (view, _) = self.state.read(self.caller, ReadConsistency::Linearizable).await?;
+        if is_started(&view, &file.version, &checksum)? { Ok(()) } else { Err(problem) }
+    }
+
+    /// Runs steps for a while. Returns the buckets to create once all have run.
+    pub(super) async fn advance(&self, version: &str) -> Result<Vec<Value>, Problem> {
+        let started = Instant::now();
+        let Some(mut current) = self.read_current(version).await? else { return Ok(Vec::new()) };
+        while current.run.progress.phase == MigrationPhase::Running
+            && started.elapsed() < ADVANCE_TIME_MAX
+        {
+            let result = self.run_step(&current).await;
+            let Some((view, run)) = self.read_run(version).await? else { return Ok(Vec::new()) };
+            if run.progress.snapshot != current.run.progress.snapshot {
+                // The file was reverted and started again, with another plan.
+                return Ok(Vec::new());
+            }
+            // An error means nothing if another request has run the step in the meantime.
+            if let Err(problem) = result
+                && run.revision == current.run.revision
+                && problem.code() != Code::Conflict
+            {
+                let steps = &current.plan.script.steps;
+                let line = steps.get(run.progress.step).or(steps.last()).map(|step| step.line);
+                return Err(problem.with("step_line", line));
+            }
+            (current.view, current.run) = (view, run);
+        }
+        if current.run.progress.phase != MigrationPhase::Ready {
+            return Ok(Vec::new());
+        }
+        Ok(current.plan.script.buckets.iter().map(|bucket| json!(bucket)).collect())
+    }
+
+    async fn run_step(&self, current: &CurrentMigration) -> Result<(), Problem> {
+        let CurrentMigration { view, run, plan } = current;
+        // Later steps may depend on a constraint, and one that fails must stop the migration.
+        for name in plan.originals.keys() {
+            if run.progress.has_changes
+                && let Some(collection) = view.collection(name)
+                && builds::is_building(&collection)?
+            {
+                tokio::time::sleep(BUILD_POLL_INTERVAL).await;
+                return Ok(());
+            }
+        }
+        let Some(step) = plan.script.steps.get(run.progress.step) else {
+            let mut ready = run.clone();
+            ready.progress.phase = MigrationPhase::Ready;
+            return self.submit(ready.save()?).await;
+        };
+        let result = match step.action.clone() {
+            StepAction::Define { statements, is_rewrite, temporary } => {
+                let plan_step = move |current: &CurrentMigration| {
+                    let step = (&statements[..], is_rewrite, temporary.as_ref());
+                    let (plan, next) = definitions::plan_step(
+                        &current.view,
+                        &current.plan,
+                        current.run.clone(),
+                        step,
+                    )?;
+                    Ok((plan, next.save()?))
+                };
+                return self.define(current, "sql_defined", plan_step).await;
+            }
+            StepAction::Run(statements) => {
+                return self.write(statements, true, run.clone().finish_step()).await;
+            }
+            StepAction::Write { rows, head, fires_triggers } => {
+                self.write_batch(run, &rows, &head, fires_triggers).await
+            }
+            StepAction::Verify { rows, sqlstate, message } => {
+                self.verify_batch(run, &rows, &sqlstate, &message).await
+            }
+        };
+        match result {
+            Err(problem)
+                if exceeds_limit(&problem) && (WRITE_BATCH_ROWS_MAX >> run.halvings) > 1 =>
+            {
+                let mut smaller = run.clone();
+                smaller.halvings += 1;
+                self.submit(smaller.save()?).await
+            }
+            result => result,
+        }
+    }
+
+    /// Commits a catalog change together with the write that `plan` returns.
+    async fn define(
+        &self,
+        current: &CurrentMigration,
+        action: &str,
+        plan: impl FnOnce(&CurrentMigration) -> Result<(DefinitionPlan, SystemWrite), Problem>
+        + Send
+        + 'static,
+    ) -> Result<(), Problem> {
+        let (state, planned) = (self.state.clone(), current.clone());
+        let (list, mut documents) = run_planner(self.state, self.caller, move || {
+            let (plan, documents) = plan(&planned)?;
+            Ok((changes::list_changes(&state, &planned.view, &plan)?, documents))
+        })
+        .await?;
+        if list.iter().any(changes::references_users) {
+            documents = documents.create(&USERS)?;
+        }
+        let set = CatalogChangeSet { changes: list, documents };
+        let entry = (action, "sql", describe_for_audit(&current.run.progress));
+        change_catalog(self.state, self.caller, None, set, entry).await.map(drop)
+    }
+
+    /// Runs data statements, and stores `next` in the same transaction.
+    async fn write(
+        &self,
+        statements: Vec<String>,
+        fires_triggers: bool,
+        mut next: RunState,
+    ) -> Result<(), Problem> {
+        self.state.acquire_write()?;
+        let unchanged = next.save()?;
+        (next.progress.has_changes, next.progress.has_writes) = (true, true);
+        let mut write = next.save()?;
+        if next.progress.batches <= 1 {
+            let detail = describe_for_audit(&next.progress);
+            write = with_audit_entry(write, self.caller, "sql_executed", "sql", detail)?;
+        }
+        let sql = proto::RunSql { statements, ..Default::default() };
+        let command = proto::Command {
+            op: Some(proto::command::Op::RunSql(sql)),
+            skips_triggers: !fires_triggers,
+            audit: Some(write.message()),
+            ..Default::default()
+        };
+        self.state.submit(self.caller, command).await?;
+        // The leader skips `audit` if the statements changed nothing.
+        match self.read_run(&next.progress.version).await? {
+            Some((_, run)) if run.revision == next.revision => self.submit(unchanged).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// The first value of a query's first row, which must be a string.
+    async fn query_string(&self, query: String) -> Result<Option<String>, Problem> {
+        let sql = proto::RunSql { statements: vec![query], ..Default::default() };
+        let request = SqlRequest { mode: SqlMode::ReadOnly, ..SqlRequest::new(sql) };
+        let outcome = run_sql(self.state, self.caller, request).await?;
+        let json = outcome.results.results.first().map_or(&b"[]"[..], |set| &set.json[..]);
+        let rows: Value = serde_json::from_slice(json).map_err(Problem::internal)?;
+        Ok(rows[0][0].as_str().map(str::to_owned))
+    }
+
+    /// The condition for the next batch of `rows`, and the state after that batch.
+    async fn select_batch(
+        &self,
+        run: &RunState,
+        rows: &RowSelection,
+        rows_max: u64,
+    ) -> Result<(String, RunState), Problem> {
+        let RowSelection { table, alias, key, filter } = rows;
+        let Some(key) = key else { return Ok((format!("({filter})"), run.clone().finish_step())) };
+        let compare = |operator: &str, value: &Option<String>| match value {
+            Some(value) => format!("{alias}.{key} {operator} '{}'", value.replace('\'', "''")),
+            None => "true".to_owned(),
+        };
+        let (after, offset) = (compare(">", &run.cursor), (rows_max >> run.halvings).max(1) - 1);
+        let query = format!(
+            "select {alias}.{key}::text as aerodb_bound from {table} {alias} where {after} \
+             order by {alias}.{key} limit 1 offset {offset}"
+        );
+        let bound = self.query_string(query).await?;
+        let condition = format!("{after} and {} and ({filter})", compare("<=", &bound));
+        let mut next = run.clone();
+        next.progress.batches += 1;
+        next.cursor = bound;
+        Ok((condition, if next.cursor.is_none() { next.finish_step() } else { next }))
+    }
+
+    async fn write_batch(
+        &self,
+        run: &RunState,
+        rows: &RowSelection,
+        head: &str,
+        fires_triggers: bool,
+    ) -> Result<(), Problem> {
+        let (condition, next) = self.select_batch(run, rows, WRITE_BATCH_ROWS_MAX).await?;
+        self.write(vec![format!("{head} where {condition}")], fires_triggers, next).await
+    }
+
+    async fn verify_batch(
+        &self,
+        run: &RunState,
+        rows: &RowSelection,
+        sqlstate: &str,
+        message: &str,
+    ) -> Result<(), Problem> {
+        let (condition, next) = self.select_batch(run, rows, VERIFY_BATCH_ROWS_MAX).await?;
+        let RowSelection { table, alias, key, .. } = rows;
+        let key = key.as_deref().unwrap_or("'unknown'");
+        let query = format!("select {key}::text from {table} {alias} where {condition} limit 1");
+        match self.query_string(query).await? {
+            Some(found) => Err(sql_problem(sqlstate, format!("{message} (key {found})"))),
+            None => self.submit(next.save()?).await,
+        }
+    }
+
+    pub(super) async fn finish(&self, version: &str) -> Result<(), Problem> {
+        let Some((view, run)) = self.read_run(version).await? else { return Ok(()) };
+        let progress = &run.progress;
+        if progress.phase != MigrationPhase::Ready {
+            return Err(report_unfinished(progress));
+        }
+        let mut ledger = MigrationLedger::read(&view)?;
+        ledger.record(AppliedMigration {
+            version: progress.version.clone(),
+            name: progress.name.clone(),
+            checksum: progress.checksum.clone(),
+            applied_at: aerodb_engine::rfc3339(self.state.now_ms()),
+            is_marked: false,
+        });
+        let (write, detail) = (ledger.save(run.remove()?)?, describe_for_audit(progress));
+        let write = with_audit_entry(write, self.caller, "sql_migration_applied", "sql", detail)?;
+        let result = self.submit(write).await;
+        // Another client may have finished it first.
+        if self.read_run(version).await?.is_none() { Ok(()) } else { result }
+    }
+
+    pub(super) async fn abandon(&self, version: &str) -> Result<(), Problem> {
+        match self.read_run(version).await? {
+            Some((_, run)) if !run.progress.has_changes => self.submit(run.remove()?).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Restores the definitions, and returns the collections whose rows have to be restored.
+    pub(super) async fn revert(&self, version: &str) -> Result<Vec<String>, Problem> {
+        let Some(current) = self.read_current(version).await? else { return Ok(Vec::new()) };
+        let has_writes = current.run.progress.has_writes;
+        let plan_revert = move |current: &CurrentMigration| {
+            let CurrentMigration { view, run, plan } = current;
+            let mut next = run.clone();
+            next.progress.phase = MigrationPhase::Reverting;
+            next.withheld.clear();
+            Ok((definitions::plan_revert(view, plan, run, has_writes)?, next.save()?))
+        };
+        self.define(&current, "sql_defined", plan_revert).await?;
+        Ok(current.plan.affected.iter().filter(|_| has_writes).cloned().collect())
+    }
+
+    pub(super) async fn finish_revert(&self, version: &str) -> Result<(), Problem> {
+        let Some(current) = self.read_current(version).await? else { return Ok(()) };
+        if current.run.progress.phase != MigrationPhase::Reverting {
+            return Err(report_unfinished(&current.run.progress));
+        }
+        let plan_revert = |current: &CurrentMigration| {
+            let CurrentMigration { view, run, plan } = current;
+            Ok((definitions::plan_revert(view, plan, run, false)?, run.remove()?))
+        };
+        self.define(&current, "sql_migration_reverted", plan_revert).await
+    }
+}
+
+/// Whether the file is current or applied. Fails if it differs, or another file is current.
+fn is_started(view: &StateView, version: &str, checksum: &str) -> Result<bool, Problem> {
+    let applied = MigrationLedger::read(view)?.applied.into_iter().find(|it| it.version == version);
+    let known = match (applied, RunState::read(view)?) {
+        (Some(applied), _) => applied.checksum,
+        (None, Some(run)) if run.progress.version == version => run.progress.checksum,
+        (None, Some(run)) => return Err(report_unfinished(&run.progress)),
+        (None, None) => return Ok(false),
+    };
+    if known == checksum {
+        return Ok(true);
+    }
+    Err(sql_problem("55000", format!("migration {version} has already run with other content")))
+}
+
+fn exceeds_limit(problem: &Problem) -> bool {
+    problem.status() == 413
+        || problem.sql().is_some_and(|it| ["54000", "53200"].contains(&it.sqlstate.as_str()))
+}
+
+fn describe_for_audit(progress: &MigrationProgress) -> Value {
+    json!({ "migration": progress.version, "name": progress.name, "checksum": progress.checksum })
+}

@@ -1,0 +1,169 @@
+//! `aerodb migration`, and definitions that rewrite populated tables.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::ensure;
+use cluster_tests::{Cluster, Options, TestClient};
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::backups::check;
+
+const SOON: Duration = Duration::from_secs(60);
+/// Rows that one transaction can insert.
+const INSERTED_ROWS: u64 = 300;
+
+const ITEMS: &str = "
+begin;
+create table items (id int primary key, label text, amount text, hits int not null default 0);
+insert into storage.buckets (id, name, public) values ('covers', 'covers', true);
+alter table items enable row level security;
+create function count_hit() returns trigger language plpgsql as $$
+begin new.hits := old.hits + 1; return new; end $$;
+create trigger count_hit before update on items for each row execute function count_hit();
+do $$ begin
+  if not exists (select 1 from pg_policies where tablename = 'items' and policyname = 'all') then
+    create policy \"all\" on items for select using (true);
+  end if;
+  if not exists (select 1 from pg_catalog.pg_policies where policyname = 'all') then
+    drop table items;
+  end if;
+end $$;
+commit;
+";
+
+/// A directory of migrations.
+struct TestProject(TempDir);
+
+impl TestProject {
+    /// Applies [`ITEMS`], saved as Windows PowerShell saves it, and inserts `rows` rows.
+    async fn create(cluster: &Cluster, rows: u64) -> Self {
+        // This waits for the feature level.
+        cluster.define_sql("select 1").await.unwrap();
+        let project = Self(tempfile::tempdir().unwrap());
+        let script = format!("\u{feff}{}", ITEMS.replace('\n', "\r\n"));
+        let bytes: Vec<u8> = script.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        project.write("10_items.sql", bytes);
+        project.run(cluster, &["up"], 0, &["applied 10"]).await;
+        for first in (1..=rows).step_by(INSERTED_ROWS as usize) {
+            let last = rows.min(first + INSERTED_ROWS - 1);
+            let insert = format!(
+                "insert into items (id, label, amount) \
+                 select n, 'item ' || n, n::text from generate_series({first}, {last}) n"
+            );
+            cluster.define_sql(&insert).await.unwrap();
+        }
+        project
+    }
+
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        fs::write(self.0.path().join(name), content).unwrap();
+    }
+
+    async fn run(&self, cluster: &Cluster, args: &[&str], code: i32, says: &[&str]) {
+        let args = [&["migration"][..], args, &["--dir", self.0.path().to_str().unwrap()]].concat();
+        check(cluster, &args, code, says).await;
+    }
+}
+
+async fn count_visible_rows(client: &TestClient, table: &str) -> usize {
+    let response = client.with_token(None).get(&format!("/rest/v1/{table}")).await.unwrap();
+    response.body.as_array().map_or(0, Vec::len)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn migrations_are_checked_recorded_and_applied_once() {
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
+    let (project, client) = (TestProject::create(&cluster, 600).await, cluster.client(1));
+    let bucket = client.get("/storage/v1/bucket/covers").await.unwrap().ok().unwrap();
+    assert_eq!(bucket.body["public"], true);
+
+    project.write(
+        "20_reshape.sql",
+        "alter table items add column size int not null default 7,
+           add column twice int generated always as (size * 2) stored;
+         alter table items alter column amount type int using amount::int + 1;
+         alter table items rename column label to title;
+         alter table items add constraint positive check (amount > 1);
+         update items set size = size + 1 where id > 100;
+         delete from items where id > 590;",
+    );
+    project.write("30_later.sql", "select 1;\ninsert into nowhere values (1);");
+    project.run(&cluster, &["up"], 1, &["30_later.sql", "nowhere"]).await;
+    assert!(client.query_rows("select size from items").await.is_err());
+
+    project.write("30_later.sql", "select 1;");
+    tokio::join!(project.run(&cluster, &["up"], 0, &[]), project.run(&cluster, &["up"], 0, &[]));
+    let totals = "select count(title), sum(size), sum(twice), sum(hits), min(amount) from items";
+    assert_eq!(client.query_rows(totals).await.unwrap(), json!([[590, 4620, 9240, 490, 2]]));
+
+    check(&cluster, &["sql", "alter table items drop column title"], 0, &[]).await;
+    let row = client.get("/rest/v1/items?id=eq.1").await.unwrap().ok().unwrap().body;
+    assert_eq!(row[0]["amount"], 2, "{row}");
+    for field in ["label", "title", "aerodb_converted"] {
+        assert!(row[0].get(field).is_none(), "{row}");
+    }
+
+    project.write("15_old.sql", "drop table items;");
+    project.write("30_later.sql", "select 2;");
+    project.run(&cluster, &["status"], 0, &["out of order", "changed"]).await;
+    project.run(&cluster, &["up"], 1, &["15_old.sql is older"]).await;
+    project.run(&cluster, &["mark", "30"], 0, &["marked 15, 30"]).await;
+    project.run(&cluster, &["up"], 0, &["no pending"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_migration_stays_closed_and_is_reverted_or_resumed() {
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
+    let (project, client) = (TestProject::create(&cluster, 5).await, cluster.client(1));
+    project.write(
+        "20_secrets.sql",
+        "create table secrets (id text primary key);
+         insert into secrets values ('a');
+         alter table items drop column label;
+         alter table items add constraint small check (amount <> '3');
+         alter table secrets enable row level security;",
+    );
+    project.run(&cluster, &["up"], 1, &["line 4", "23514"]).await;
+    assert_eq!(count_visible_rows(&client, "secrets").await, 0);
+    assert_eq!(count_visible_rows(&client, "items").await, 5);
+    check(&cluster, &["sql", "create table other (id text primary key)"], 1, &["unfinished"]).await;
+
+    check(&cluster, &["migration", "revert"], 1, &["--yes"]).await;
+    check(&cluster, &["migration", "revert", "--yes"], 0, &["reverted 20"]).await;
+    assert_eq!(client.query_rows("select count(label) from items").await.unwrap(), json!([[5]]));
+    assert_eq!(count_visible_rows(&client, "items").await, 5);
+    assert!(client.query_rows("select id from secrets").await.is_err());
+
+    project.run(&cluster, &["up"], 1, &["23514"]).await;
+    cluster.define_sql("delete from items where id = 3").await.unwrap();
+    check(&cluster, &["migration", "resume"], 0, &["applied 20"]).await;
+    assert_eq!(client.query_rows("select id from secrets").await.unwrap(), json!([["a"]]));
+    assert_eq!(count_visible_rows(&client, "secrets").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backfill_writes_each_row_once_when_the_leader_is_killed() {
+    let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
+    let project = TestProject::create(&cluster, 4_500).await;
+    project.write(
+        "20_backfill.sql",
+        "alter table items add column size int not null default 1;
+         update items set size = size + 1;",
+    );
+    let leader = cluster.wait_leader(SOON).await.unwrap().id;
+    let survivor = cluster.client(leader % 3 + 1);
+    let kill_leader = async {
+        let is_backfilling = || async {
+            let status = survivor.get("/admin/sql/migrations").await?.ok()?.body;
+            ensure!(status["current"]["batches"].as_u64() > Some(0), "{status}");
+            Ok(())
+        };
+        cluster.wait_until(SOON, "a batch", is_backfilling).await.unwrap();
+        cluster.node(leader).kill().unwrap();
+    };
+    tokio::join!(project.run(&cluster, &["up"], 0, &["applied 20"]), kill_leader);
+    let counts = "select count(*) from items where size = 2 and hits = 1";
+    assert_eq!(survivor.query_rows(counts).await.unwrap(), json!([[4_500]]));
+}

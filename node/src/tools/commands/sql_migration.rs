@@ -1,0 +1,252 @@
+//! `aerodb migration up | status | resume | revert | mark`.
+
+mod files;
+mod session;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use self::files::{FileState, MigrationFile, compare_files, read_directory, read_seed};
+use self::session::MigrationSession;
+use crate::shared::client::{ClusterClient, ConnectArgs};
+use crate::shared::exit::UserError;
+use crate::shared::output::{Align, CommandOutput, TextTable};
+
+/// Commands for SQL migrations.
+#[derive(Debug, Subcommand)]
+pub(crate) enum MigrationCommand {
+    /// Check all pending migration files, take a snapshot, and apply them in order
+    Up {
+        /// Also apply seed.sql, from the parent of the directory, unless it was applied before
+        #[arg(long)]
+        include_seed: bool,
+        /// Also apply files that are older than an applied one
+        #[arg(long)]
+        include_all: bool,
+        /// Check the pending files without changing anything
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        source: DirectoryArgs,
+    },
+    /// Compare the migration files with those that the cluster has applied
+    Status(DirectoryArgs),
+    /// Continue the unfinished migration
+    Resume {
+        #[command(flatten)]
+        connect: ConnectArgs,
+    },
+    /// Undo the unfinished migration, restoring the tables that it affects from its snapshot
+    Revert {
+        /// Do not ask before discarding later writes to those tables
+        #[arg(long, short)]
+        yes: bool,
+        #[command(flatten)]
+        connect: ConnectArgs,
+    },
+    /// Record files as applied without running them, as after `aerodb move`
+    Mark {
+        /// Last version to record; changed files up to it get their new checksum
+        #[arg(value_name = "VERSION")]
+        through: String,
+        #[command(flatten)]
+        source: DirectoryArgs,
+    },
+}
+
+/// The files and the cluster.
+#[derive(Debug, Args)]
+pub(crate) struct DirectoryArgs {
+    /// Directory of files named VERSION_NAME.sql
+    #[arg(long, value_name = "DIRECTORY", default_value = "supabase/migrations")]
+    dir: PathBuf,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> anyhow::Result<()> {
+    let connect = match &command {
+        MigrationCommand::Up { source, .. }
+        | MigrationCommand::Status(source)
+        | MigrationCommand::Mark { source, .. } => &source.connect,
+        MigrationCommand::Resume { connect } | MigrationCommand::Revert { connect, .. } => connect,
+    };
+    let client = connect.query_client(None)?;
+    let session = MigrationSession { client: &client, output };
+    match command {
+        MigrationCommand::Up { include_seed, include_all, dry_run, source } => {
+            let mut files = read_directory(&source.dir, output)?;
+            if include_seed {
+                files.push(read_seed(&source.dir)?);
+            }
+            apply_pending(&session, &files, include_all, dry_run).await
+        }
+        MigrationCommand::Status(source) => {
+            let (files, status) = (read_directory(&source.dir, output)?, session.read().await?);
+            let rows = compare_files(&files, &status);
+            let mut table = TextTable::new(
+                ["version", "name", "state", "applied at"].map(|title| (title, Align::Left)),
+            );
+            for row in &rows {
+                table.row([row.version.as_str(), &row.name, row.state.describe(), &row.applied_at]);
+            }
+            if let Some(current) = &status.current {
+                output.hint(current.describe());
+            }
+            let result = json!({ "migrations": rows, "current": status.current });
+            Ok(output.result(&result, || table.to_string())?)
+        }
+        MigrationCommand::Resume { .. } => {
+            let current = session.require_current().await?;
+            session.complete(&current.version).await?;
+            report(output, "applied", &[current.version])
+        }
+        MigrationCommand::Revert { yes, .. } => {
+            let current = session.require_current().await?;
+            let question = format!(
+                "Restore the tables that migration {} affects? Later writes to them are discarded.",
+                current.version
+            );
+            if current.has_writes && !yes && !output.confirm(&question)? {
+                let error = UserError::failed("nothing was reverted").why(question);
+                return Err(error.remedy("confirm with --yes").into());
+            }
+            session.revert(&current).await?;
+            report(output, "reverted", &[current.version])
+        }
+        MigrationCommand::Mark { through, source } => {
+            let mut files = read_directory(&source.dir, output)?;
+            let Some(last) = files.iter().position(|file| file.version == through) else {
+                return Err(UserError::usage(format!("no file has the version {through}")).into());
+            };
+            files.truncate(last + 1);
+            let status = session.read().await?;
+            files.retain(|file| status.find_state(file) != FileState::Applied);
+            session.send(&json!({ "action": "mark", "files": files }), &files).await?;
+            report(output, "marked", &list_versions(&files))
+        }
+    }
+}
+
+fn list_versions(files: &[MigrationFile]) -> Vec<String> {
+    files.iter().map(|file| file.version.clone()).collect()
+}
+
+fn report(output: CommandOutput, verb: &str, versions: &[String]) -> anyhow::Result<()> {
+    let result: Value = json!({ verb: versions });
+    Ok(output.result(&result, || match versions {
+        [] => "no pending migrations".to_owned(),
+        _ => format!("{verb} {}", versions.join(", ")),
+    })?)
+}
+
+/// The files to apply. Fails if the directory contradicts what was applied.
+async fn list_pending(
+    session: &MigrationSession<'_>,
+    files: &[MigrationFile],
+    include_all: bool,
+) -> anyhow::Result<Vec<MigrationFile>> {
+    let (status, mut pending) = (session.read().await?, Vec::new());
+    for file in files {
+        let (what, remedy) = match status.find_state(file) {
+            FileState::Changed => (
+                "has changed since it ran",
+                "restore the file. If it is unfinished, revert it; if it is applied, `aerodb \
+                 migration mark` accepts the new content",
+            ),
+            FileState::OutOfOrder if !include_all => (
+                "is older than an applied migration",
+                "give it a later version, or use --include-all",
+            ),
+            FileState::Applied => continue,
+            _ => {
+                pending.push(file.clone());
+                continue;
+            }
+        };
+        return Err(UserError::failed(format!("{} {what}", file.label())).remedy(remedy).into());
+    }
+    Ok(pending)
+}
+
+async fn apply_pending(
+    session: &MigrationSession<'_>,
+    files: &[MigrationFile],
+    include_all: bool,
+    is_dry_run: bool,
+) -> anyhow::Result<()> {
+    let mut applied = Vec::new();
+    let pending = loop {
+        let pending = list_pending(session, files, include_all).await?;
+        let current = session.read().await?.current.map(|current| current.version);
+        if let Some(version) = current.filter(|it| files.iter().any(|file| file.version == *it))
+            && !is_dry_run
+        {
+            session.complete(&version).await?;
+            applied.push(version);
+            continue;
+        }
+        let checked = session.send(&json!({ "action": "check", "files": pending }), &pending).await;
+        // A concurrent run that has started one of the files invalidates the check.
+        if checked.is_err() && !is_dry_run {
+            let status = session.read().await?;
+            let has_run = |file: &MigrationFile| {
+                matches!(status.find_state(file), FileState::Applied | FileState::Unfinished)
+            };
+            if pending.iter().any(has_run) {
+                continue;
+            }
+        }
+        for notice in checked?.notices {
+            session.output.note(format!("WARNING:  {notice}"));
+        }
+        break pending;
+    };
+    if is_dry_run {
+        return report(session.output, "checked", &list_versions(&pending));
+    }
+    if !pending.is_empty() {
+        let snapshot = session.take_run_snapshot().await?;
+        session.output.note(format!("took the snapshot {snapshot}"));
+    }
+    for file in &pending {
+        session.output.note(format!("applying {}", file.label()));
+        session.apply(file).await?;
+    }
+    applied.extend(list_versions(&pending));
+    report(session.output, "applied", &applied)
+}
+
+/// Whether `script` is valid as a migration, and needs to be one.
+pub(super) async fn needs_migration(
+    client: &ClusterClient,
+    script: &str,
+    output: CommandOutput,
+) -> bool {
+    let (session, files) =
+        (MigrationSession { client, output }, [MigrationFile::of_script(script)]);
+    let checked = session.send(&json!({ "action": "check", "files": files }), &files).await;
+    checked.is_ok_and(|status| status.needs_migration)
+}
+
+/// Runs a script of `aerodb sql` as a migration that belongs to no file.
+pub(super) async fn run_script(
+    client: &ClusterClient,
+    script: &str,
+    is_dry_run: bool,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    let (session, files) =
+        (MigrationSession { client, output }, [MigrationFile::of_script(script)]);
+    let checked = session.send(&json!({ "action": "check", "files": files }), &files).await?;
+    for notice in checked.notices {
+        output.note(format!("WARNING:  {notice}"));
+    }
+    if !is_dry_run {
+        session.apply(&files[0]).await?;
+    }
+    report(output, if is_dry_run { "checked" } else { "applied" }, &list_versions(&files))
+}

@@ -1,0 +1,200 @@
+//! Reads migration files, and compares them with the cluster's records.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use crate::shared::exit::UserError;
+use crate::shared::output::CommandOutput;
+use crate::tools::commands::sql::read_script;
+
+/// The hexadecimal digits of a checksum that identify a seed.
+const SEED_DIGITS: usize = 12;
+
+/// A file, as the server takes it.
+#[derive(Clone, Serialize)]
+pub(super) struct MigrationFile {
+    pub(super) version: String,
+    name: String,
+    pub(super) sql: String,
+}
+
+/// The response of `/admin/sql/migrations`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct MigrationStatus {
+    pub(super) applied: Vec<AppliedMigration>,
+    pub(super) current: Option<CurrentMigration>,
+    pub(super) notices: Vec<String>,
+    pub(super) needs_migration: bool,
+    pub(super) buckets: Vec<Value>,
+    pub(super) restores: Vec<String>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct AppliedMigration {
+    pub(super) version: String,
+    name: String,
+    checksum: String,
+    applied_at: String,
+}
+
+#[derive(Deserialize, Serialize)]
+pub(super) struct CurrentMigration {
+    pub(super) version: String,
+    name: String,
+    checksum: String,
+    pub(super) snapshot: String,
+    pub(super) phase: String,
+    step: u64,
+    step_count: u64,
+    batches: u64,
+    pub(super) has_writes: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum FileState {
+    Applied,
+    Pending,
+    Unfinished,
+    /// It differs from what ran.
+    Changed,
+    /// It is pending, and a later version is applied.
+    OutOfOrder,
+    /// It was applied, and is not in the directory.
+    Missing,
+}
+
+/// One row of `aerodb migration status`.
+#[derive(Serialize)]
+pub(super) struct StatusRow {
+    pub(super) version: String,
+    pub(super) name: String,
+    pub(super) state: FileState,
+    pub(super) applied_at: String,
+}
+
+impl FileState {
+    pub(super) fn describe(self) -> &'static str {
+        match self {
+            Self::Applied => "applied",
+            Self::Pending => "pending",
+            Self::Unfinished => "unfinished",
+            Self::Changed => "changed",
+            Self::OutOfOrder => "out of order",
+            Self::Missing => "file missing",
+        }
+    }
+}
+
+impl CurrentMigration {
+    pub(super) fn describe(&self) -> String {
+        let Self { version, phase, step, step_count, batches, .. } = self;
+        format!("migration {version} is {phase}: {step} of {step_count} steps, {batches} batches")
+    }
+}
+
+impl MigrationFile {
+    pub(super) fn of_script(script: &str) -> Self {
+        let version = format!("script-{:08x}", rand::random::<u32>());
+        Self { version, name: String::new(), sql: script.to_owned() }
+    }
+
+    pub(super) fn label(&self) -> String {
+        match (parse_version(&self.version), self.name.as_str()) {
+            (Some(_), "") => format!("{}.sql", self.version),
+            (Some(_), name) => format!("{}_{name}.sql", self.version),
+            (None, "") => "the script".to_owned(),
+            (None, name) => format!("{name}.sql"),
+        }
+    }
+}
+
+impl MigrationStatus {
+    pub(super) fn find_state(&self, file: &MigrationFile) -> FileState {
+        let applied = self.applied.iter().find(|it| it.version == file.version);
+        let current = self.current.as_ref().filter(|it| it.version == file.version);
+        let known = applied.map(|it| (&it.checksum, FileState::Applied));
+        let latest = self.applied.iter().filter_map(|it| parse_version(&it.version)).max();
+        match known.or(current.map(|it| (&it.checksum, FileState::Unfinished))) {
+            Some((checksum, state)) if *checksum == compute_checksum(&file.sql) => state,
+            Some(_) => FileState::Changed,
+            None if parse_version(&file.version).is_some_and(|own| Some(own) < latest) => {
+                FileState::OutOfOrder
+            }
+            None => FileState::Pending,
+        }
+    }
+}
+
+/// Versions are ordered as numbers. Seeds and scripts have none.
+fn parse_version(version: &str) -> Option<u128> {
+    version.parse().ok().filter(|_| version.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+fn compute_checksum(text: &str) -> String {
+    Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+}
+
+/// The files of `directory`, in the order of their versions.
+pub(super) fn read_directory(
+    directory: &Path,
+    output: CommandOutput,
+) -> Result<Vec<MigrationFile>, UserError> {
+    let unreadable = |error: std::io::Error| {
+        let what = format!("cannot read the directory {}", directory.display());
+        UserError::usage(what).why(error.to_string()).remedy("specify it with --dir")
+    };
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(directory).map_err(unreadable)? {
+        let path = entry.map_err(unreadable)?.path();
+        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+        if stem.starts_with('.')
+            || !path.extension().is_some_and(|it| it.eq_ignore_ascii_case("sql"))
+        {
+            continue;
+        }
+        let (version, name) = stem.split_once('_').unwrap_or((&*stem, ""));
+        if parse_version(version).is_none() {
+            output.note(format!("skipping {}: expected VERSION_NAME.sql", path.display()));
+            continue;
+        }
+        let (version, name) = (version.to_owned(), name.to_owned());
+        files.push(MigrationFile { version, name, sql: read_script(&path)? });
+    }
+    files.sort_by_key(|file| parse_version(&file.version));
+    let is_duplicate = |pair: &&[MigrationFile]| pair[0].version == pair[1].version;
+    if let Some([first, second]) = files.windows(2).find(is_duplicate) {
+        let what = format!("{} and {} have the same version", first.label(), second.label());
+        return Err(UserError::usage(what).remedy("rename one of them"));
+    }
+    Ok(files)
+}
+
+/// The seed next to `directory`. Its version depends on its content, so each content runs once.
+pub(super) fn read_seed(directory: &Path) -> Result<MigrationFile, UserError> {
+    let sql = read_script(&directory.join("..").join("seed.sql"))?;
+    let version = format!("seed-{}", &compute_checksum(&sql)[..SEED_DIGITS]);
+    Ok(MigrationFile { version, name: "seed".to_owned(), sql })
+}
+
+/// The state of each file, and of each applied version that has no file.
+pub(super) fn compare_files(files: &[MigrationFile], status: &MigrationStatus) -> Vec<StatusRow> {
+    let describe = |version: &str, name: &str, state| {
+        let applied = status.applied.iter().find(|it| it.version == version);
+        let applied_at = applied.map(|it| it.applied_at.clone()).unwrap_or_default();
+        StatusRow { version: version.to_owned(), name: name.to_owned(), state, applied_at }
+    };
+    let mut rows: Vec<_> =
+        files.iter().map(|it| describe(&it.version, &it.name, status.find_state(it))).collect();
+    for it in status.applied.iter().filter(|it| parse_version(&it.version).is_some()) {
+        if files.iter().all(|file| file.version != it.version) {
+            rows.push(describe(&it.version, &it.name, FileState::Missing));
+        }
+    }
+    rows.sort_by_key(|row| parse_version(&row.version));
+    rows
+}

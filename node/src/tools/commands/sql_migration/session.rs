@@ -1,0 +1,209 @@
+//! Drives a migration through `/admin/sql/migrations`, with its snapshot and buckets.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::files::{CurrentMigration, MigrationFile, MigrationStatus};
+use crate::shared::client::{ApiRequest, ClusterClient, Error, segment};
+use crate::shared::exit::UserError;
+use crate::shared::output::CommandOutput;
+use crate::tools::commands::sql::render_error;
+
+const MIGRATIONS: &str = "/admin/sql/migrations";
+const SNAPSHOTS: &str = "/admin/snapshots";
+const BUCKETS: &str = "/storage/v1/bucket";
+/// How long the snapshot from before a run is retained.
+const RUN_SNAPSHOT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
+/// How often a restore is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(super) struct MigrationSession<'a> {
+    pub(super) client: &'a ClusterClient,
+    pub(super) output: CommandOutput,
+}
+
+fn is_conflict(error: &Error) -> bool {
+    error
+        .problem()
+        .is_some_and(|problem| problem.status == 409 || problem.body["statusCode"] == "409")
+}
+
+impl MigrationSession<'_> {
+    pub(super) async fn read(&self) -> anyhow::Result<MigrationStatus> {
+        Ok(self.client.send(&ApiRequest::get(MIGRATIONS)).await?.json()?)
+    }
+
+    pub(super) async fn require_current(&self) -> anyhow::Result<CurrentMigration> {
+        let current = self.read().await?.current;
+        Ok(current.ok_or_else(|| UserError::failed("no migration is unfinished"))?)
+    }
+
+    async fn post(&self, body: &Value) -> Result<MigrationStatus, Error> {
+        // Every action can be repeated.
+        let request = ApiRequest::read_with_body(MIGRATIONS).raw_json(body.to_string());
+        self.client.send(&request).await?.json()
+    }
+
+    async fn act(&self, action: &str, version: &str) -> Result<MigrationStatus, Error> {
+        self.post(&json!({ "action": action, "version": version })).await
+    }
+
+    /// Sends a request about `files`, and shows an error with its position in one of them.
+    pub(super) async fn send(
+        &self,
+        body: &Value,
+        files: &[MigrationFile],
+    ) -> anyhow::Result<MigrationStatus> {
+        self.post(body).await.map_err(|error| {
+            let located = error.problem().filter(|_| !self.output.is_json()).and_then(|problem| {
+                let file = files.iter().find(|file| problem.body["version"] == file.version)?;
+                Some(format!("{}: {}", file.label(), render_error(problem, &file.sql)))
+            });
+            match located {
+                Some(message) => UserError::failed(message).into(),
+                None => error.into(),
+            }
+        })
+    }
+
+    async fn take_snapshot(&self, prefix: &str, until: Option<String>) -> anyhow::Result<String> {
+        let name = format!("{prefix}-{:08x}", rand::random::<u32>());
+        let mut body = json!({ "name": name });
+        if let Some(until) = until {
+            body["until"] = until.into();
+        }
+        // The name is new, so only a repetition of this request can have taken it.
+        match self.client.send(&ApiRequest::read_with_body(SNAPSHOTS).json(&body)?).await {
+            Err(error) if !error.problem().is_some_and(|it| it.code().ends_with("exists")) => {
+                Err(error.into())
+            }
+            _ => Ok(name),
+        }
+    }
+
+    pub(super) async fn take_run_snapshot(&self) -> anyhow::Result<String> {
+        let until = jiff::Timestamp::now().checked_add(RUN_SNAPSHOT_RETENTION)?;
+        self.take_snapshot("migrations", Some(format!("{until:.0}"))).await
+    }
+
+    async fn delete_snapshot(&self, name: &str) {
+        let request = ApiRequest::delete(format!("{SNAPSHOTS}/{}", segment(name)));
+        if let Err(error) = self.client.send(&request).await
+            && error.problem().is_none_or(|problem| problem.status != 404)
+        {
+            self.output.note(format!("warning: cannot delete the snapshot {name}: {error}"));
+        }
+    }
+
+    /// Applies a file, or joins the run that has started it.
+    pub(super) async fn apply(&self, file: &MigrationFile) -> anyhow::Result<()> {
+        let snapshot = self.take_snapshot("migration-step", None).await?;
+        let start = json!({ "action": "start", "file": file, "snapshot": snapshot });
+        let started = self.send(&start, std::slice::from_ref(file)).await;
+        if self.read().await?.current.is_none_or(|current| current.snapshot != snapshot) {
+            self.delete_snapshot(&snapshot).await;
+        }
+        started?;
+        self.complete(&file.version).await
+    }
+
+    /// Runs the remaining steps of a migration that has started.
+    pub(super) async fn complete(&self, version: &str) -> anyhow::Result<()> {
+        loop {
+            let status = match self.act("advance", version).await {
+                Ok(status) => status,
+                Err(error) => return Err(self.explain_failure(version, error).await),
+            };
+            if status.applied.iter().any(|applied| applied.version == version) {
+                return Ok(());
+            }
+            let current =
+                status.current.filter(|it| it.version == version && it.phase != "reverting");
+            let Some(current) = current else {
+                let error =
+                    UserError::failed(format!("migration {version} was reverted or abandoned"));
+                return Err(error.remedy("run `aerodb migration status`").into());
+            };
+            if current.phase == "running" {
+                self.output.hint(current.describe());
+                continue;
+            }
+            for bucket in &status.buckets {
+                self.create_bucket(bucket).await?;
+            }
+            self.act("finish", version).await?;
+            self.delete_snapshot(&current.snapshot).await;
+            return Ok(());
+        }
+    }
+
+    async fn explain_failure(&self, version: &str, error: Error) -> anyhow::Error {
+        let Some(problem) = error.problem() else {
+            self.output.note("The migration is unfinished; run `aerodb migration resume`.");
+            return error.into();
+        };
+        let line = problem.body["step_line"].as_u64().map(|line| format!(" at line {line}"));
+        let what = format!("migration {version} failed{}", line.unwrap_or_default());
+        let sql = &problem.body["sql"];
+        let failure = UserError::failed(what).why(match sql["sqlstate"].as_str() {
+            Some(sqlstate) => format!("{} (SQLSTATE {sqlstate})", problem.reason()),
+            None => problem.reason(),
+        });
+        if let Ok(current) = self.require_current().await
+            && self.act("abandon", version).await.is_ok_and(|status| status.current.is_none())
+        {
+            self.delete_snapshot(&current.snapshot).await;
+            return failure.remedy("it changed nothing; fix the cause and run it again").into();
+        }
+        let remedy = "fix the rows and run `aerodb migration resume`, or run `aerodb migration \
+                      revert`. Tables and functions whose access it changes stay closed until then";
+        failure.remedy(remedy).into()
+    }
+
+    async fn create_bucket(&self, bucket: &Value) -> anyhow::Result<()> {
+        let (settings, updates) = (&bucket["settings"], &bucket["updates"]);
+        match self.client.send(&ApiRequest::read_with_body(BUCKETS).json(settings)?).await {
+            Err(error) if is_conflict(&error) => {}
+            result => return Ok(result.map(drop)?),
+        }
+        let id = settings["id"].as_str().unwrap_or_default();
+        if updates.as_object().is_none_or(|all| all.is_empty()) {
+            self.output.note(format!("WARNING:  bucket {id} exists and keeps its settings"));
+            return Ok(());
+        }
+        let request = ApiRequest::put(format!("{BUCKETS}/{}", segment(id))).json(updates)?;
+        Ok(self.client.send(&request).await.map(drop)?)
+    }
+
+    pub(super) async fn revert(&self, current: &CurrentMigration) -> anyhow::Result<()> {
+        let collections = self.act("revert", &current.version).await?.restores;
+        if !collections.is_empty() {
+            self.restore_rows(&current.snapshot, &collections).await?;
+        }
+        self.act("finish_revert", &current.version).await?;
+        self.delete_snapshot(&current.snapshot).await;
+        Ok(())
+    }
+
+    async fn restore_rows(&self, snapshot: &str, collections: &[String]) -> anyhow::Result<()> {
+        let path = format!("{SNAPSHOTS}/{}/restore", segment(snapshot));
+        let request = ApiRequest::post(path).json(&json!({ "collections": collections }))?;
+        let mut job: Value = self.client.send(&request).await?.json()?;
+        let path = format!("/admin/restores/{}", segment(job["id"].as_str().unwrap_or_default()));
+        while job["state"] != "done" {
+            if job["state"] == "refused" {
+                let error =
+                    UserError::failed("cannot restore the rows").why(job["problems"].to_string());
+                return Err(error
+                    .remedy("fix them, and run `aerodb migration revert` again")
+                    .into());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+            job = self.client.send(&ApiRequest::get(path.as_str())).await?.json()?;
+        }
+        let (names, undo) = (collections.join(", "), job["undo"].as_str().unwrap_or_default());
+        self.output.note(format!("restored {names}; the snapshot {undo} has the replaced rows"));
+        Ok(())
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_ddl::{DefinitionPlan, StepAction, StoredCatalog, plan_migration};
+use aerodb_ddl::{CollectionChange, DefinitionPlan, StepAction, StoredCatalog, plan_migration};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::{SqlError, SqlResult};
 
@@ -110,7 +110,8 @@ impl<'a> SimulatedCluster<'a> {
             for change in &plan.collections {
                 let policies =
                     [&change.before, &change.after].map(|it| it.as_ref().map(|it| &it.policies));
-                if policies[0] != policies[1] || change.is_recreated {
+                if policies[0] != policies[1] || change.is_recreated || loses_guard(before, change)
+                {
                     planned.closed.insert(change.name.clone());
                 }
             }
@@ -123,6 +124,16 @@ impl<'a> SimulatedCluster<'a> {
             .map_err(|error| convert_error(&error).with("version", file.version.as_str()))?;
         Ok(MigrationPlan { script, ..planned })
     }
+}
+
+/// Whether `change` removes a trigger or a check, which a later step may be meant to restore.
+fn loses_guard(before: &StoredCatalog, change: &CollectionChange) -> bool {
+    let found = before.collections.iter().find(|it| it.name == change.name);
+    let tables = found.and_then(|it| it.table.as_ref()).zip(change.table.as_ref());
+    tables.is_some_and(|(old, new)| {
+        old.triggers.iter().any(|it| !new.triggers.contains(it))
+            || old.checks.iter().any(|it| !new.checks.contains(it))
+    })
 }
 
 /// The collections that the script names, directly or through functions, triggers and cascades.

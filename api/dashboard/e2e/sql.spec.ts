@@ -35,7 +35,7 @@ test.afterEach(() => runSql('drop table if exists gigs; drop function if exists 
 test('a script writes only after a confirmation, and shows a result for each statement', async ({
   signedIn: page,
 }) => {
-  await page.goto(pages());
+  await page.goto(`${pages()}/`);
   await page.getByRole('link', { name: 'SQL', exact: true }).click();
   await run(page, SCHEMA);
   const dialog = page.getByRole('dialog');
@@ -100,8 +100,10 @@ test('scripts are saved for all admins, and the history survives a reload', asyn
   signedIn: page,
 }) => {
   await page.goto(`${pages()}/sql`);
+  await run(page, 'select * from cities limit 1');
+  await expect(page.getByRole('columnheader', { name: /^continent/ })).toBeVisible();
   await run(page, 'select 6 * 7 as product');
-  await expect(page.getByRole('cell', { name: '42' })).toBeVisible();
+  await expect(page.getByRole('cell', { name: '42', exact: true })).toBeVisible();
   await page.getByRole('button', { name: 'Save', exact: true }).click();
   await page.getByRole('textbox', { name: 'Name' }).fill('Weekly / product');
   await page.keyboard.press('Enter');
@@ -137,7 +139,7 @@ test('the pages of a SQL table lead to the editor', async ({ signedIn: page }) =
   await expect(page.getByRole('cell', { name: 'by_seats', exact: true })).toBeVisible();
   const drop = page.getByRole('button', { name: 'Drop by_seats' });
   await expect(drop).toHaveCount(0);
-  await page.getByText('Manage indexes outside SQL').click();
+  await page.getByRole('switch', { name: 'Manage indexes outside SQL' }).check();
   await drop.click();
   await page.getByRole('dialog').getByRole('button', { name: 'Drop' }).click();
   await expect(
@@ -166,11 +168,12 @@ test('failed HTTP requests are listed, retried and discarded', async ({ signedIn
     const origin = `http://127.0.0.1:${(receiver.address() as AddressInfo).port}`;
     await runSql(`select net.http_post('${origin}/hook', '{}')`);
     await page.goto(`${pages()}/sql?tab=failures`);
-    const row = page.getByRole('row').filter({ hasText: origin });
+    const row = page.getByRole('row').filter({ hasText: 'POST http://127.0.0.1' });
     await expect(row).toContainText('410', { timeout: 30_000 });
     await row.getByRole('button', { name: 'Retry' }).click();
     await expect.poll(() => received).toBe(2);
-    await expect(row).toContainText('None', { timeout: 30_000 });
+    const listFailures = async () => (await ask('GET', '/admin/sql/failures')).json();
+    await expect.poll(listFailures).toMatchObject({ items: [{ next_at: null }] });
     await page.getByRole('button', { name: 'Discard all' }).click();
     await page.getByRole('dialog').getByRole('button', { name: 'Discard' }).click();
     await expect(page.getByText('No failed HTTP requests')).toBeVisible();

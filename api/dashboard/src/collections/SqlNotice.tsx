@@ -59,10 +59,10 @@ export function AdditionsSwitch(props: {
 }) {
   return (
     <Switch
-      size="xs"
+      size="sm"
       mb="md"
       label={`Manage ${props.things} outside SQL`}
-      description="You can add your own and change them here. Those that SQL created stay read-only."
+      description="Add and change them here. Only SQL can change those that it created."
       checked={props.checked}
       onChange={(event) => props.onChange(event.currentTarget.checked)}
     />

@@ -4,6 +4,7 @@ import { useMemo } from 'react';
 import { Code } from '../ui/Code';
 import { Notices } from './Notices';
 import { countCommands, listRisks } from './risks';
+import classes from './Sql.module.css';
 import type { PendingWrite } from './useScriptRun';
 
 /** Asks before a script that can write runs, and shows what its dry run found. */
@@ -18,6 +19,7 @@ export function ConfirmWrite(props: {
     <Modal
       opened
       size="lg"
+      className={classes.wrapped}
       title="Run a script that can write?"
       onClose={props.onCancel}
       closeButtonProps={{ 'aria-label': 'Close' }}
@@ -46,17 +48,10 @@ export function ConfirmWrite(props: {
         <Notices notices={plan.notices} />
         <Code text={script.sql.trim()} label="Script to run" />
         <Group justify="flex-end">
-          <Button
-            variant="default"
-            onClick={props.onCancel}
-            data-autofocus={risks.length > 0 || undefined}
-          >
+          <Button variant="default" onClick={props.onCancel} data-autofocus>
             Cancel
           </Button>
-          <Button
-            {...(risks.length > 0 ? { color: 'red.9' } : { 'data-autofocus': true })}
-            onClick={props.onConfirm}
-          >
+          <Button {...(risks.length > 0 ? { color: 'red.9' } : {})} onClick={props.onConfirm}>
             Run script
           </Button>
         </Group>

@@ -28,8 +28,8 @@ interface ListedDefinition {
 const listFunctions = ({ functions }: SqlDefinitions): ListedDefinition[] =>
   functions.map((found) => {
     const inputs = found.arguments.map(({ name, type }) => `${name} ${type}`.trim());
-    const result = found.is_trigger ? 'trigger' : found.result;
-    const grantees = found.grantees.map((role) => (role === 'public' ? 'every role' : role));
+    const result = found.is_trigger ? 'trigger' : (found.result_collection ?? found.result);
+    const grantees = found.grantees.includes('public') ? ['every role'] : found.grantees;
     return {
       id: identifyFunction(found),
       name: qualifyName(found.schema, found.name),
@@ -37,7 +37,7 @@ const listFunctions = ({ functions }: SqlDefinitions): ListedDefinition[] =>
       badges: [found.is_definer && 'security definer', found.can_write && 'can write'].filter(
         (badge) => badge !== false,
       ),
-      note: `Executable by: ${grantees.join(', ') || 'owners and developers only'}`,
+      note: `Executable by: ${grantees.join(', ') || 'no application role'}`,
       source: found.source,
     };
   });

@@ -1,13 +1,14 @@
 // biome-ignore-all lint/suspicious/noArrayIndexKey: rows have no ID, and column names can repeat
 import { Button, Group, Menu, Modal, Pagination, Table, Text, UnstyledButton } from '@mantine/core';
 import { IconDownload } from '@tabler/icons-react';
-import { useState } from 'react';
+import { useMemo, useState } from 'react';
 import { isNumber, type Json } from '../api/json';
 import { Code } from '../ui/Code';
 import { count, plural } from '../ui/format';
 import { saveFile } from '../ui/saveFile';
 import { formatValue, toCsv, toJson } from './export';
 import classes from './Sql.module.css';
+import { spreadFields } from './spread';
 import type { StatementResult } from './sql';
 
 const PAGE_ROWS = 100;
@@ -20,7 +21,9 @@ const FORMATS = [
 ];
 
 /** The rows that one statement returned. */
-export function ResultTable({ title, result }: { title: string; result: StatementResult }) {
+export function ResultTable(props: { title: string; result: StatementResult }) {
+  const { title } = props;
+  const result = useMemo(() => spreadFields(props.result), [props.result]);
   const { columns, rows } = result;
   const [page, setPage] = useState(1);
   const [opened, setOpened] = useState<{ column: string; value: Json }>();
@@ -104,7 +107,7 @@ export function ResultTable({ title, result }: { title: string; result: Statemen
           title={opened.column}
           onClose={() => setOpened(undefined)}
           closeButtonProps={{ 'aria-label': 'Close' }}
-          className={classes.value}
+          className={classes.wrapped}
         >
           <Code text={formatValue(opened.value, 2)} label="Value" />
         </Modal>

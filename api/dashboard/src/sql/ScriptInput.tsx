@@ -1,4 +1,9 @@
-import { acceptCompletion, autocompletion, type CompletionSource } from '@codemirror/autocomplete';
+import {
+  acceptCompletion,
+  autocompletion,
+  type CompletionSource,
+  closeCompletion,
+} from '@codemirror/autocomplete';
 import { setDiagnostics } from '@codemirror/lint';
 import { EditorState, Prec } from '@codemirror/state';
 import { EditorView, keymap, placeholder } from '@codemirror/view';
@@ -33,7 +38,8 @@ export function ScriptInput(props: {
   const extensions = useMemo(() => {
     const bind = (key: string, action: 'onRun' | 'onSave') => ({
       key,
-      run: () => {
+      run: (editor: EditorView) => {
+        closeCompletion(editor);
         latest.current[action]();
         return true;
       },

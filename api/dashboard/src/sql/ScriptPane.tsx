@@ -3,7 +3,7 @@ import { Button, Group, Kbd, Stack, Text, Title } from '@mantine/core';
 import { IconDeviceFloppy, IconPlayerPlay } from '@tabler/icons-react';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useNavigate } from '@tanstack/react-router';
-import { useMemo, useState } from 'react';
+import { useEffect, useMemo, useState } from 'react';
 import { useDraft } from '../api/drafts';
 import { useEditable } from '../frame/settings';
 import { DraftNotice } from '../ui/DraftNotice';
@@ -27,8 +27,12 @@ export function ScriptPane({ script }: { script: OpenScript }) {
   const canWrite = useEditable('sql');
   // The editor reports all line breaks as `\n`, which must not count as an edit.
   const original = script.sql.replaceAll(/\r\n?/g, '\n');
-  const draft = useDraft(`sql/${script.id}`, original);
-  const text = draft.value;
+  const draft = useDraft(script.id, original);
+  const { value: text, discard } = draft;
+  // A draft that equals the stored script would later hide other admins' changes to it.
+  useEffect(() => {
+    if (text === original) discard();
+  }, [text, original, discard]);
   const [view, setView] = useState<EditorView>();
   const [hasSelection, setHasSelection] = useState(false);
   const [isSaving, setSaving] = useState(false);
@@ -55,7 +59,7 @@ export function ScriptPane({ script }: { script: OpenScript }) {
   async function save(name: string) {
     await saveScript({ name, sql: text });
     await client.invalidateQueries({ queryKey: savedScripts.queryKey });
-    draft.discard();
+    discard();
     done(`Saved ${name}`);
     await navigate({ to: '/sql', search: { query: name } });
   }
@@ -113,17 +117,19 @@ export function ScriptPane({ script }: { script: OpenScript }) {
           setView(created);
           setHasSelection(false);
         }}
-        onChange={(to) => (to === original ? draft.discard() : to !== text && draft.change(to))}
+        onChange={(to) => to !== text && draft.change(to)}
         onSelect={setHasSelection}
         onRun={runSelection}
         onSave={() => setSaving(canWrite && !isEmpty)}
       />
       <Text size="xs" c="dimmed" role="status" component="div">
         {isRunning && 'Running…'}
-        {!isRunning &&
-          outcome &&
-          'response' in outcome &&
-          `Ran ${plural(outcome.response.results.length, 'statement')} in ${duration(outcome.elapsedMs)}`}
+        {!isRunning && outcome && 'response' in outcome && (
+          <>
+            Ran {plural(outcome.response.results.length, 'statement')} in{' '}
+            {duration(outcome.elapsedMs)}
+          </>
+        )}
         {!isRunning && !outcome && (
           <>
             <Kbd size="xs">Ctrl</Kbd> <Kbd size="xs">Enter</Kbd> runs the script or the selection.{' '}

@@ -60,7 +60,7 @@ function completeFunction(found: SqlFunction): Completion {
   return completeCall(name, name, `(${inputs.join(', ')}) → ${found.result}`, 1);
 }
 
-/** Tables by schema, with their columns. Names such as `constructor` need maps without a prototype. */
+/** Tables by schema. The maps have no prototype, because a table can be named `constructor`. */
 function buildNamespace(tables: KnownTable[]): SQLNamespace {
   const schemas: Record<string, Record<string, SQLNamespace>> = Object.create(null);
   for (const table of tables) {

@@ -2,6 +2,7 @@
 import { useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import { useMemo } from 'react';
+import { readVersions } from '../api/drafts';
 import { time } from '../ui/format';
 import { listHistory } from './history';
 import { savedScripts } from './saved';
@@ -20,6 +21,12 @@ export interface OpenScript {
   savedName?: string;
 }
 
+/** A script that was deleted still opens if it has a draft. */
+const openMissing = (script: Omit<OpenScript, 'sql'>, subject: string): OpenScript | Error =>
+  readVersions(script.id).length > 0
+    ? { ...script, sql: '' }
+    : new Error(`${subject} does not exist. It may have been deleted.`);
+
 /** Returns an error if the script does not exist, and nothing while it loads. */
 export function useOpenScript(): OpenScript | Error | undefined {
   const search = route.useSearch();
@@ -31,20 +38,24 @@ export function useOpenScript(): OpenScript | Error | undefined {
     () => listHistory().find(({ at }) => String(at) === search.run),
     [search.run],
   );
-  const missing = (what: string) => new Error(`${what} does not exist. It may have been deleted.`);
 
   if (search.query !== undefined) {
     if (!saved.data) return saved.error ?? undefined;
     const found = saved.data.find(({ name }) => name === search.query);
-    if (!found) return missing(`The saved query “${search.query}”`);
-    return { id: `query/${found.name}`, title: found.name, sql: found.sql, savedName: found.name };
+    const script = {
+      id: `sql/query/${search.query}`,
+      title: search.query,
+      savedName: search.query,
+    };
+    return found ? { ...script, sql: found.sql } : openMissing(script, 'This saved query');
   }
   if (search.run !== undefined) {
-    if (!entry) return missing('This history entry');
-    return { id: `run/${entry.at}`, title: `Run of ${time(entry.at)}`, sql: entry.sql };
+    const script = { id: `sql/run/${search.run}`, title: `Run of ${time(Number(search.run))}` };
+    return entry ? { ...script, sql: entry.sql } : openMissing(script, 'This history entry');
   }
   const { table, function: functionId, trigger: triggerId } = search;
-  if (!table && !functionId && !triggerId) return { id: 'scratch', title: 'Scratchpad', sql: '' };
+  if (!table && !functionId && !triggerId)
+    return { id: 'sql/scratch', title: 'Scratchpad', sql: '' };
   const { data } = defined;
   if (!data) return defined.error ?? undefined;
   if (table) {
@@ -52,7 +63,7 @@ export function useOpenScript(): OpenScript | Error | undefined {
     const name = found && qualifyName(found.schema, found.name);
     // The editor stays open when its script drops the table.
     return {
-      id: `table/${table}`,
+      id: `sql/table/${table}`,
       title: table,
       sql: name ? `select * from ${name} limit 100;\n` : '',
     };
@@ -61,5 +72,5 @@ export function useOpenScript(): OpenScript | Error | undefined {
     ? data.functions.find((it) => identifyFunction(it) === functionId)?.source
     : data.triggers.find((it) => identifyTrigger(data, it) === triggerId)?.source;
   const title = functionId ?? triggerId ?? '';
-  return { id: `definition/${title}`, title, sql: source ? toReplacement(source) : '' };
+  return { id: `sql/definition/${title}`, title, sql: source ? toReplacement(source) : '' };
 }

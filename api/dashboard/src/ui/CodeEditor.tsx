@@ -70,7 +70,11 @@ export function CodeEditor(
                 color: 'var(--quiet)',
                 border: 'none',
               },
-              '.cm-activeLine, .cm-activeLineGutter': { backgroundColor: 'var(--hover)' },
+              // An opaque line would hide the selection, which is drawn behind it.
+              '.cm-activeLine, .cm-activeLineGutter': { backgroundColor: '#7f9fb314' },
+              '&.cm-editor > .cm-scroller > .cm-selectionLayer div.cm-selectionBackground': {
+                background: 'light-dark(#cfe6f3, #1f4459)',
+              },
               '.cm-scroller': { fontFamily: 'var(--mantine-font-family-monospace)' },
             },
             { dark },

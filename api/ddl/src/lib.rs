@@ -22,6 +22,10 @@ pub use server::{
     StoredCatalog, StoredCollection, classify_script, plan_files, plan_statements,
     render_definitions_file, render_table_file, translate_stored,
 };
+pub use server::{
+    MigrationBucket, MigrationStep, MigrationSteps, PlanReviewer, RowSelection, StepAction,
+    TemporaryColumn, plan_migration,
+};
 pub use tables::{
     AccessRestriction, DatabaseSchema, DomainType, ForeignKey, PolicyStatement, ROW_OPERATIONS,
     Routine, SchemaGrant, SqlStatement, TableCheck, TableColumn, TableGrant, TableIndex,

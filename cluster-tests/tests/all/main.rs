@@ -61,6 +61,7 @@ mod snapshot;
 mod snapshots;
 mod sql;
 mod sql_definitions;
+mod sql_migrations;
 mod status;
 mod supabase;
 mod telemetry;

@@ -181,6 +181,11 @@ pub trait SqlHost {
     /// Receives the message of `RAISE NOTICE` and the other levels that do not fail.
     fn report_notice(&mut self, _level: &str, _message: &str) {}
 
+    /// Whether writes fire no triggers, as when a migration rewrites a table.
+    fn skips_triggers(&self) -> bool {
+        false
+    }
+
     /// Receives a new row with its defaults, before its BEFORE triggers. Fails with `42501` if the
     /// caller cannot insert into the table at all. Fills in an ID that the host assigns.
     fn prepare_insert(

@@ -66,7 +66,9 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(project::read, project::push))
         .routes(routes!(sql::run))
         .routes(routes!(sql::listing::list))
+        .routes(routes!(sql::migrations::list, sql::migrations::change))
         .routes(routes!(sql::restore::restore))
+        .routes(routes!(sql::adopt::adopt))
         .routes(routes!(digest))
 }
 

@@ -143,6 +143,9 @@ impl<'a> SqlSession<'a> {
     }
 
     fn meets_condition(&mut self, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<bool> {
+        if self.host.skips_triggers() {
+            return Ok(false);
+        }
         let Some(condition) = &trigger.syntax.condition else { return Ok(true) };
         let row_type = SqlType::Row(change.table.row_type.clone());
         let (values, types) =

@@ -188,6 +188,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         (self.writer.stamp.time_ms as i64).saturating_mul(1_000)
     }
 
+    fn skips_triggers(&self) -> bool {
+        self.writer.overlay.sql.skips_triggers
+    }
+
     fn fill_random(&mut self, bytes: &mut [u8]) {
         match &self.writer.overlay.sql.random {
             Some(random) => random.borrow_mut().fill(bytes),

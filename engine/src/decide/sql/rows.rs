@@ -241,7 +241,16 @@ impl OverlayHost<'_, '_> {
                 id
             }
         };
-        let fields = table.write_fields(values, old.map(|(_, old)| &old.body[..]))?;
+        let mut fields = table.write_fields(values, old.map(|(_, old)| &old.body[..]))?;
+        let definition = &table.table.definition;
+        if self.writer.overlay.sql.skips_triggers
+            && table.kind == TableKind::Collection
+            && !definition.is_schemaless
+            && let crate::json::Value::Object(members) = &mut fields
+        {
+            // A migration rewrites rows to remove the values of dropped columns.
+            members.retain(|(name, _)| definition.columns.iter().any(|it| it.name == *name));
+        }
         if table.kind != TableKind::Collection
             && fields.depth() <= self.writer.limits.json_depth_max
         {

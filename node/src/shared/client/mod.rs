@@ -24,7 +24,9 @@ pub(crate) use call::{ApiRequest, segment};
 pub(crate) use decode::decode;
 pub(crate) use error::{Error, Problem};
 pub(crate) use local::{LocalNode, LocalSettings};
-pub(crate) use transact::{DocumentAddress, ReadSet, TransactOutcome, resend, transact};
+pub(crate) use transact::{
+    DocumentAddress, ReadSet, TransactOutcome, resend, transact, transact_with,
+};
 pub(crate) use trust::TrustedCas;
 
 use crate::shared::exit::UserError;

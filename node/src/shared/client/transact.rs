@@ -75,6 +75,17 @@ pub(crate) async fn transact(
     client: &ClusterClient,
     reads: &[DocumentAddress],
     retries: u32,
+    decide: impl AsyncFnMut(&ReadSet) -> anyhow::Result<Vec<Box<RawValue>>>,
+) -> anyhow::Result<TransactOutcome> {
+    transact_with(client, reads, retries, |call| call, decide).await
+}
+
+/// Like [`transact`], but `adapt` can change the request that writes, for example to add a header.
+pub(crate) async fn transact_with(
+    client: &ClusterClient,
+    reads: &[DocumentAddress],
+    retries: u32,
+    adapt: impl Fn(ApiRequest) -> ApiRequest,
     mut decide: impl AsyncFnMut(&ReadSet) -> anyhow::Result<Vec<Box<RawValue>>>,
 ) -> anyhow::Result<TransactOutcome> {
     let mut attempts = 0;
@@ -85,7 +96,7 @@ pub(crate) async fn transact(
         if operations.is_empty() {
             return Ok(TransactOutcome { answer: None, attempts, operations: 0 });
         }
-        let error = match client.send(&validated(&seen, reads, &operations)?).await {
+        let error = match client.send(&adapt(validated(&seen, reads, &operations)?)).await {
             Ok(answer) => {
                 return Ok(TransactOutcome {
                     answer: Some(answer),

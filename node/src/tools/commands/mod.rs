@@ -23,6 +23,7 @@ mod scrub;
 mod service_key;
 pub(crate) mod snapshot;
 pub(crate) mod sql;
+pub(crate) mod sql_migration;
 mod stats;
 mod status;
 mod text;

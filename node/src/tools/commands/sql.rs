@@ -12,8 +12,11 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use self::render::{ScriptResponse, render_error, render_result};
+pub(super) use self::input::read_script;
+pub(super) use self::render::render_error;
+use self::render::{ScriptResponse, render_result};
 use self::statement_end::{InputState, scan_input};
+use super::sql_migration;
 use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, Error};
 use crate::shared::exit::UserError;
 use crate::shared::output::{self, CommandOutput};
@@ -39,6 +42,9 @@ pub(crate) struct SqlCommand {
     /// Refuse statements that can write
     #[arg(long)]
     read_only: bool,
+    /// Run the script as a resumable migration, in batches instead of atomically
+    #[arg(long, conflicts_with = "read_only")]
+    batched: bool,
     #[command(flatten)]
     connect: ConnectArgs,
 }
@@ -68,6 +74,12 @@ struct ScriptRunner<'a> {
 impl ScriptRunner<'_> {
     async fn run_script(&self, script: &str) -> anyhow::Result<()> {
         let (SqlCommand { dry_run, read_only, .. }, output) = (self.command, self.output);
+        let has_buckets = !read_only && script.to_lowercase().contains("buckets");
+        if self.command.batched
+            || (has_buckets && sql_migration::needs_migration(&self.client, script, output).await)
+        {
+            return sql_migration::run_script(&self.client, script, *dry_run, output).await;
+        }
         // A script can have several transactions, so only one that changes nothing is repeatable.
         let request = if *dry_run || *read_only {
             ApiRequest::read_with_body("/admin/sql")
@@ -76,6 +88,13 @@ impl ScriptRunner<'_> {
         };
         let body = json!({ "sql": script, "dry_run": dry_run, "read_only": read_only });
         let response = self.client.send(&request.json(&body)?).await;
+        if let Some(problem) = response.as_ref().err().and_then(Error::problem)
+            && problem.body["sql"]["sqlstate"] == "55000"
+            && problem.body["sql"]["committed_statements"] == 0
+            && sql_migration::needs_migration(&self.client, script, output).await
+        {
+            return sql_migration::run_script(&self.client, script, *dry_run, output).await;
+        }
         let response = response.map_err(|error| self.explain_error(error, script))?;
         if output.is_json() {
             // Not parsed, so that `numeric` values keep all their digits.

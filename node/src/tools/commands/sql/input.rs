@@ -11,7 +11,7 @@ use crate::shared::units;
 use crate::tools::commands::text::{BYTES_MAX, name_of};
 
 /// Reads `file`, or standard input for `-`.
-pub(super) fn read_script(file: &Path) -> Result<String, UserError> {
+pub(crate) fn read_script(file: &Path) -> Result<String, UserError> {
     let script = if file == Path::new("-") {
         decode_script(io::stdin().lock())
     } else {

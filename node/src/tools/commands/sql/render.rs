@@ -98,7 +98,7 @@ fn flatten(text: &str) -> String {
 }
 
 /// An error with its position in `script`, and what was committed before it.
-pub(super) fn render_error(problem: &Problem, script: &str) -> String {
+pub(crate) fn render_error(problem: &Problem, script: &str) -> String {
     let sql = &problem.body["sql"];
     let mut lines = vec![match (sql["message"].as_str(), sql["sqlstate"].as_str()) {
         (Some(message), Some(sqlstate)) => format!("{message} (SQLSTATE {sqlstate})"),

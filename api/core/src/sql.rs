@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aerodb_engine::sql::SqlReadContext;
+use aerodb_engine::sql::{SqlReadContext, SqlSchema};
 use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
 use serde_json::Value;
@@ -171,12 +171,18 @@ fn refuse_write(sql: &proto::RunSql) -> Problem {
     proto::SqlFailure { sqlstate, message, hint: hint.to_owned(), ..Default::default() }.into()
 }
 
+/// Whether `rpc(name)` calls a SQL function, once this node has caught up with the leader.
+pub async fn has_function_now(state: &ApiState, name: &str) -> bool {
+    let current = state.fresh(aerodb_raft::ReadConsistency::Linearizable).await;
+    current.is_ok_and(|current| current.view.sql_schema().has_function(EXPOSED_SCHEMA, name))
+}
+
 /// Refuses `name` for a new stored query or function if `rpc(name)` calls a SQL function.
 ///
 /// # Errors
 /// If a SQL function has the name.
-pub fn check_rpc_name(view: &StateView, name: &str) -> Result<(), Problem> {
-    if view.sql_schema().has_function(EXPOSED_SCHEMA, name) {
+pub fn check_rpc_name(schema: &SqlSchema, name: &str) -> Result<(), Problem> {
+    if schema.has_function(EXPOSED_SCHEMA, name) {
         let message = format!(
             "the SQL function {EXPOSED_SCHEMA}.{name} has this name; drop it or choose another name"
         );

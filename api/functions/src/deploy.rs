@@ -124,7 +124,7 @@ async fn activate(
 ) -> Result<u64, Problem> {
     for _ in 0..TRIES_MAX {
         let view = state.read(caller, ReadConsistency::Linearizable).await?.0;
-        check_rpc_name(&view, name)?;
+        check_rpc_name(view.sql_schema(), name)?;
         let mut function = match function_in(&view, name)? {
             Some(function) => function,
             None if all(&view)?.len() >= FUNCTIONS_MAX => {

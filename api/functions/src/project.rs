@@ -157,7 +157,7 @@ fn plan_function(
     wanted: FunctionFile,
     secrets: &mut ProjectSecrets,
 ) -> Result<PlannedFile, Problem> {
-    check_rpc_name(&context.view, name)?;
+    check_rpc_name(context.view.sql_schema(), name)?;
     let known = function_in(&context.view, name)?;
     let mut function = known.clone().unwrap_or_else(|| FunctionDocument {
         name: name.to_owned(),

@@ -34,6 +34,7 @@ use aerodb_api_core::postgrest_query::{
 };
 use aerodb_api_core::request::body::read_body;
 use aerodb_api_core::request::params;
+use aerodb_api_core::sql::has_function_now;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::budget::{SMALL_RESPONSE_BYTES, mark_read_only, response_reservation};
 use aerodb_api_http::error::{Code, Problem};
@@ -89,7 +90,7 @@ pub(super) async fn select_rows(
         let is_sql = if check_collection_name(&name).is_ok() {
             sql_calls::is_defined(&state, &name)
         } else {
-            sql_calls::is_defined_now(&state, &name).await
+            has_function_now(&state, &name).await
         };
         if is_sql {
             return sql_calls::call(&state, &name, request).await;

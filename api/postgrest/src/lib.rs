@@ -66,8 +66,8 @@ pub fn with_layers(routes: Router<ApiState>) -> Router<ApiState> {
     routes.route_layer(from_fn(error::format_errors))
 }
 
-/// Adds SQL functions and stored queries to `routes`, the RPC routes of deployed functions, and lets
-/// clients filter the rows that all of them return.
+/// Adds SQL functions and stored queries to `routes`, the RPC routes of deployed functions, and
+/// lets clients filter the rows that all of them return.
 pub fn with_function_rows(state: &ApiState, routes: Router<ApiState>) -> Router<ApiState> {
     routes.route_layer(from_fn_with_state(state.clone(), function_rows::select_rows))
 }

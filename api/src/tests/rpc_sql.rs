@@ -25,7 +25,7 @@ const SHOP: &str = "
       as 'update items set stock = stock - 1 where stock >= at_least returning *';
     create function pick(v int) returns text language sql as $$ select 'int' $$;
     create function pick(v text) returns text language sql as $$ select 'text' $$;
-    create function pick(w int) returns text language sql as $$ select 'w' $$;
+    create function pick(w bigint) returns text language sql as $$ select 'w' $$;
     create function whole(json) returns json language sql as 'select $1';
     create function member(doc jsonb) returns jsonb language sql as $$ select doc->'a' $$;
     create function touch() returns trigger language plpgsql as 'begin return new; end';

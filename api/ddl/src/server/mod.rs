@@ -5,16 +5,19 @@
 //! what has no exact native form is an error.
 
 mod blocks;
+mod catalog_views;
 mod changes;
 mod constraints;
 mod cursor;
 mod drops;
 mod grants;
 mod load;
+mod migration;
 mod model;
 mod policies;
 mod reader;
 mod records;
+mod renames;
 mod render;
 mod restrictions;
 mod rewrites;
@@ -34,6 +37,10 @@ use aerodb_proto::{SqlDefinitions, SqlNotice, SqlTableSchema};
 use aerodb_sql::{SqlError, SqlResult, contain_panics};
 use serde_json::Value;
 
+pub use migration::{
+    MigrationBucket, MigrationStep, MigrationSteps, PlanReviewer, RowSelection, StepAction,
+    TemporaryColumn, plan_migration,
+};
 pub use render::{render_definitions_file, render_table_file};
 pub use restrictions::{CreatedObjects, list_early_restrictions};
 pub use script::{ScriptStatement, StatementKind, classify_script};

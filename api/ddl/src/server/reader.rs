@@ -51,6 +51,18 @@ const INERT_EXTENSIONS: [&str; 12] = [
     "supabase_vault",
     "unaccent",
 ];
+/// The exception names that a definition block can ignore.
+pub(super) const CONDITIONS: [(&str, &str); 9] = [
+    ("duplicate_column", "42701"),
+    ("duplicate_function", "42723"),
+    ("duplicate_object", "42710"),
+    ("duplicate_schema", "42P06"),
+    ("duplicate_table", "42P07"),
+    ("undefined_column", "42703"),
+    ("undefined_function", "42883"),
+    ("undefined_object", "42704"),
+    ("undefined_table", "42P01"),
+];
 
 pub(super) struct DefinitionReader {
     pub(super) model: DefinitionModel,

@@ -7,7 +7,7 @@ mod arguments;
 mod results;
 mod settings;
 
-use aerodb_engine::StateView;
+use aerodb_engine::Catalog;
 use aerodb_engine::sql::{SqlSchema, to_failure};
 use aerodb_proto as proto;
 use axum::extract::Request;
@@ -36,12 +36,6 @@ const ARGUMENTS_BYTES_MAX: usize = 1 << 20;
 /// Whether this node knows a SQL function that `rpc(name)` refers to.
 pub(super) fn is_defined(state: &ApiState, name: &str) -> bool {
     state.catalog().sql().has_function(EXPOSED_SCHEMA, name)
-}
-
-/// Like [`is_defined`], once this node has caught up with the leader.
-pub(super) async fn is_defined_now(state: &ApiState, name: &str) -> bool {
-    let current = Freshness { mode: FreshnessMode::Linearizable, as_of: None };
-    state.fresh(current.consistency()).await.is_ok() && is_defined(state, name)
 }
 
 /// Responds to `rpc(name, arguments)`.
@@ -87,14 +81,14 @@ impl SqlCall<'_> {
             (CallArguments::read(parts, body)?, freshness(&parts.headers)?);
         let is_post = parts.method == Method::POST;
         // A write is ordered by the leader, so it is planned without waiting for a current view.
-        let early = if is_post { self.plan(&*state.local()?, &given).ok() } else { None };
+        let early = if is_post { self.plan(&state.catalog(), &given).ok() } else { None };
         let planned = match early.filter(|planned| planned.can_write) {
             Some(planned) => planned,
             None => {
                 let current = Freshness { as_of: None, ..freshness };
                 let (view, _) = state.read(caller, current.consistency()).await?;
                 freshness.mode = FreshnessMode::Session { min_revision: view.revision() };
-                self.plan(&view, &given)?
+                self.plan(&state.catalog(), &given)?
             }
         };
         planned.query.check_embedding(state, caller).await?;
@@ -120,8 +114,8 @@ impl SqlCall<'_> {
         }
     }
 
-    fn plan(&self, view: &StateView, given: &CallArguments) -> Result<PlannedCall, RestFailure> {
-        let (schema, headers) = (view.sql_schema(), &self.parts.headers);
+    fn plan(&self, catalog: &Catalog, given: &CallArguments) -> Result<PlannedCall, RestFailure> {
+        let (schema, headers) = (catalog.sql(), &self.parts.headers);
         let asked = UrlQuery::of_request(given.row_parameters.clone(), headers)?;
         let preferences = RequestPreferences::of(headers);
         refuse_max_affected(preferences)?;
@@ -131,7 +125,7 @@ impl SqlCall<'_> {
                     .map_or(RestFailure::Refused(error), RestFailure::Problem)
             })?;
         let can_write = schema.catalog().can_call_write(function);
-        let query = ResultQuery::plan(view, function, asked, preferences, can_write)?;
+        let query = ResultQuery::plan(catalog, function, asked, preferences, can_write)?;
         Ok(PlannedCall { arguments, can_write, query })
     }
 }

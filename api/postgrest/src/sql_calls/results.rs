@@ -4,7 +4,8 @@
 
 use std::sync::Arc;
 
-use aerodb_engine::StateView;
+use aerodb_engine::Catalog;
+use aerodb_engine::sql::TableKind;
 use aerodb_engine::json;
 use aerodb_engine::sql::TableKind;
 use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType, UNDECLARED_FIELDS};
@@ -53,7 +54,7 @@ struct RowEmbedding {
 
 impl ResultQuery {
     pub(super) fn plan(
-        view: &StateView,
+        catalog: &Catalog,
         function: &SqlFunction,
         mut asked: UrlQuery,
         preferences: RequestPreferences,
@@ -76,7 +77,7 @@ impl ResultQuery {
             let (items, rows) = (vec![SelectItem::Everything], asked.rows.clone());
             let whole_rows = UrlQuery { items, rows, ..UrlQuery::default() };
             let with_embedded = std::mem::replace(&mut asked, whole_rows);
-            embedding = Some(RowEmbedding::plan(view, function, with_embedded)?);
+            embedding = Some(RowEmbedding::plan(catalog, function, with_embedded)?);
         }
         let timestamps = fields.iter().filter(|(_, field)| *field == SqlType::TimestampTz);
         let timestamps: Vec<String> = timestamps.map(|(name, _)| name.clone()).collect();
@@ -148,13 +149,14 @@ impl ResultQuery {
 }
 
 impl RowEmbedding {
-    fn plan(view: &StateView, function: &SqlFunction, asked: UrlQuery) -> Result<Self, RestError> {
-        let table = view.sql_schema().tables().find(|table| {
+    fn plan(catalog: &Catalog, function: &SqlFunction, asked: UrlQuery) -> Result<Self, RestError> {
+        let table = catalog.sql().tables().find(|table| {
             table.kind == TableKind::Collection
                 && matches!(function.result_type(), SqlType::Row(row)
                     if Arc::ptr_eq(row, &table.table.row_type))
         });
-        let Some(collection) = table.and_then(|table| view.collection(&table.collection)) else {
+        let table = table.filter(|table| table.kind == TableKind::Collection);
+        let Some(collection) = table.and_then(|table| catalog.get(&table.collection)) else {
             let name = function.name().1;
             let message = format!("Could not find a relationship between '{name}' and a table");
             return Err(RestError::new(400, "PGRST200", message)

@@ -127,8 +127,8 @@ async fn check(
     check_collection_name(name)?;
     // This node may lag behind a new collection.
     SystemDocuments::fresh(state, &QUERIES).await?;
-    check_rpc_name(&*state.local()?, name)?;
     let catalog = state.catalog();
+    check_rpc_name(catalog.sql(), name)?;
     if name == TRANSACTION || catalog.get(name).is_some() {
         return Err(Problem::parameter(
             "name",

@@ -49,7 +49,7 @@ impl ProjectPart for QueriesProject {
         _: &mut ProjectSecrets,
     ) -> Result<PlannedFile, Problem> {
         check_collection_name(name)?;
-        check_rpc_name(&context.view, name)?;
+        check_rpc_name(context.view.sql_schema(), name)?;
         let NewStoredQuery { query, defaults } = read_file(wanted)?;
         let stored = StoredQuery { query, defaults: defaults.into_iter().collect() };
         if name == TRANSACTION || context.collections.contains_key(name) {

@@ -12,7 +12,8 @@ const SCHEMA: &str = "
     create type urgency as enum ('low', 'high');
     create sequence repair_numbers start 100;
     create table repairs (
-      number bigint primary key default nextval('repair_numbers'),
+      id uuid primary key default gen_random_uuid(),
+      number bigint unique default nextval('repair_numbers'),
       level urgency not null default 'low',
       hours int check (hours > 0),
       minutes int generated always as (hours * 60) stored

@@ -1,4 +1,4 @@
-//! `aerodb types typescript`: collections and SQL definitions as the `Database` type of supabase-js.
+//! `aerodb types typescript`: collections and SQL definitions as supabase-js's `Database` type.
 
 mod sql_definitions;
 mod typescript;

@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use aerodb_engine::Catalog;
-use aerodb_engine::sql::TableKind;
 use aerodb_engine::json;
 use aerodb_engine::sql::TableKind;
 use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType, UNDECLARED_FIELDS};
@@ -155,7 +154,6 @@ impl RowEmbedding {
                 && matches!(function.result_type(), SqlType::Row(row)
                     if Arc::ptr_eq(row, &table.table.row_type))
         });
-        let table = table.filter(|table| table.kind == TableKind::Collection);
         let Some(collection) = table.and_then(|table| catalog.get(&table.collection)) else {
             let name = function.name().1;
             let message = format!("Could not find a relationship between '{name}' and a table");

@@ -437,12 +437,8 @@ impl<'a> SqlSession<'a> {
         mut events: Vec<RowEvent>,
     ) -> SqlResult<()> {
         while let Some(action) = self.host.next_cascade(mark, &mut self.meter)? {
-            let columns: Vec<_> = action
-                .assignments
-                .iter()
-                .flatten()
-                .map(|(field, _)| field.clone())
-                .collect();
+            let columns: Vec<_> =
+                action.assignments.iter().flatten().map(|(field, _)| field.clone()).collect();
             let fields = action.assignments.map(|all| {
                 columns.iter().zip(all).map(|(field, (_, value))| (field, Some(value))).collect()
             });

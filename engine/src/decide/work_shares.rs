@@ -64,13 +64,16 @@ pub struct Rehearsal {
 
 impl Rehearsal {
     /// Rehearses `command`, which can take as long as the work limit allows.
-    pub fn run(engine: &Arc<Engine>, command: &Command, now_ms: u64) -> Self {
+    ///
+    /// `secret` must be unpredictable. Otherwise a user could insert the UUIDs that rehearsals
+    /// generate, and the rehearsals of other users would end early with a unique violation.
+    pub fn run(engine: &Arc<Engine>, command: &Command, now_ms: u64, secret: [u8; 32]) -> Self {
         let memo = Arc::new(WorkMemo::default());
-        let mut rehearsal = Self::run_once(engine, command, now_ms, &memo, 0);
+        let mut rehearsal = Self::run_once(engine, command, now_ms, secret, &memo, 0);
         if !memo.is_empty() && rehearsal.as_ref().is_ok_and(|first| first.refusal.is_none()) {
             // Inputs that depend on the time or on randomness are never found again. A second run
             // with other values shows how much the memo really saves.
-            rehearsal = Self::run_once(engine, command, now_ms, &memo, 1);
+            rehearsal = Self::run_once(engine, command, now_ms, secret, &memo, 1);
         }
         // Entries are applied meanwhile, so an error need not mean damage. If it does, the decide
         // task meets it too.
@@ -87,14 +90,14 @@ impl Rehearsal {
         engine: &Arc<Engine>,
         command: &Command,
         now_ms: u64,
+        secret: [u8; 32],
         memo: &Arc<WorkMemo>,
         shift: u8,
     ) -> Result<Self, Error> {
         let mut decider = Decider::begin(engine.clone(), 0)?;
         let (steps, memo) = (engine.limits().command_steps_max, Some(memo.clone()));
         decider.shares.next = Some(WorkAllowance { steps, memo: memo.clone(), refusal: None });
-        // No value that derives from this secret leaves the rehearsal.
-        decider.set_secret([shift; 32]);
+        decider.set_secret(secret.map(|byte| byte ^ shift));
         let shift = u64::from(shift);
         decider.revision += shift;
         let now_ms = decider.times.command_time_ms(now_ms, decider.feature_level()) + shift;

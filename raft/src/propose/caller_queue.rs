@@ -7,7 +7,8 @@
 //!   One rehearsal runs at a time, and sees the effects of the one before it, so rehearsed writes
 //!   to the same document do not invalidate each other's results.
 //!
-//! Callers take turns. A command that has waited too long is denied.
+//! Callers take turns, when the decide task is idle or their turns are overdue. A command that has
+//! waited too long is denied.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use aerodb_engine::decide::{Rehearsal, WorkGrant};
 use aerodb_proto::Command;
 use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::Instant;
 
 use super::{PendingCommand, ProposeResult, at};
@@ -34,6 +36,10 @@ const BYTE_TIME: Duration = Duration::from_nanos(20);
 const UNREHEARSED_TIME_MAX: Duration = Duration::from_millis(50);
 /// How long shares apply after a cheap write of another caller.
 const CONTENTION_HOLDS_FOR: Duration = Duration::from_secs(1);
+/// How long other commands can keep the held ones from their turns.
+const OVERDUE_AFTER: Duration = Duration::from_millis(10);
+/// How long overdue turns follow each other before other commands continue.
+pub(super) const OVERDUE_TURNS_TIME: Duration = Duration::from_millis(2);
 /// A command is denied if its turn has not come within this time.
 const HOLD_MAX: Duration = Duration::from_secs(5);
 /// A command is denied if other writes invalidate this many of its rehearsals.
@@ -98,6 +104,8 @@ pub(super) struct CallerQueue {
     /// number.
     accounts: HashMap<String, CallerAccount>,
     turns: u64,
+    /// When the held commands go ahead of new ones.
+    overdue_at: Option<Instant>,
     contended_until: Option<Instant>,
     rehearsal: Option<oneshot::Receiver<Rehearsal>>,
     /// The `seq` of the entry with the last rehearsed command.
@@ -189,6 +197,9 @@ impl CallerQueue {
     }
 
     fn hold(&mut self, held: HeldCommand, stage: HeldStage) {
+        if self.held.is_empty() {
+            self.end_turn();
+        }
         self.open_account(&held.caller);
         let index = self.held.partition_point(|(other, _)| other.since <= held.since);
         self.held.insert(index, (held, stage));
@@ -282,8 +293,10 @@ impl CallerQueue {
 
     /// Takes the next turn that is due. The entries up to `applied_seq` are applied.
     pub(super) fn take_turn(&mut self, applied_seq: u64) -> Option<CallerTurn> {
-        if let Some(result) = self.rehearsal.as_mut().and_then(|result| result.try_recv().ok()) {
-            self.finish_rehearsal(result);
+        match self.rehearsal.as_mut().map(oneshot::Receiver::try_recv) {
+            None | Some(Err(TryRecvError::Empty)) => {}
+            // A rehearsal whose thread could not start has saved nothing.
+            Some(result) => self.finish_rehearsal(result.unwrap_or_default()),
         }
         let now = Instant::now();
         let (_, index) = self.find_next(applied_seq, now).filter(|(due, _)| *due <= now)?;
@@ -305,6 +318,16 @@ impl CallerQueue {
             }
         };
         Some(CallerTurn::Decide(Box::new(held), grant))
+    }
+
+    /// Notes that the held commands have had their chance, and that other commands come next.
+    pub(super) fn end_turn(&mut self) {
+        self.overdue_at = Some(Instant::now() + OVERDUE_AFTER);
+    }
+
+    /// Whether [`CallerQueue::take_turn`] must be called before the next new command.
+    pub(super) fn is_overdue(&self) -> bool {
+        !self.held.is_empty() && self.overdue_at.is_some_and(|at| at <= Instant::now())
     }
 
     fn count_turn(&mut self, caller: &str) {

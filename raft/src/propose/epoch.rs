@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::batch_delay::BatchDelay;
 use super::bulk_queue::{BulkQueue, bulk_weight};
-use super::caller_queue::{CallerQueue, CallerTurn, CommandCost, HeldCommand};
+use super::caller_queue::{CallerQueue, CallerTurn, CommandCost, HeldCommand, OVERDUE_TURNS_TIME};
 use super::pipeline_depth::PipelineDepth;
 use super::{
     AttemptId, IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl, at,
@@ -189,6 +189,10 @@ impl<'a> Epoch<'a> {
     /// come.
     async fn fill(&mut self, tasks: &mut IntakeQueue) -> Result<(), Error> {
         while self.takes() {
+            if self.callers.is_overdue() {
+                self.take_overdue_turns().await?;
+                continue;
+            }
             let next = self.waiting.pop_front().or_else(|| tasks.try_recv(self.bulk_in_flight()));
             let Some(task) = next else { break };
             if self.is_full_for(&task) {
@@ -213,14 +217,28 @@ impl<'a> Epoch<'a> {
             && self.decider.building_bytes() + task.bytes > self.parts.entry_bytes_max
     }
 
-    /// Decides one held command or starts its rehearsal. All other commands that wait come next.
-    async fn take_turn(&mut self) -> Result<(), Error> {
-        match self.callers.take_turn(self.applied_seq) {
+    /// Lets held commands go first for a moment. Under sustained load, new commands would otherwise
+    /// take every free slot of the pipeline.
+    async fn take_overdue_turns(&mut self) -> Result<(), Error> {
+        let until = Instant::now() + OVERDUE_TURNS_TIME;
+        while self.take_turn().await? && self.takes() && Instant::now() < until {}
+        Ok(())
+    }
+
+    /// Decides one held command or starts its rehearsal. False if none is due.
+    async fn take_turn(&mut self) -> Result<bool, Error> {
+        let turn = self.callers.take_turn(self.applied_seq);
+        let is_taken = turn.is_some();
+        match turn {
             None => {}
             Some(CallerTurn::Rehearse(command, result)) => {
                 let (engine, now_ms) = (self.parts.engine.clone(), self.parts.clock.now_ms());
-                // Sending fails if the epoch has ended meanwhile.
-                let rehearse = move || drop(result.send(Rehearsal::run(&engine, &command, now_ms)));
+                let mut secret = [0; 32];
+                (self.parts.random)(&mut secret);
+                let rehearse = move || {
+                    // Sending fails if the epoch has ended meanwhile.
+                    drop(result.send(Rehearsal::run(&engine, &command, now_ms, secret)));
+                };
                 self.parts.spawner.low_priority("rehearsal", Box::new(rehearse));
             }
             Some(CallerTurn::Decide(mut held, grant)) => {
@@ -238,7 +256,8 @@ impl<'a> Epoch<'a> {
                 }
             }
         }
-        Ok(())
+        self.callers.end_turn();
+        Ok(is_taken)
     }
 
     /// Decides or holds one command; gives it back when the entry under construction must be handed

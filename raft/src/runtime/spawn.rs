@@ -21,7 +21,8 @@ pub trait Spawner: Send + Sync + 'static {
     /// Runs a future to its end on a thread of its own, where it may block.
     fn dedicated(&self, name: &'static str, work: BoxFuture<'static, ()>);
 
-    /// Runs blocking work on a thread of its own that yields the CPU to all others.
+    /// Runs blocking work on a thread of its own that yields the CPU to all others. The work is
+    /// dropped if no thread can be started.
     fn low_priority(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) {
         self.dedicated(name, Box::pin(async move { work() }));
     }
@@ -62,6 +63,18 @@ impl ThreadSpawner {
             drop(thread.join());
         }
     }
+
+    fn start_thread(
+        &self,
+        name: &'static str,
+        body: impl FnOnce() + Send + 'static,
+    ) -> std::io::Result<()> {
+        let thread = std::thread::Builder::new().name(name.to_owned()).spawn(body)?;
+        let mut threads = self.dedicated.lock();
+        threads.retain(|thread| !thread.is_finished());
+        threads.push(thread);
+        Ok(())
+    }
 }
 
 impl Spawner for ThreadSpawner {
@@ -73,22 +86,19 @@ impl Spawner for ThreadSpawner {
     /// When the operating system grants no thread: nothing that asks for one can do without it.
     fn dedicated(&self, name: &'static str, work: BoxFuture<'static, ()>) {
         let body = move || futures::executor::block_on(work);
-        let thread = std::thread::Builder::new()
-            .name(name.to_owned())
-            .spawn(body)
-            .expect("a thread can be started");
-        let mut threads = self.dedicated.lock();
-        threads.retain(|thread| !thread.is_finished());
-        threads.push(thread);
+        self.start_thread(name, body).expect("a thread can be started");
     }
 
     fn low_priority(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) {
-        let lowered = async move {
+        let lowered = move || {
             // This affects only the new thread. If it fails, the work runs at normal priority.
             let _ = rustix::process::setpriority_process(None, NICENESS);
             work();
         };
-        self.dedicated(name, Box::pin(lowered));
+        // Users' requests start these threads, so a failure must not stop the node.
+        if let Err(error) = self.start_thread(name, lowered) {
+            tracing::warn!(%error, thread = name, "cannot start a low-priority thread");
+        }
     }
 
     /// # Panics

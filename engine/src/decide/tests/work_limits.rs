@@ -1,7 +1,7 @@
 //! Whatever a caller can make the leader evaluate stops at the command's work budget.
 
 use super::*;
-use crate::testing::{patch, transact, user_caller};
+use crate::testing::{patch, policy, set_schema, transact, user_caller};
 
 /// A regular expression whose DFA has more states than any cache holds.
 const PATTERN: &str = r#"{"text":{"$regex":"a[ab]{200}c"}}"#;
@@ -142,7 +142,7 @@ fn decide_within(leader: &mut TestLeader, command: &proto::Command, grant: WorkG
 fn rehearse(leader: &mut TestLeader, command: &proto::Command) -> Rehearsal {
     leader.append();
     leader.apply();
-    Rehearsal::run(leader.node.engine(), command, leader.clock_ms)
+    Rehearsal::run(leader.node.engine(), command, leader.clock_ms, [7; 32])
 }
 
 /// Checks that `command` needs a rehearsal, after which it takes at most the small grant.
@@ -203,6 +203,26 @@ fn a_rehearsal_does_not_apply_to_a_document_that_has_changed() {
     let document = leader.decider.overlay.catalog().get("c").map(|it| it.id).unwrap();
     let document = leader.decider.overlay.document(document, "a").unwrap().unwrap();
     assert_eq!(serde_json::from_slice::<serde_json::Value>(&document.body).unwrap()["m"], 11);
+}
+
+#[test]
+fn a_rehearsal_does_not_apply_to_a_schema_or_policy_that_has_changed() {
+    let stricter = r#"{"name":"p","operation":"all","using":{"n":{"$gt":0}}}"#;
+    for (change, expected) in [
+        (set_schema("c", r#"{"required":["m"]}"#, proto::Validation::Strict), "schema_violation"),
+        (policy("c", stricter), "forbidden"),
+    ] {
+        let mut leader = shared_leader(r#"{"n":{"$lt":1}}"#, r#"schema c {"type":"object"}"#);
+        let command = by_ann(put("c", "a", &values(30_000, 0)));
+        let stale = WorkGrant::Rehearsed(rehearse(&mut leader, &command));
+        leader.decide(&change);
+        let mut shown = decide_within(&mut leader, &command, stale);
+        if shown == "cut short" {
+            let fresh = WorkGrant::Rehearsed(rehearse(&mut leader, &command));
+            shown = decide_within(&mut leader, &command, fresh);
+        }
+        assert!(shown.starts_with(expected), "{shown}");
+    }
 }
 
 #[test]

@@ -126,3 +126,29 @@ async fn a_later_attempt_takes_the_place_of_a_held_one() {
     assert_eq!(rehearse(&mut queue, 0).await.task.attempt_id.attempt, 2);
     assert_eq!(queue.take_all().count(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn turns_become_overdue_while_other_commands_keep_arriving() {
+    let mut queue = CallerQueue::default();
+    defer(&mut queue, "ann", 0);
+    for number in 1..3 {
+        assert!(!queue.is_overdue());
+        tokio::time::advance(OVERDUE_AFTER).await;
+        defer(&mut queue, "bob", number);
+        assert!(queue.is_overdue(), "a new held command does not postpone the turn");
+        queue.end_turn();
+    }
+    assert_eq!(queue.take_all().count(), 3);
+    tokio::time::advance(OVERDUE_AFTER).await;
+    assert!(!queue.is_overdue());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rehearsal_that_never_runs_does_not_block_the_queue() {
+    let mut queue = CallerQueue::default();
+    defer(&mut queue, "ann", 0);
+    drop(next_turn(&mut queue, 0).await);
+    assert!(matches!(queue.take_turn(0), Some(CallerTurn::Decide(_, WorkGrant::Rehearsed(_)))));
+    defer(&mut queue, "ann", 1);
+    assert_eq!(rehearse(&mut queue, 0).await.task.attempt_id.number, 1);
+}

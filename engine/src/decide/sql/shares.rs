@@ -3,6 +3,9 @@
 //! SQL cannot be moved off the decide task, so every kind of caller has a token bucket, including
 //! keys and operators. Failed calls are charged too. A small amount for each command and for each
 //! row of its request is free, so ordinary functions and triggers run at any rate.
+//!
+//! A command gets its whole budget or, while the bucket is overdrawn, only the free steps. With a
+//! partial budget, early retries would fail and use up each refill, so none would ever succeed.
 
 use std::collections::HashMap;
 
@@ -49,15 +52,21 @@ pub(super) struct SqlShares {
 impl SqlShares {
     fn wait_ms(&self, caller: &str, now_ms: u64) -> u64 {
         let full_at_ms = self.full_at_ms.get(caller).copied().unwrap_or(0);
-        // The clock can be set back.
-        full_at_ms.saturating_sub(now_ms).min(WAIT_MS_MAX)
+        measure_wait_ms(full_at_ms, now_ms)
     }
 
     fn charge(&mut self, caller: &str, cost_ms: u64, now_ms: u64) {
         let wait_ms = (self.wait_ms(caller, now_ms) + cost_ms).min(WAIT_MS_MAX);
-        self.full_at_ms.retain(|_, full_at_ms| *full_at_ms > now_ms);
+        self.full_at_ms.retain(|_, full_at_ms| measure_wait_ms(*full_at_ms, now_ms) > 0);
         self.full_at_ms.insert(caller.to_owned(), now_ms + wait_ms);
     }
+}
+
+/// The time until a bucket is full. A longer one than any charge causes means that the clock was
+/// set back, which must not throttle the caller until it has caught up.
+fn measure_wait_ms(full_at_ms: u64, now_ms: u64) -> u64 {
+    let wait_ms = full_at_ms.saturating_sub(now_ms);
+    if wait_ms > WAIT_MS_MAX { 0 } else { wait_ms }
 }
 
 /// The budget of the command being decided.
@@ -79,13 +88,14 @@ impl CommandBudget {
         self.wait_ms.is_some()
     }
 
+    fn is_overdrawn(&self) -> bool {
+        self.wait_ms.is_some_and(|wait_ms| wait_ms > REFILL_MS)
+    }
+
     /// The steps that the command may spend in all.
     fn steps_max(&self) -> u64 {
-        let wait_ms = self.wait_ms.unwrap_or(0);
-        let tokens = REFILL_MS.saturating_sub(wait_ms) * STEPS_PER_MS;
-        // A caller in debt could otherwise keep the leader busy with large failing requests.
-        let rows = if wait_ms > REFILL_MS { 0 } else { self.rows };
-        (tokens + FREE_STEPS).min(COMMAND_STEPS_MAX) + rows * ROW_STEPS
+        // With steps for its rows, a caller could keep the leader busy with large failing requests.
+        if self.is_overdrawn() { FREE_STEPS } else { COMMAND_STEPS_MAX + self.rows * ROW_STEPS }
     }
 
     /// Returns the steps that are left for the next run.
@@ -110,7 +120,7 @@ impl CommandBudget {
             return None;
         }
         let is_exceeded = self.spent > self.steps_max();
-        let is_reduced = self.steps_max() < COMMAND_STEPS_MAX + self.rows * ROW_STEPS;
+        let is_reduced = self.is_overdrawn();
         let free = FREE_STEPS + if is_exceeded { 0 } else { self.rows * ROW_STEPS };
         let penalty = if is_exceeded && !is_reduced { EXCESS_PENALTY } else { 1 };
         let cost_ms = self.spent.saturating_sub(free) * penalty / STEPS_PER_MS;
@@ -126,5 +136,48 @@ impl CommandBudget {
             retry_after_ms: shares.wait_ms(caller, now_ms),
             ..Refusal::default()
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a command for `rows` rows that needs `steps`. False if it is throttled.
+    fn run_command(shares: &mut SqlShares, rows: u64, steps: u64, now_ms: u64) -> bool {
+        let mut budget = CommandBudget { rows, ..CommandBudget::default() };
+        let steps_max = budget.begin_run(shares, "ann", now_ms);
+        budget.charge(shares, "ann", steps.min(steps_max + 1), now_ms).is_none()
+    }
+
+    fn overdraw(now_ms: u64) -> SqlShares {
+        let mut shares = SqlShares::default();
+        while run_command(&mut shares, 0, u64::MAX, now_ms) {}
+        shares
+    }
+
+    #[test]
+    fn early_retries_do_not_prolong_throttling() {
+        for (rows, steps) in [(0, 3 * FREE_STEPS), (1_000, 1_000 * ROW_STEPS + 10 * FREE_STEPS)] {
+            let mut shares = overdraw(0);
+            let due_ms = shares.wait_ms("ann", 0) - REFILL_MS;
+            let first =
+                (0..WAIT_MS_MAX).find(|now_ms| run_command(&mut shares, rows, steps, *now_ms));
+            assert_eq!(first, Some(due_ms), "{rows} rows");
+        }
+    }
+
+    #[test]
+    fn a_caller_that_never_waits_gets_its_share() {
+        let (mut shares, steps) = (overdraw(0), FREE_STEPS + 50 * STEPS_PER_MS);
+        let passed = (1_000..11_000).filter(|now_ms| run_command(&mut shares, 0, steps, *now_ms));
+        let count = passed.count();
+        assert!((200..=215).contains(&count), "{count}");
+    }
+
+    #[test]
+    fn a_clock_that_is_set_back_does_not_throttle() {
+        let mut shares = overdraw(3_600_000);
+        assert!(run_command(&mut shares, 0, 3 * FREE_STEPS, 0));
     }
 }

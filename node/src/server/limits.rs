@@ -175,6 +175,13 @@ mod tests {
     }
 
     #[test]
+    fn the_default_cache_shrinks_on_small_nodes() {
+        let memory_mib: [u64; 6] = [0, 512, 1_024, 1_536, 1_792, 65_536];
+        let cache_mib = memory_mib.map(|memory| choose_cache_bytes(memory << 20) >> 20);
+        assert_eq!(cache_mib, [64, 64, 128, 384, 512, 512]);
+    }
+
+    #[test]
     fn wrong_limits_are_named() {
         let error =
             Limits::with(&BTreeMap::from([("body_max".to_owned(), 5)])).unwrap_err().to_string();

@@ -303,3 +303,44 @@ impl IdSource<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use parking_lot::Mutex;
+
+    use super::*;
+    use crate::testing::{TestLeader, put};
+    use crate::view::tests::query;
+
+    /// The sizes of the batches in which `count` documents of about `bytes` each are fetched.
+    fn list_batch_sizes(count: usize, bytes: usize, limit: usize) -> Vec<usize> {
+        let mut leader = TestLeader::new();
+        let ids: Vec<String> = (0..count).map(|number| format!("d{number:03}")).collect();
+        let document = format!(r#"{{"text":"{}"}}"#, "x".repeat(bytes));
+        for id in &ids {
+            leader.submit(&put("c", id, &document));
+        }
+        let (view, query, cost) = (leader.node.view(), query(limit), Mutex::default());
+        let collection = view.collection("c").unwrap();
+        let run = QueryRun::new(&view, &collection, &query, view.revision(), &|| false, &cost);
+        let ids: Vec<&[u8]> = ids.iter().map(String::as_bytes).collect();
+        let mut fetch = DocumentFetch::new(&run, IdSource::Named(ids.into_iter()));
+        let mut sizes = Vec::new();
+        while fetch.fetch().unwrap() {
+            sizes.push(fetch.documents.iter().flatten().count());
+        }
+        sizes
+    }
+
+    #[test]
+    fn read_ahead_is_bounded_by_count_and_by_the_page() {
+        assert_eq!(list_batch_sizes(80, 10, 1_000), [FIRST_FETCHED_MAX, FETCHED_MAX, 8]);
+        assert_eq!(list_batch_sizes(7, 10, 2), [3, 3, 1]);
+    }
+
+    #[test]
+    fn read_ahead_is_bounded_by_bytes() {
+        let bytes = FETCHED_BYTES_MAX / 4;
+        assert_eq!(list_batch_sizes(12, bytes, 1_000), [FIRST_FETCHED_MAX, 3, 1]);
+    }
+}

@@ -27,6 +27,9 @@ const QUERIES: SystemCollection =
 /// Saved queries of a cluster.
 const QUERIES_MAX: usize = 1_000;
 
+/// The start of the names of SQL scripts, whose literals only developers can read.
+const SQL_PREFIX: &str = "sql:";
+
 /// Bytes of a saved query.
 const QUERY_BYTES_MAX: usize = 64 << 10;
 
@@ -46,7 +49,8 @@ pub(crate) struct SavedQuery {
 
 /// Lists the saved queries, sorted by name.
 ///
-/// The `id` of a saved query is its name.
+/// The `id` of a saved query is its name. Names that start with `sql:` are listed only for owners
+/// and developers.
 #[utoipa::path(
     get, path = "/admin/saved-queries", tag = "admin", operation_id = "listSavedQueries",
     responses((status = 200, body = ListPage), ProblemResponses)
@@ -62,8 +66,17 @@ async fn list(
         Some(queries) => Ok(view.list(&queries, &ListQuery::of(QUERIES_MAX), expired)?.items),
         None => Ok(Vec::new()),
     });
+    let mut items = found.await?;
+    if !caller.is_developer() {
+        items.retain(|item| is_document_query(item));
+    }
     Ok(ReadRevision::revision(revision)
-        .add_to(json(StatusCode::OK, page(&found.await?, None, None, revision))))
+        .add_to(json(StatusCode::OK, page(&items, None, None, revision))))
+}
+
+fn is_document_query(item: &[u8]) -> bool {
+    serde_json::from_slice::<Value>(item)
+        .is_ok_and(|saved| saved["id"].as_str().is_some_and(|id| !id.starts_with(SQL_PREFIX)))
 }
 
 /// Saves a query under a name.

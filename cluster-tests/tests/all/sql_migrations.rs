@@ -167,3 +167,79 @@ async fn a_backfill_writes_each_row_once_when_the_leader_is_killed() {
     let counts = "select count(*) from items where size = 2 and hits = 1";
     assert_eq!(survivor.query_rows(counts).await.unwrap(), json!([[4_500]]));
 }
+
+async fn sign_in_operator(service: &TestClient, role: &str) -> TestClient {
+    let user = json!({
+        "email": format!("{role}@example.com"), "password": "correct horse battery",
+        "email_confirm": true, "role": "admin", "operator_role": role,
+    });
+    service.post("/auth/v1/admin/users", &user).await.unwrap().ok().unwrap();
+    let anonymous = service.with_token(None);
+    let session = anonymous.post("/auth/v1/token?grant_type=password", &user).await.unwrap();
+    service.with_token(session.ok().unwrap().body["access_token"].as_str())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn developers_migrate_and_support_sees_no_saved_sql() {
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
+    cluster.define_sql("select 1").await.unwrap();
+    let developer = sign_in_operator(&cluster.client(1), "developer").await;
+    let support = sign_in_operator(&cluster.client(1), "support").await;
+    let file = json!({ "version": "1", "name": "a", "sql": "create table a (id int primary key)" });
+    for body in [
+        json!({ "action": "start", "file": file, "snapshot": "unused" }),
+        json!({ "action": "advance", "version": "1" }),
+    ] {
+        support.post("/admin/sql/migrations", &body).await.unwrap().expect_status(403).unwrap();
+        developer.post("/admin/sql/migrations", &body).await.unwrap().ok().unwrap();
+    }
+    assert_eq!(developer.query_rows("select count(*) from a").await.unwrap(), json!([[0]]));
+
+    let query = json!({ "query": { "sql": "select 'hush'" } });
+    for path in ["/admin/saved-queries/sql:keys", "/admin/saved-queries/cities"] {
+        developer.put(path, &query).await.unwrap().ok().unwrap();
+        support.put(path, &query).await.unwrap().expect_status(403).unwrap();
+        support.delete(path).await.unwrap().expect_status(403).unwrap();
+    }
+    for (client, count) in [(&developer, 2), (&support, 1)] {
+        let items = client.get("/admin/saved-queries").await.unwrap().body["items"].clone();
+        assert_eq!((items.as_array().unwrap().len(), &items[0]["id"]), (count, &json!("cities")));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unfinished_migration_refuses_what_would_reopen_or_corrupt_it() {
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
+    let (project, client) = (TestProject::create(&cluster, 5).await, cluster.client(1));
+    let definitions = "
+        create table drafts (id int primary key);
+        create table visits (id int primary key);
+        create unique index items_amount on items (amount);
+        create function count_items() returns bigint language sql security definer
+          as 'select count(*) from items'";
+    cluster.define_sql(definitions).await.unwrap();
+    // The converted values violate the unique index, which stops the move halfway.
+    project.write(
+        "20_retype.sql",
+        "insert into drafts select id from items where id not in (select id from visits);
+         alter table items alter column amount type int using 1;
+         alter table drafts enable row level security;",
+    );
+    project.run(&cluster, &["up"], 1, &["line 2"]).await;
+    assert_eq!(count_visible_rows(&client, "drafts").await, 0);
+    let anonymous = client.with_token(None);
+    assert!(anonymous.call_rpc("count_items", &json!({})).await.unwrap().ok().is_err());
+    let refused = client.run_sql("update items set amount = 9 where id = 1").await.unwrap();
+    assert_eq!(refused.body["sql"]["constraint"], "column_is_being_migrated", "{}", refused.body);
+    let pushed = client.put("/admin/project", &json!({ "files": {} })).await.unwrap();
+    assert_eq!(pushed.body["sql"]["sqlstate"], "55006", "{}", pushed.body);
+    let mixed = "insert into visits values (2); create table other (id int primary key)";
+    assert_eq!(client.run_sql(mixed).await.unwrap().body["sql"]["sqlstate"], "55006");
+
+    cluster.define_sql("insert into visits values (1)").await.unwrap();
+    check(&cluster, &["migration", "revert"], 1, &["Restore drafts, items from"]).await;
+    check(&cluster, &["migration", "revert", "--yes"], 0, &["reverted 20"]).await;
+    assert_eq!(client.query_rows("select id from visits").await.unwrap(), json!([[1]]));
+    assert_eq!(client.query_rows("select max(amount) from items").await.unwrap(), json!([["5"]]));
+    assert_eq!(anonymous.call_rpc("count_items", &json!({})).await.unwrap().body, 5);
+}

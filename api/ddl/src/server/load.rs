@@ -20,6 +20,7 @@ pub(super) fn order_statements<'s>(
         let locate =
             |error| DefinitionError { error, statement: None, file: Some(file.name.into()) };
         let script = classify_script(file.content).map_err(locate)?;
+        script.iter().try_for_each(ScriptStatement::check_transaction_options).map_err(locate)?;
         statements.extend(script.into_iter().map(|statement| (file.name, statement)));
     }
     statements.sort_by_cached_key(|(file, statement)| (rank_statement(statement), *file));

@@ -39,7 +39,7 @@ use serde_json::Value;
 
 pub use migration::{
     MigrationBucket, MigrationStep, MigrationSteps, PlanReviewer, RowSelection, StepAction,
-    TemporaryColumn, plan_migration,
+    TemporaryColumn, list_write_targets, plan_migration,
 };
 pub use render::{render_definitions_file, render_table_file};
 pub use restrictions::{CreatedObjects, list_early_restrictions};

@@ -2,10 +2,14 @@
 
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, split_script};
 
+use super::cursor::refuse;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 
 /// The first words of the statements that a definition block can contain.
 const BLOCK_VERBS: [&str; 6] = ["create", "alter", "drop", "grant", "revoke", "comment on"];
+/// The words of `BEGIN` that a serializable read-write transaction satisfies.
+const CONTROL_WORDS: &str = "begin start transaction work isolation level serializable repeatable \
+                             read committed uncommitted write not deferrable ,";
 /// The position of a script's first character.
 pub(super) const START: SourcePosition = SourcePosition { line: 1, column: 1 };
 
@@ -41,6 +45,19 @@ impl ScriptStatement<'_> {
     /// Converts the position of an error in this statement to a position in the script.
     pub fn locate_error(&self, error: SqlError) -> SqlError {
         shift_error(error, self.position)
+    }
+
+    /// Refuses a `BEGIN` with an option that would not be enforced, such as `READ ONLY`.
+    pub fn check_transaction_options(&self) -> SqlResult<()> {
+        let is_plain = |text: &str| {
+            tokenize(text).iter().all(|token| CONTROL_WORDS.split(' ').any(|word| token.is(word)))
+        };
+        if self.kind != StatementKind::Begin || is_plain(self.text) {
+            return Ok(());
+        }
+        let alternative =
+            "Omit it. Transactions are serializable; to forbid writes, use read_only.";
+        Err(self.locate_error(refuse("this transaction option", alternative)))
     }
 }
 

@@ -292,9 +292,9 @@ fn what_cannot_be_exact_is_refused() {
         ("grant select on boards to editor", "0A000"),
         ("do $$ begin if not exists (select from t) then create schema s; end if; end $$", "0A000"),
         (
-            "do $$ begin if not exists (select from pg_type where typname = 'mood') then
+            "do $$ begin if not exists (select 1 from pg_type where typname = 'mood') then
              create type mood as enum ('a'); else drop type mood; end if; end $$",
-            "0A000",
+            "2BP01",
         ),
         ("alter table notes rename to memos", "0A000"),
         ("alter table notes drop column body", "2BP01"),
@@ -398,4 +398,24 @@ fn a_block_creates_an_object_unless_the_catalog_has_it() {
         assert_eq!(stored.definitions.enums[0].labels, ["first"]);
         assert!(stored.definitions.functions[0].source.contains("first"));
     }
+}
+
+#[test]
+fn migrations_and_files_refuse_transaction_options() {
+    let content = "begin read only; create table t (a int); commit";
+    let failure = plan_files(&StoredCatalog::default(), &[SqlFile { name: "t", content }]);
+    assert_eq!(failure.unwrap_err().error.code, "0A000");
+    let (mut stored, mut populated) = (StoredCatalog::default(), Default::default());
+    let mut review = |before: &StoredCatalog, _: &DefinitionPlan| -> SqlResult<StoredCatalog> {
+        Ok(before.clone())
+    };
+    let failure = plan_migration(&mut stored, &mut populated, content, &mut review);
+    assert_eq!(failure.unwrap_err().code, "0A000");
+}
+
+#[test]
+fn tables_that_are_only_read_are_not_write_targets() {
+    let script = "insert into public.a select * from b; -- update c
+        do $$ begin delete from only \"D\" using e; truncate table f, g; end $$";
+    assert_eq!(Vec::from_iter(list_write_targets(script)), ["a", "d", "f", "g"]);
 }

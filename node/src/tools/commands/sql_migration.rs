@@ -107,10 +107,12 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
         MigrationCommand::Revert { yes, .. } => {
             let current = session.require_current().await?;
             let question = format!(
-                "Restore the tables that migration {} affects? Later writes to them are discarded.",
+                "Restore {} from before migration {}? Later writes to them are discarded.",
+                current.affected.join(", "),
                 current.version
             );
-            if current.has_writes && !yes && !output.confirm(&question)? {
+            let discards_writes = current.has_writes && !current.affected.is_empty();
+            if discards_writes && !yes && !output.confirm(&question)? {
                 let error = UserError::failed("nothing was reverted").why(question);
                 return Err(error.remedy("confirm with --yes").into());
             }

@@ -1,5 +1,7 @@
 //! Checks a migration's data statements, and finds those that can run in batches.
 
+use std::collections::BTreeSet;
+
 use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::{SqlResult, SqlStatement};
 
@@ -16,6 +18,32 @@ use crate::definitions::tokens::{TokenCursor, tokenize};
 const TRANSACTION_BYTES_MAX: usize = 8 << 10;
 /// The errors of an unknown table, column, function or schema, which do not depend on rows.
 const UNKNOWN_NAME_CODES: [&str; 4] = ["42P01", "42703", "42883", "3F000"];
+/// How deeply bodies are searched, such as a function inside a block.
+const BODY_DEPTH_MAX: usize = 4;
+
+/// The lowercase names, without schemas, of the tables that `sql` or its bodies may write to.
+pub fn list_write_targets(sql: &str) -> BTreeSet<String> {
+    let (mut targets, mut unread) = (BTreeSet::new(), vec![(sql.to_owned(), 0)]);
+    while let Some((text, depth)) = unread.pop() {
+        let tokens = tokenize(&text);
+        for mut at in TokenCursor(&tokens).positions() {
+            if !at.eat_any(&["insert into", "merge into", "update", "delete from", "truncate"]) {
+                continue;
+            }
+            loop {
+                while at.eat_any(&["table", "only"]) {}
+                targets.extend(at.qualified_name().map(|it| it.name.to_lowercase()));
+                if !at.eat(",") {
+                    break;
+                }
+            }
+        }
+        if depth < BODY_DEPTH_MAX {
+            unread.extend(TokenCursor(&tokens).literals().map(|it| (it.to_owned(), depth + 1)));
+        }
+    }
+    targets
+}
 
 impl MigrationPlanner<'_, '_> {
     pub(super) fn plan_data(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {

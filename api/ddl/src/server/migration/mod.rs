@@ -10,6 +10,7 @@ use aerodb_sql::{SourcePosition, SqlResult};
 use serde::{Deserialize, Serialize};
 
 pub use buckets::MigrationBucket;
+pub use data::list_write_targets;
 
 use super::cursor::{StatementCursor, refuse};
 use super::script::START;
@@ -82,7 +83,8 @@ pub struct RowSelection {
     pub filter: String,
 }
 
-/// A column that holds values while they move. Its table has no checks and no `NOT NULL` meanwhile.
+/// A column that holds values while they move. Its table has no `NOT NULL` meanwhile, and its only
+/// check is that `vacated` is null.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TemporaryColumn {
     /// The collection.
@@ -93,6 +95,9 @@ pub struct TemporaryColumn {
     pub sql_type: String,
     /// Whether its integers are stored as IDs.
     pub stores_integer_id: bool,
+    /// The column that the values are leaving. Writes that leave a value in it are refused, because
+    /// the move would overwrite or miss them.
+    pub vacated: String,
 }
 
 /// The steps of a script.
@@ -136,6 +141,7 @@ impl MigrationPlanner<'_, '_> {
         if let Some(found) = statements.iter().find(|it| it.kind == StatementKind::Rollback) {
             return Err(found.locate_error(refuse("ROLLBACK in a migration", "Remove it.")));
         }
+        statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
         // The whole file can be reverted, which is what its transaction is for.
         statements.retain(|it| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
         // Buckets are created last, so they need not interrupt a series of definitions.
@@ -158,6 +164,17 @@ impl MigrationPlanner<'_, '_> {
             }
         }
         let is_definition = |it: &MigrationStep| matches!(it.action, StepAction::Define { .. });
+        let writes =
+            |it: &MigrationStep| matches!(it.action, StepAction::Run(_) | StepAction::Write { .. });
+        // Tables must close before rows are written that a later definition protects.
+        let steps = &mut self.planned.steps;
+        if let Some(first) = steps.iter().position(is_definition)
+            && let Some(at) = steps[..first].iter().position(writes)
+        {
+            let (line, statements) = (steps[at].line, Vec::new());
+            let action = StepAction::Define { statements, is_rewrite: true, temporary: None };
+            steps.insert(at, MigrationStep { line, action });
+        }
         let steps = &self.planned.steps;
         if let Some(last) = steps.last().filter(|last| !is_definition(last))
             && steps.iter().any(is_definition)

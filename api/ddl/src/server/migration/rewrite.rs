@@ -232,23 +232,23 @@ fn list_move_actions(
         name: source.to_owned(),
         sql_type: target.sql_type.clone(),
         stores_integer_id: target.stores_integer_id,
+        vacated: source.to_owned(),
     };
     let (source, name) = (quote_always(source), quote_always(&target.name));
     let mut actions = Vec::new();
     if let ColumnMove::Retype { expression, .. } = moved {
         // This is never true. It raises the error of a value that cannot be converted.
         let converts = format!("length((({expression})::{})::text) < 0", target.sql_type);
-        let message = format!("column {name} was written while its type was being changed");
+        let converting = TemporaryColumn { vacated: target.name.clone(), ..temporary.clone() };
         actions.extend([
             old.verify(converts, "22000", format!("column {name} cannot be converted")),
-            define(None, Some(temporary.clone())),
+            define(None, Some(converting)),
             old.update(&format!("{source} = ({expression}), {name} = null"), "true".to_owned()),
-            old.verify(format!("{name} is not null"), "55000", message),
         ]);
     }
     actions.extend([
         define(Some(text), Some(temporary)),
-        new.update(&format!("{name} = {source}"), format!("{source} is not null")),
+        new.update(&format!("{name} = {source}, {source} = null"), format!("{source} is not null")),
         define(None, None),
         new.remove_dropped_fields(),
     ]);

@@ -26,9 +26,6 @@ const TRANSACTIONS_MAX: usize = 200;
 const AUDITED_STATEMENTS_MAX: usize = 200;
 /// Characters of a statement in an audit entry.
 const AUDITED_CHARACTERS_MAX: usize = 500;
-/// The words of `BEGIN` and `COMMIT` that a serializable read-write transaction satisfies.
-const CONTROL_WORDS: &str = "begin start commit end transaction work isolation level serializable \
-                             repeatable read committed uncommitted write not deferrable";
 
 /// A statement that owns its text, so that it can move between threads.
 pub(super) struct OwnedStatement {
@@ -154,6 +151,9 @@ impl CheckedScript {
         let (mut catalog, mut notices) = (None, Vec::new());
         let (mut starts, mut created) = (Vec::new(), Vec::new());
         for transaction in self.transactions.iter().filter(|found| found.is_definition) {
+            super::migrations::check_idle(view).map_err(|problem| {
+                ScriptFailure::before_start(problem, transaction.statements.start)
+            })?;
             let catalog = catalog.get_or_insert_with(|| stored::read_catalog(view));
             let plan = self
                 .plan_definitions(catalog, transaction.statements.clone())
@@ -202,15 +202,13 @@ fn group_statements(
             error.hint = Some(hint.to_owned());
             Err(ScriptFailure::before_start(convert_error(&error), index))
         };
+        if let Err(error) = statement.as_borrowed().check_transaction_options() {
+            return Err(ScriptFailure::before_start(convert_error(&error), index));
+        }
         match (statement.kind, open_block) {
             (StatementKind::Rollback, _) => {
                 let hint = "Raise an exception to undo a transaction, or use dry_run.";
                 return refuse("0A000", "ROLLBACK is not supported", hint);
-            }
-            (StatementKind::Begin | StatementKind::Commit, _) if !is_plain_control(statement) => {
-                let hint =
-                    "Omit it. Transactions are serializable; use read_only to forbid writes.";
-                return refuse("0A000", "this transaction option is not supported", hint);
             }
             (StatementKind::Begin, None) => open_block = Some(index),
             (StatementKind::Begin, Some(_)) => {
@@ -264,13 +262,6 @@ fn writes_buckets(statement: &str) -> bool {
     let words = statement.split(|c: char| c.is_whitespace() || c == '(');
     let mut words = words.filter(|word| !word.is_empty()).take(3);
     words.any(|word| word.replace('"', "").eq_ignore_ascii_case("storage.buckets"))
-}
-
-fn is_plain_control(statement: &OwnedStatement) -> bool {
-    let mut words = statement.text.split(|c: char| c.is_whitespace() || c == ',');
-    words.all(|word| {
-        word.is_empty() || CONTROL_WORDS.split(' ').any(|known| known.eq_ignore_ascii_case(word))
-    })
 }
 
 /// Admins who cannot read documents or secrets can read the audit log, so it gets no literals.

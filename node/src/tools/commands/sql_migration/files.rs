@@ -52,6 +52,7 @@ pub(super) struct CurrentMigration {
     step_count: u64,
     batches: u64,
     pub(super) has_writes: bool,
+    pub(super) affected: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]

@@ -156,8 +156,13 @@ impl MigrationSession<'_> {
             self.delete_snapshot(&current.snapshot).await;
             return failure.remedy("it changed nothing; fix the cause and run it again").into();
         }
-        let remedy = "fix the rows and run `aerodb migration resume`, or run `aerodb migration \
-                      revert`. Tables and functions whose access it changes stay closed until then";
+        let remedy = if ["index_failed", "reference_failed"].contains(&problem.code().as_str()) {
+            "the constraint is not enforced; run `aerodb migration revert`, fix the rows and apply \
+             the file again"
+        } else {
+            "fix the rows and run `aerodb migration resume`, or run `aerodb migration revert`. \
+             Tables and functions whose access it changes stay closed until then"
+        };
         failure.remedy(remedy).into()
     }
 

@@ -20,6 +20,8 @@ use aerodb_api_http::error::Problem;
 
 /// The role that can call a function while it is closed.
 const SERVICE_ROLE: &str = "service_role";
+/// The check that refuses writes to a column whose values are moving.
+const MOVE_CHECK: &str = "column_is_being_migrated";
 
 /// Identifies a function together with its grantees.
 pub(super) fn compute_fingerprint(function: &proto::SqlFunctionSource) -> String {
@@ -73,7 +75,7 @@ fn close_table(change: &mut CollectionChange) {
 }
 
 /// Closes the changed functions, and returns their grantees.
-fn close_functions(
+pub(super) fn close_functions(
     migration: &MigrationPlan,
     plan: &mut DefinitionPlan,
 ) -> BTreeMap<String, Vec<String>> {
@@ -91,7 +93,8 @@ fn close_functions(
 }
 
 fn add_temporary_column(table: &mut proto::SqlTableSchema, column: &TemporaryColumn) {
-    table.checks.clear();
+    let expression = format!("\"{}\" is null", column.vacated.replace('"', "\"\""));
+    table.checks = vec![proto::SqlCheck { name: MOVE_CHECK.to_owned(), expression }];
     for other in table.columns.iter_mut().filter(|it| !table.primary_key.contains(&it.name)) {
         other.not_null = false;
     }

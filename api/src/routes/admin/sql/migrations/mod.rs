@@ -87,7 +87,7 @@ pub(crate) struct SqlMigrationStatus {
 }
 
 /// Refuses other definitions during a migration, whose stored steps assume its own.
-pub(super) fn check_idle(view: &StateView) -> Result<(), Problem> {
+pub(in crate::routes::admin) fn check_idle(view: &StateView) -> Result<(), Problem> {
     match records::read_progress(view)? {
         Some(progress) => Err(report_unfinished(&progress)),
         None => Ok(()),

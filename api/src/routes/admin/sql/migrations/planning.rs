@@ -2,11 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_ddl::{CollectionChange, DefinitionPlan, StepAction, StoredCatalog, plan_migration};
+use aerodb_ddl::{
+    CollectionChange, DefinitionPlan, StepAction, StoredCatalog, StoredCollection,
+    list_write_targets, plan_migration,
+};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::{SqlError, SqlResult};
 
 use super::super::errors::convert_error;
+use super::super::redaction::contains_word;
 use super::super::{changes, stored};
 use super::SqlMigrationFile;
 use super::definitions::compute_fingerprint;
@@ -59,8 +63,11 @@ pub(super) fn plan_start(
     let before = cluster.catalog.clone();
     let mut plan = cluster.plan_file(file)?;
     let translated = stored::translate_catalog(&before)?;
+    let mut moved = Vec::new();
     for step in &plan.script.steps {
         let StepAction::Define { temporary: Some(column), .. } = &step.action else { continue };
+        let found = before.collections.iter().find(|it| it.name == column.collection);
+        moved.extend(found.map(|it| name_table(it).to_owned()));
         // A policy must not decide on a column whose values are being moved.
         let name = format!("\"{}\"", column.collection);
         let readers = translated.values().filter(|it| {
@@ -71,7 +78,11 @@ pub(super) fn plan_start(
     }
     plan.file_policies =
         translated.get(changes::OBJECTS).map(|it| it.policies.clone()).unwrap_or_default();
-    plan.open_functions = before.definitions.functions.iter().map(compute_fingerprint).collect();
+    let readers = list_dependent_functions(view, moved);
+    let kept = before.definitions.functions.iter().filter(|it| {
+        cluster.catalog.definitions.functions.contains(it) && !readers.contains(&it.source)
+    });
+    plan.open_functions = kept.map(compute_fingerprint).collect();
     plan.affected = list_affected(view, &before, &file.sql, &plan);
     Ok(plan)
 }
@@ -114,6 +125,9 @@ impl<'a> SimulatedCluster<'a> {
                 {
                     planned.closed.insert(change.name.clone());
                 }
+                if change.is_recreated || stored::is_drop(change) {
+                    planned.affected.insert(change.name.clone());
+                }
             }
             let warnings = plan.notices.iter().filter(|notice| notice.level == "warning");
             notices.extend(warnings.map(|it| format!("{}: {}", file.version, it.message)));
@@ -136,7 +150,27 @@ fn loses_guard(before: &StoredCatalog, change: &CollectionChange) -> bool {
     })
 }
 
-/// The collections that the script names, directly or through functions, triggers and cascades.
+/// The name by which SQL refers to a collection, without its schema.
+fn name_table(found: &StoredCollection) -> &str {
+    found.table.as_ref().map(|it| &it.name).filter(|it| !it.is_empty()).unwrap_or(&found.name)
+}
+
+/// The sources of the functions that mention one of `names`, directly or through other functions.
+fn list_dependent_functions(view: &StateView, mut names: Vec<String>) -> BTreeSet<String> {
+    let (schema, mut sources) = (view.sql_schema(), BTreeSet::new());
+    while let Some(name) = names.pop() {
+        for function in schema.catalog().functions() {
+            let source = function.source();
+            if contains_word(source, &name) && sources.insert(source.to_owned()) {
+                names.push(function.name().1.to_owned());
+            }
+        }
+    }
+    sources
+}
+
+/// The collections that the script drops or writes to, directly or through functions, triggers and
+/// cascades. A revert discards later writes to them, so those that it only reads are left out.
 fn list_affected(
     view: &StateView,
     before: &StoredCatalog,
@@ -149,31 +183,39 @@ fn list_affected(
     };
     let schema = view.sql_schema();
     let mut words: BTreeSet<String> = split_words(sql).into_iter().collect();
-    let mut affected = BTreeSet::new();
+    let (mut targets, mut affected) = (list_write_targets(sql), BTreeSet::new());
+    for step in &plan.script.steps {
+        if let StepAction::Write { head, .. } = &step.action {
+            targets.extend(list_write_targets(head));
+        }
+    }
     loop {
-        let known = (words.len(), affected.len());
+        let known = (words.len(), targets.len(), affected.len());
+        if targets.contains("users") {
+            words.extend(before.definitions.service_triggers.iter().flat_map(|it| split_words(it)));
+        }
         for function in schema.catalog().functions() {
             if words.contains(&function.name().1.to_lowercase()) {
                 words.extend(split_words(function.source()));
+                targets.extend(list_write_targets(function.source()));
             }
         }
         for found in &before.collections {
-            let own_name = found.table.as_ref().map(|it| &it.name).filter(|it| !it.is_empty());
             let cascades = view.collection(&found.name).is_some_and(|collection| {
                 let mut references =
                     collection.indexes.iter().filter_map(|it| it.reference.as_ref());
                 references.any(|it| affected.contains(&it.collection))
             });
             if cascades
-                || plan.originals.contains_key(&found.name)
-                || words.contains(&own_name.unwrap_or(&found.name).to_lowercase())
+                || plan.affected.contains(&found.name)
+                || targets.contains(&name_table(found).to_lowercase())
             {
                 affected.insert(found.name.clone());
                 let triggers = found.table.iter().flat_map(|table| &table.triggers);
                 words.extend(triggers.flat_map(|trigger| split_words(trigger)));
             }
         }
-        if known == (words.len(), affected.len()) {
+        if known == (words.len(), targets.len(), affected.len()) {
             return affected;
         }
     }

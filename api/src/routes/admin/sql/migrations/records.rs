@@ -80,6 +80,8 @@ pub(crate) struct MigrationProgress {
     pub(super) has_changes: bool,
     /// Whether a step has written or dropped rows.
     pub(super) has_writes: bool,
+    /// The collections that a revert restores from the snapshot if `has_writes` is true.
+    pub(super) affected: Vec<String>,
 }
 
 /// The progress, with what only the runner needs.

@@ -11,6 +11,7 @@ use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use serde_json::{Value, json};
 
+use super::super::builds::StartedBuilds;
 use super::super::errors::sql_problem;
 use super::super::{builds, changes, run_planner};
 use super::records::{
@@ -86,6 +87,7 @@ impl MigrationRunner<'_> {
             checksum: checksum.clone(),
             snapshot,
             step_count: plan.script.steps.len(),
+            affected: plan.affected.iter().cloned().collect(),
             ..MigrationProgress::default()
         };
         // The ledger's condition fails if another client has applied a file since the view.
@@ -154,7 +156,7 @@ impl MigrationRunner<'_> {
                     )?;
                     Ok((plan, next.save()?))
                 };
-                return self.define(current, "sql_defined", plan_step).await;
+                return self.define(current, "sql_defined", plan_step).await.map(drop);
             }
             StepAction::Run(statements) => {
                 return self.write(statements, true, run.clone().finish_step()).await;
@@ -178,7 +180,8 @@ impl MigrationRunner<'_> {
         }
     }
 
-    /// Commits a catalog change together with the write that `plan` returns.
+    /// Commits a catalog change together with the write that `plan` returns. Returns the builds
+    /// that it starts, and its revision.
     async fn define(
         &self,
         current: &CurrentMigration,
@@ -186,7 +189,7 @@ impl MigrationRunner<'_> {
         plan: impl FnOnce(&CurrentMigration) -> Result<(DefinitionPlan, SystemWrite), Problem>
         + Send
         + 'static,
-    ) -> Result<(), Problem> {
+    ) -> Result<(StartedBuilds, u64), Problem> {
         let (state, planned) = (self.state.clone(), current.clone());
         let (list, mut documents) = run_planner(self.state, self.caller, move || {
             let (plan, documents) = plan(&planned)?;
@@ -196,9 +199,10 @@ impl MigrationRunner<'_> {
         if list.iter().any(changes::references_users) {
             documents = documents.create(&USERS)?;
         }
+        let started = StartedBuilds::of(&list);
         let set = CatalogChangeSet { changes: list, documents };
         let entry = (action, "sql", describe_for_audit(&current.run.progress));
-        change_catalog(self.state, self.caller, None, set, entry).await.map(drop)
+        Ok((started, change_catalog(self.state, self.caller, None, set, entry).await?.revision))
     }
 
     /// Runs data statements, and stores `next` in the same transaction.
@@ -332,9 +336,14 @@ impl MigrationRunner<'_> {
             let mut next = run.clone();
             next.progress.phase = MigrationPhase::Reverting;
             next.withheld.clear();
-            Ok((definitions::plan_revert(view, plan, run, has_writes)?, next.save()?))
+            let mut reverted = definitions::plan_revert(view, plan, run, has_writes)?;
+            if has_writes {
+                next.withheld = definitions::close_functions(plan, &mut reverted);
+            }
+            Ok((reverted, next.save()?))
         };
-        self.define(&current, "sql_defined", plan_revert).await?;
+        let (started, revision) = self.define(&current, "sql_defined", plan_revert).await?;
+        started.wait(self.state, revision).await?;
         Ok(current.plan.affected.iter().filter(|_| has_writes).cloned().collect())
     }
 
@@ -347,7 +356,12 @@ impl MigrationRunner<'_> {
             let CurrentMigration { view, run, plan } = current;
             Ok((definitions::plan_revert(view, plan, run, false)?, run.remove()?))
         };
-        self.define(&current, "sql_migration_reverted", plan_revert).await
+        let (started, revision) =
+            self.define(&current, "sql_migration_reverted", plan_revert).await?;
+        // Rows that were written while a constraint was missing can violate it.
+        let advice = "the migration was reverted, but this constraint is not enforced; drop it, \
+                      fix the rows and create it again";
+        started.wait(self.state, revision).await.map(drop).map_err(|it| it.advising(advice))
     }
 }
 

@@ -173,7 +173,7 @@ impl RowEmbedding {
                 RestError::new(400, "0A000", message).hint("join the tables inside the function")
             );
         }
-        let types = TableSchema::of(&collection);
+        let types = TableSchema::of(collection);
         Ok(Self { collection: collection.name.clone(), types, asked })
     }
 

@@ -1,0 +1,86 @@
+//! Records the fields that a statement reads and assigns, for column privileges.
+//!
+//! Every name resolves through [`QueryBinder::note_use`], so reads are recorded there, before the
+//! optimizer can remove any. As in PostgreSQL, a column counts even if no row is ever read.
+
+use std::sync::Arc;
+
+use super::QueryBinder;
+use crate::plan::{BoundExpr, ExprKind, FieldAssignments, ModifyPlan};
+use crate::{FieldUse, RowOperation, SqlTable, TableField, UNDECLARED_FIELDS};
+
+/// The fields that a statement uses.
+#[derive(Default)]
+pub(super) struct FieldUses {
+    /// The tables whose privileges are checked, each with its first slot, in ascending order.
+    pub(super) tables: Vec<(usize, Arc<SqlTable>)>,
+    pub(super) uses: Vec<FieldUse>,
+}
+
+impl FieldUses {
+    fn add(&mut self, table: &Arc<SqlTable>, write: Option<RowOperation>, field: TableField) {
+        let is_same = |known: &FieldUse| Arc::ptr_eq(&known.table, table) && known.write == write;
+        match self.uses.iter().position(is_same) {
+            Some(at) if self.uses[at].fields.contains(&field) => {}
+            Some(at) => self.uses[at].fields.push(field),
+            None => self.uses.push(FieldUse { table: table.clone(), write, fields: vec![field] }),
+        }
+    }
+
+    /// Records a read of `slot`. If it holds undeclared fields, only `member` is read.
+    fn add_slot(&mut self, slot: usize, member: &str) {
+        let after = self.tables.partition_point(|(base, _)| *base <= slot);
+        let Some((base, table)) = self.tables[..after].last().cloned() else { return };
+        let at = slot - base;
+        if at < table.definition.columns.len() {
+            self.add(&table, None, TableField::Column(at));
+        } else if at < table.width() {
+            self.add(&table, None, TableField::Undeclared(member.to_owned()));
+        }
+    }
+
+    fn add_assignments(
+        &mut self,
+        table: &Arc<SqlTable>,
+        operation: RowOperation,
+        assignments: &FieldAssignments,
+    ) {
+        for (field, _) in assignments {
+            self.add(table, Some(operation), field.clone());
+        }
+    }
+}
+
+impl QueryBinder<'_> {
+    /// Records the fields that an expression reads.
+    pub(super) fn record_reads(&mut self, expr: &BoundExpr) {
+        if let ExprKind::Member(member) = &expr.kind
+            && let Some(slot) = expr.operands.first().and_then(BoundExpr::as_slot)
+        {
+            self.field_uses.add_slot(slot, member);
+            return;
+        }
+        expr.any(&mut |kind| {
+            if let ExprKind::Slot(slot) = kind {
+                self.field_uses.add_slot(*slot, UNDECLARED_FIELDS);
+            }
+            false
+        });
+    }
+
+    /// Records the fields that a write assigns, and those that identify its conflicts.
+    pub(super) fn record_writes(&mut self, plan: &ModifyPlan) {
+        // All rows of a statement assign the same fields.
+        if let Some(assignments) = plan.rows.first() {
+            self.field_uses.add_assignments(&plan.table, plan.operation, assignments);
+        }
+        let Some(conflict) = &plan.conflict else { return };
+        let Some(assignments) = &conflict.assignments else { return };
+        self.field_uses.add_assignments(&plan.table, RowOperation::Update, assignments);
+        for index in conflict.indexes.iter().map(|at| &plan.table.definition.indexes[*at]) {
+            for field in &index.fields {
+                self.field_uses.add(&plan.table, None, field.clone());
+            }
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Field-level permissions for writes that do not come from SQL.
+//!
+//! The checks apply to what the caller sends. Defaults, generated columns, triggers and references
+//! can write any field. Whether a write is refused never depends on the value of a hidden field.
+
+use std::collections::BTreeMap;
+
+use aerodb_proto::{NewDocument, Refusal, outcome};
+
+use super::change::DocumentPatch;
+use super::documents::{DecideError, OverlayWriter, TargetCollection, parse_stored};
+use super::refusal;
+use super::sql::native::InsertOptions;
+use crate::catalog::Catalog;
+use crate::credential::AccessOperation;
+use crate::error::Error;
+use crate::field_access::{FieldAccess, FieldDenied, has_field_policies};
+use crate::filter::Filter;
+use crate::json::{self, Value};
+use crate::prepare::fields_of;
+use crate::state::record::DocumentRecord;
+use crate::work::estimate_parse_steps;
+
+/// Schema keywords whose messages name fields and quote no values.
+const NAMING_KEYWORDS: [&str; 2] = ["required", "dependentRequired"];
+
+impl From<FieldDenied> for DecideError {
+    fn from(denied: FieldDenied) -> Self {
+        Self::Refused(refusal("forbidden", denied.to_string()))
+    }
+}
+
+/// Whether `result` has documents of a collection with field policies.
+pub(super) fn may_hide_fields(catalog: &Catalog, result: &outcome::Result) -> bool {
+    let has_policies = |id| catalog.by_id(id).is_some_and(|found| has_field_policies(found));
+    match result {
+        outcome::Result::Documents(documents) => has_policies(documents.collection_id),
+        outcome::Result::Transacted(transacted) => {
+            transacted.operations.iter().any(|operated| has_policies(operated.collection_id))
+        }
+        _ => false,
+    }
+}
+
+fn into_members(value: Value) -> Vec<(String, Value)> {
+    if let Value::Object(members) = value { members } else { Vec::new() }
+}
+
+impl OverlayWriter<'_> {
+    fn find_field_access(&self, to: &TargetCollection, operation: AccessOperation) -> FieldAccess {
+        let Some(guard) = self.guard(to) else { return FieldAccess::default() };
+        let collection = self.overlay.catalog().by_id(to.id);
+        collection.map(|found| FieldAccess::of(found, guard.who(), operation)).unwrap_or_default()
+    }
+
+    fn parse_sent(&self, document: &NewDocument) -> Result<Vec<(String, Value)>, DecideError> {
+        self.meter.spend(estimate_parse_steps(&document.fields))?;
+        let fields = json::parse(&document.fields, &json::STORED);
+        Ok(into_members(fields.map_err(|error| Error::malformed("a document", error))?))
+    }
+
+    /// Refuses a new document with a field that the caller cannot insert.
+    pub(super) fn check_inserted_fields(
+        &self,
+        to: &TargetCollection,
+        document: &NewDocument,
+        options: InsertOptions<'_>,
+    ) -> Result<(), DecideError> {
+        let mut required = vec![self.find_field_access(to, AccessOperation::Insert)];
+        if options.on_conflict.is_some_and(|conflict| !conflict.ignores_duplicates) {
+            // PostgreSQL requires these for `SET c = excluded.c`, even if no row conflicts.
+            required.push(self.find_field_access(to, AccessOperation::Update));
+            required.push(self.find_field_access(to, AccessOperation::Select));
+        }
+        required.retain(|access| !access.is_all());
+        if required.is_empty() {
+            return Ok(());
+        }
+        // Any caller can choose the ID of a document, but a table's key is a column like any other.
+        let names_key = !options.is_id_generated
+            && !to.integer_ids
+            && to.may_run_sql
+            && self.overlay.catalog().sql().table(to.id).is_some_and(|table| {
+                !table.table.definition.is_schemaless && table.id_column().is_some()
+            });
+        let sent = self.parse_sent(document)?;
+        for name in sent.iter().map(|(name, _)| name.as_str()).chain(names_key.then_some("id")) {
+            required.iter().try_for_each(|access| access.check(name))?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a patch that writes a field that the caller cannot update, or whose operators read a
+    /// hidden one.
+    pub(super) fn check_patched_fields(
+        &self,
+        to: &TargetCollection,
+        patch: &DocumentPatch,
+    ) -> Result<(), DecideError> {
+        let writable = self.find_field_access(to, AccessOperation::Update);
+        if !writable.is_all() {
+            patch.list_fields().into_iter().try_for_each(|name| writable.check(name))?;
+        }
+        let readable = self.find_field_access(to, AccessOperation::Select);
+        if !readable.is_all() {
+            patch.list_read_fields().into_iter().try_for_each(|name| readable.check(name))?;
+        }
+        Ok(())
+    }
+
+    /// Whether `patch` writes a hidden field. It must then create a new version even if nothing
+    /// changes, or the caller would learn that it has guessed the value.
+    pub(super) fn writes_hidden_field(&self, to: &TargetCollection, patch: &DocumentPatch) -> bool {
+        let readable = self.find_field_access(to, AccessOperation::Select);
+        !readable.is_all() && patch.list_fields().into_iter().any(|name| !readable.allows(name))
+    }
+
+    /// Checks a replacement of `existing`, and adds the hidden fields that it omits. Returns `None`
+    /// if the caller can read and update all fields.
+    pub(super) fn complete_replacement(
+        &self,
+        to: &TargetCollection,
+        document: &NewDocument,
+        existing: &DocumentRecord,
+    ) -> Result<Option<NewDocument>, DecideError> {
+        let readable = self.find_field_access(to, AccessOperation::Select);
+        let writable = self.find_field_access(to, AccessOperation::Update);
+        if readable.is_all() && writable.is_all() {
+            return Ok(None);
+        }
+        let mut sent = self.parse_sent(document)?;
+        self.meter.spend(estimate_parse_steps(&existing.body))?;
+        let stored = into_members(fields_of(parse_stored(existing)?));
+        let mut omitted: BTreeMap<&str, &Value> =
+            stored.iter().map(|(name, value)| (name.as_str(), value)).collect();
+        for (name, value) in &mut sent {
+            // A client that writes back what it has read also sends the read-only fields.
+            match omitted.remove(name.as_str()) {
+                Some(old)
+                    if !writable.allows(name) && readable.allows(name) && old.equals(value) =>
+                {
+                    value.clone_from(old);
+                }
+                _ => writable.check(name)?,
+            }
+        }
+        for (name, value) in stored.iter().filter(|(name, _)| omitted.contains_key(name.as_str())) {
+            if readable.allows(name) {
+                writable.check(name)?;
+            } else {
+                sent.push((name.clone(), value.clone()));
+            }
+        }
+        let fields = Value::Object(sent).to_bytes().into();
+        Ok(Some(NewDocument { id: document.id.clone(), fields }))
+    }
+
+    /// Refuses a precondition or a bulk filter that reads a hidden field.
+    pub(super) fn check_filtered_fields(
+        &self,
+        to: &TargetCollection,
+        filter: &Filter,
+    ) -> Result<(), DecideError> {
+        let readable = self.find_field_access(to, AccessOperation::Select);
+        match self.overlay.catalog().by_id(to.id) {
+            Some(collection) => Ok(readable.check_filter(collection, filter)?),
+            None => Ok(()),
+        }
+    }
+
+    /// Removes from a schema violation whatever could quote a hidden field.
+    pub(super) fn redact_violations(
+        &self,
+        to: &TargetCollection,
+        stop: DecideError,
+    ) -> DecideError {
+        let readable = self.find_field_access(to, AccessOperation::Select);
+        let mut found = match stop {
+            DecideError::Refused(found) if !readable.is_all() && !found.violations.is_empty() => {
+                found
+            }
+            other => return other,
+        };
+        for violation in &mut found.violations {
+            let top = violation.path.split('/').nth(1).map(str::to_owned);
+            let is_shown = match &top {
+                Some(name) => readable.allows(&name.replace("~1", "/").replace("~0", "~")),
+                None => NAMING_KEYWORDS.contains(&violation.keyword.as_str()),
+            };
+            if !is_shown {
+                violation.path = top.map(|name| format!("/{name}")).unwrap_or_default();
+                violation.message = format!("the value violates `{}`", violation.keyword);
+            }
+        }
+        let first = found.violations.first().map_or("", |violation| violation.message.as_str());
+        let detail = format!("the document does not match the schema of {:?}: {first}", to.name);
+        DecideError::Refused(Refusal { detail, ..found })
+    }
+}

@@ -17,7 +17,7 @@ const DIGEST_CHARS: usize = 32;
 
 /// A caller's read access to a collection.
 pub struct AccessDigest {
-    /// Changes when the set of readable documents changes or the collection is recreated.
+    /// Changes when the readable documents or fields change, or the collection is recreated.
     pub digest: String,
     /// No policy grants the caller access to the collection.
     pub is_closed: bool,
@@ -50,6 +50,13 @@ impl DocumentReader<'_> {
         let readable = match &access {
             DocumentAccess::Closed => "closed".to_owned(),
             DocumentAccess::Open => "open".to_owned(),
+            DocumentAccess::Where(filter) if filter.has_predicates() => {
+                let (view, filter) = (view.clone(), filter.clone());
+                let marking = move || {
+                    view.mark_predicate_inputs(&filter).map(|mark| format!("{filter}{mark}"))
+                };
+                self.state.fetching(marking).await?
+            }
             DocumentAccess::Where(filter) => filter.to_string(),
         };
         let wanted = filter.map(Filter::to_string).unwrap_or_default();
@@ -57,6 +64,12 @@ impl DocumentReader<'_> {
         let text = format!("{epoch}\n{}\n{moments:?}\n{readable}\n{wanted}", collection.id);
         let mut digest = blake3::hash(text.as_bytes()).to_hex().to_string();
         digest.truncate(DIGEST_CHARS);
+        // A separate part, because a client must then fetch even the documents that it has.
+        if let Some(names) = self.fields.names() {
+            let fields = blake3::hash(format!("{names:?}").as_bytes()).to_hex();
+            digest.push('.');
+            digest.push_str(&fields[..DIGEST_CHARS]);
+        }
         Ok(AccessDigest { digest, is_closed: access.is_closed() })
     }
 }

@@ -11,7 +11,7 @@ use proto::outcome;
 
 use super::bulk_part::{BulkPart, BulkPartEnd};
 use super::write::unexpected_result_error;
-use super::{CallerWriter, DocumentReader};
+use super::{CallerWriter, DocumentReader, refuse_field};
 use crate::state::{Freshness, FreshnessMode, keep_priority};
 use aerodb_api_http::error::{Code, Problem};
 
@@ -60,6 +60,10 @@ impl CallerWriter<'_> {
             let documents =
                 DocumentReader::open_for(self.state, self.caller, freshness, collection, operation)
                     .await?;
+            documents
+                .fields
+                .check_filter(documents.collection(), &which.filter)
+                .map_err(refuse_field)?;
             let (filter, text, end) = match &which.part {
                 None => (which.filter.clone(), which.text.clone(), None),
                 Some(part) => {

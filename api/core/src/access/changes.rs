@@ -4,7 +4,7 @@ use aerodb_engine::InCollection;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::view::{EventImages, QueryError};
 
-use super::DocumentReader;
+use super::{DocumentReader, find_readable, refuse_field};
 use crate::audit::AuditedReader;
 use crate::caller::Caller;
 use crate::feed::{Subscription, SubscriptionEnd, SubscriptionRequest};
@@ -48,6 +48,10 @@ pub async fn subscribe(
         audited.note_following(state);
     }
     let at = ReadRevision { revision: reading.view.revision(), ..reading.at };
+    if let Some(filter) = &filter {
+        let fields = find_readable(&reading.view, &caller, &reading.collection)?;
+        fields.check_filter(&reading.collection, filter).map_err(refuse_field)?;
+    }
     let filter = filter.in_collection(&reading.collection);
     if filter.as_ref().is_some_and(Filter::lacks_text_index) {
         let collection = reading.collection.name.clone();

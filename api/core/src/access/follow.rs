@@ -13,6 +13,7 @@ use aerodb_proto::Collection;
 use aerodb_raft::ReadConsistency;
 use tokio::sync::Notify;
 
+use super::{find_readable, refuse_field};
 use crate::audit::AuditedReader;
 use crate::caller::Caller;
 use crate::feed::{CollectionAccess, GroupFollower};
@@ -131,8 +132,12 @@ async fn resolve_interest(
                 .map(|condition| compile_condition(condition, &types))
                 .transpose()?
                 .in_collection(&collection);
+            let fields = find_readable(view, caller, &collection)?;
+            if let Some(wanted) = &wanted {
+                fields.check_filter(&collection, wanted).map_err(refuse_field)?;
+            }
             let tells_exits = interest.tells_exits && wanted.is_some();
-            Ok(vec![CollectionAccess { collection, types, visible, wanted, tells_exits }])
+            Ok(vec![CollectionAccess { collection, types, visible, fields, wanted, tells_exits }])
         }
         None => {
             let mut sights = Vec::new();
@@ -141,6 +146,7 @@ async fn resolve_interest(
                     Ok(visible) => {
                         let types = Arc::new(TableSchema::of(&collection));
                         sights.push(CollectionAccess {
+                            fields: find_readable(view, caller, &collection)?,
                             collection,
                             types,
                             visible,
@@ -166,7 +172,7 @@ async fn read_policy_filter(
 ) -> Result<Option<Filter>, Problem> {
     match state.access(caller.who(view)?, view, collection, AccessOperation::Select).await? {
         DocumentAccess::Open => Ok(None),
-        DocumentAccess::Where(filter) => Ok(Some(filter)),
+        DocumentAccess::Where(filter) => Ok(Some(filter.detach_predicates())),
         DocumentAccess::Closed => {
             Err(caller.operation_denied(AccessOperation::Select, &collection.name))
         }

@@ -2,6 +2,7 @@
 
 use aerodb_engine::view::{VersionsPage, VersionsQuery};
 
+use super::find_readable;
 use crate::audit::AuditedReader;
 use crate::caller::Caller;
 use crate::state::{ApiState, CollectionView, Freshness, FreshnessMode};
@@ -38,11 +39,14 @@ async fn read_versions(
     if let Some(audited) = AuditedReader::of(caller, &collection) {
         audited.note_history(state, &query.id);
     }
+    let fields = find_readable(&view, caller, &collection)?;
     loop {
         let (view, collection) = (view.clone(), collection.clone());
-        let (access, query) = (access.clone(), query.clone());
+        let (access, query, fields) = (access.clone(), query.clone(), fields.clone());
         let reading = state.blocking_of(Some(caller), move |expired| {
-            view.history_within(&access, &collection, &query, expired)
+            let mut page = view.history_within(&access, &collection, &query, expired)?;
+            page.items.iter_mut().for_each(|version| fields.mask(&mut version.body));
+            Ok(page)
         });
         let page = reading.await.map_err(|problem| problem.at(at))?;
         let bytes = page.items.iter().map(|version| version.body.len()).sum();

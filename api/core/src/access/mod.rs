@@ -13,6 +13,7 @@ mod assumed;
 mod bulk;
 mod bulk_part;
 mod changes;
+mod fields;
 mod follow;
 mod history;
 mod json_patch;
@@ -28,6 +29,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aerodb_engine::credential::AccessOperation;
+use aerodb_engine::field_access::FieldAccess;
 use aerodb_engine::policy::DocumentAccess;
 use aerodb_engine::view::{
     CountMode, DocumentPage, ListQuery, QueryCost, QueryError, QueryPlan, StoredDocument,
@@ -49,6 +51,8 @@ pub use assumed::{assumed_identity, user_with_address};
 pub use bulk::{BulkOutcome, BulkSelection};
 pub use bulk_part::BulkPart;
 pub use changes::{ChangesRequest, subscribe};
+pub use fields::{find_field_access, refuse_field};
+pub(crate) use fields::{find_readable, mask_change, mask_outcome};
 pub use follow::{
     ChangeFilter, FollowedChanges, SettledCollections, callers_version, follow, refresh_callers,
     system_access, system_access_may_change,
@@ -136,6 +140,8 @@ pub struct DocumentReader<'a> {
     /// Set if the caller's queries count against a per-caller quota.
     caller: Option<Caller>,
     reading: CollectionView,
+    /// The fields that the caller can read.
+    fields: FieldAccess,
     /// The requested historical revision.
     as_of: Option<u64>,
     /// Set if reads of this collection are audited.
@@ -151,7 +157,7 @@ impl<'a> DocumentReader<'a> {
         collection: &str,
     ) -> Result<Self, Problem> {
         let reading = state.read_collection(caller, freshness, collection).await?;
-        Ok(Self::new(state, caller, freshness, reading))
+        Self::new(state, caller, freshness, reading)
     }
 
     fn new(
@@ -159,10 +165,11 @@ impl<'a> DocumentReader<'a> {
         caller: &Caller,
         freshness: Freshness,
         reading: CollectionView,
-    ) -> Self {
+    ) -> Result<Self, Problem> {
+        let fields = find_readable(&reading.view, caller, &reading.collection)?;
         let audited = AuditedReader::of(caller, &reading.collection);
         let caller = (!caller.is_service()).then(|| caller.clone());
-        Self { state, caller, reading, as_of: freshness.as_of, audited }
+        Ok(Self { state, caller, reading, fields, as_of: freshness.as_of, audited })
     }
 
     /// Opens `collection` as a table, which appears empty if no policy grants the caller access.
@@ -174,7 +181,7 @@ impl<'a> DocumentReader<'a> {
     ) -> Result<Self, Problem> {
         let reading = state.read_table(caller, freshness, collection).await?;
         let reading = CollectionView { access: reading.access.or_match_nothing(), ..reading };
-        Ok(Self::new(state, caller, freshness, reading))
+        Self::new(state, caller, freshness, reading)
     }
 
     /// Opens the documents that the caller can both read and apply `operation` to. Fails if no
@@ -205,7 +212,7 @@ impl<'a> DocumentReader<'a> {
     #[must_use]
     pub fn beyond_policies(mut self) -> Self {
         (self.reading.access, self.reading.is_bound) = (DocumentAccess::Open, false);
-        self.audited = None;
+        (self.fields, self.audited) = (FieldAccess::default(), None);
         self
     }
 
@@ -233,7 +240,8 @@ impl<'a> DocumentReader<'a> {
 
     /// Returns the document `id`, if it exists.
     pub async fn get(&self, id: &str) -> Result<Option<StoredDocument>, Problem> {
-        let found = self.find_visible(id).await?;
+        let mut found = self.find_visible(id).await?;
+        found.iter_mut().for_each(|document| self.fields.mask(&mut document.body));
         if let Some(audited) = &self.audited {
             audited.note(self.state, found.iter().map(|document| &document.body));
         }
@@ -245,7 +253,7 @@ impl<'a> DocumentReader<'a> {
         match (&self.reading.access, &found) {
             (DocumentAccess::Open, _) | (_, None) => Ok(found),
             (access, Some(document)) => {
-                let is_visible = access.admits(&document.body).map_err(QueryError::from)?
+                let is_visible = access.admits(&document.body)?
                     && (!self.reads_former_versions() || self.is_visible_now(id).await?);
                 Ok(found.filter(|_| is_visible))
             }
@@ -299,8 +307,10 @@ impl<'a> DocumentReader<'a> {
                 let mut matches =
                     matches.collect::<Result<Vec<_>, _>>().map_err(QueryError::from)?.into_iter();
                 found.retain(|_| matches.next() == Some(true));
+                filter.find_failure().map_or(Ok(()), Err)?;
             }
         }
+        found.iter_mut().for_each(|document| self.fields.mask(document));
         if let Some(audited) = &self.audited {
             audited.note(self.state, &found);
         }
@@ -355,7 +365,8 @@ impl<'a> DocumentReader<'a> {
 
     /// Reads a page of matching documents. `time` is the timeout, excluding time spent queued.
     pub async fn page(&self, query: &ListQuery, time: Duration) -> Result<DocumentPage, Problem> {
-        let page = match self.only_id(query) {
+        self.fields.check_query(self.collection(), query).map_err(refuse_field)?;
+        let mut page = match self.only_id(query) {
             Some(id) => DocumentPage {
                 items: self
                     .find_visible(id)
@@ -375,6 +386,7 @@ impl<'a> DocumentReader<'a> {
         if page.items.iter().map(|item| item.len()).sum::<usize>() > ISOLATED_PAGE_BYTES_MIN {
             isolate_handler().await;
         }
+        fields::mask_page(&self.fields, query, &mut page);
         Ok(page)
     }
 

@@ -8,7 +8,8 @@ use aerodb_engine::view::{DocumentPage, ListQuery};
 use aerodb_proto as proto;
 use bytes::Bytes;
 
-use super::{DocumentReader, ListRequest, PageSize, list};
+use super::fields::mask_page;
+use super::{DocumentReader, ListRequest, PageSize, find_readable, list, refuse_field};
 use crate::audit::AuditedReader;
 use crate::caller::Caller;
 use crate::state::{ApiState, StreamPermit};
@@ -153,6 +154,8 @@ impl PageWalker {
             return Err(dropped_error(&self.collection));
         }
         let (collection, mut query) = (self.collection.clone(), self.query.clone());
+        let fields = find_readable(&view, &self.caller, &collection)?;
+        fields.check_query(&collection, &query).map_err(refuse_field)?;
         if self.caller.is_bound_by_policies() {
             // Policies may have changed since the previous page.
             self.state.check_age(&self.caller).await?;
@@ -170,7 +173,9 @@ impl PageWalker {
         let page = self
             .state
             .blocking_with_permit(turn, self.timeout, move |expired| {
-                view.list(&collection, &query, expired)
+                let mut page = view.list(&collection, &query, expired)?;
+                mask_page(&fields, &query, &mut page);
+                Ok(page)
             })
             .await?;
         if let Some(audited) = audited {

@@ -14,7 +14,7 @@ use proto::command::Op;
 use proto::{Precondition, outcome};
 use uuid::Uuid;
 
-use super::{DocumentReader, is_visible_now};
+use super::{DocumentReader, is_visible_now, mask_outcome};
 use crate::caller::Caller;
 use crate::state::{ApiState, Freshness, FreshnessMode};
 use aerodb_api_http::error::{Code, Problem};
@@ -161,10 +161,14 @@ impl CallerWriter<'_> {
     pub(super) async fn submit(&self, op: Op) -> Result<proto::Outcome, Problem> {
         let (idempotency, minimal) = (self.key.clone(), self.minimal);
         let command = proto::Command { idempotency, minimal, op: Some(op), ..Default::default() };
-        let mut outcome = self.state.submit(self.caller, command).await?;
+        let mut outcome = self.state.submit_unmasked(self.caller, command).await?;
         if self.caller.is_bound_by_policies() && outcome.documents_mut().next().is_some() {
             // Boxed to keep the future small for service keys, which send most requests.
             Box::pin(self.hide_unreadable(&mut outcome)).await;
+            // The outcome of a retry was recorded under the field policies of the first attempt.
+            if outcome.may_hide_fields || self.key.is_some() {
+                Box::pin(mask_outcome(self.state, self.caller, &mut outcome)).await;
+            }
         } else if !self.caller.is_bound_by_policies() && !self.caller.is_developer() {
             self.hide_from_write_only_key(&mut outcome);
         }

@@ -53,6 +53,9 @@ pub(crate) struct PolicyDescription {
     #[schema(value_type = Option<Object>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     check: Option<Box<RawValue>>,
+    /// For a field policy, the top-level fields that its roles can use. `*` stands for all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fields: Option<Vec<String>>,
     kind: PolicyKind,
     enabled: bool,
     /// Warnings about the policy, returned when it is created or updated.
@@ -98,6 +101,9 @@ pub(crate) struct NewPolicy {
     using: Option<()>,
     #[schema(value_type = Option<Object>)]
     check: Option<()>,
+    /// Makes it a field policy, which takes no `using` or `check`: the top-level fields that its
+    /// roles can read, insert or update. Roles without a field policy then get no fields.
+    fields: Option<Vec<String>>,
     /// Defaults to `permissive`.
     kind: Option<PolicyKind>,
     enabled: Option<bool>,
@@ -133,6 +139,7 @@ impl PolicyDescription {
             roles: policy.roles.clone(),
             using: raw(&policy.using)?,
             check: (!policy.check.is_empty()).then(|| raw(&policy.check)).transpose()?,
+            fields: (!policy.fields.is_empty()).then(|| policy.fields.clone()),
             kind: if policy.restrictive { PolicyKind::Restrictive } else { PolicyKind::Permissive },
             enabled: !policy.disabled,
             warnings: Vec::new(),
@@ -362,6 +369,16 @@ async fn change(
         && has_nested_lists(policy).map_err(Problem::internal)?
     {
         super::check_known(state, proto::FEATURE_LEVEL_7, NESTED_LISTS).await?;
+    }
+    if matches!(&change, Change::Create(policy) | Change::Put(policy) if !policy.fields.is_empty())
+    {
+        super::check_known(state, proto::FEATURE_LEVEL_8, "A field policy").await?;
+    }
+    if let Change::Create(policy) | Change::Put(policy) = &change
+        && aerodb_engine::policy::has_predicates(policy).map_err(Problem::internal)?
+    {
+        let what = aerodb_engine::policy::SQL_PREDICATES;
+        super::check_known(state, proto::FEATURE_LEVEL_8, what).await?;
     }
     if let Change::Put(proto::Policy { name, .. }) | Change::Drop(name) = &change {
         super::sql::guard::check_policy(state, caller, collection, name).await?;

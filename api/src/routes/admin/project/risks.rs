@@ -144,6 +144,17 @@ impl ChangeRisks {
                 ));
             }
         }
+        // Field policies are combined with OR, so a further or wider one allows more.
+        let has_fields = |it: &&Value| is_enforced(it, "restrictive") && it["fields"].is_array();
+        let lists: Vec<&Value> = as_items(from).iter().filter(has_fields).collect();
+        for new in as_items(to).iter().filter(has_fields) {
+            if !lists.is_empty() && !lists.iter().any(|old| covers(old, new)) {
+                self.opens.push(format!(
+                    "policy {} allows {} for the roles {} on the fields {}",
+                    new["name"], new["operation"], new["roles"], new["fields"]
+                ));
+            }
+        }
         for old in as_items(from).iter().filter(|old| is_enforced(old, "restrictive")) {
             let name = &old["name"];
             let is_successor =
@@ -287,6 +298,7 @@ fn covers(policy: &Value, other: &Value) -> bool {
     (policy["operation"] == "all" || policy["operation"] == other["operation"])
         && policy["using"] == other["using"]
         && policy["check"] == other["check"]
+        && policy["fields"] == other["fields"]
         && missing_from(&policy["roles"], &other["roles"]).next().is_none()
 }
 

@@ -1,0 +1,120 @@
+//! Refuses requests that name columns without permission, as PostgreSQL does.
+//!
+//! Hidden columns never reach this crate. Without these checks they would appear as null, and an
+//! update that matches no row would succeed.
+
+use aerodb_engine::StateView;
+use aerodb_engine::credential::AccessOperation;
+use aerodb_engine::json::Value;
+
+use super::embed::Embedder;
+use super::error::RestFailure;
+use super::relations::CollectionRelation;
+use aerodb_api_core::access::{find_field_access, refuse_field};
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::postgrest_query::{SelectItem, TableSchema};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+
+/// Checks the columns that `patch` assigns with `$set`.
+pub(super) fn check_assigned(
+    state: &ApiState,
+    caller: &Caller,
+    collection: &str,
+    patch: &Value,
+) -> Result<(), Problem> {
+    if !caller.is_bound_by_policies() {
+        return Ok(());
+    }
+    let assigned = patch.get("$set").and_then(Value::as_object).unwrap_or_default();
+    let fields = assigned.iter().map(|(name, _)| name.split('.').next().unwrap_or_default());
+    check_fields(&*state.local()?, caller, collection, AccessOperation::Update, fields)
+}
+
+fn check_fields<'f>(
+    view: &StateView,
+    caller: &Caller,
+    collection: &str,
+    operation: AccessOperation,
+    mut fields: impl Iterator<Item = &'f str>,
+) -> Result<(), Problem> {
+    let Some(collection) = view.collection(collection) else { return Ok(()) };
+    let access = find_field_access(view, caller, &collection, operation)?;
+    fields.try_for_each(|field| access.check(field)).map_err(refuse_field)
+}
+
+/// Checks the columns that `items` select from `collection` itself.
+fn check_selected(
+    view: &StateView,
+    caller: &Caller,
+    collection: &str,
+    items: &[SelectItem],
+) -> Result<(), Problem> {
+    let Some(collection) = view.collection(collection) else { return Ok(()) };
+    let readable = find_field_access(view, caller, &collection, AccessOperation::Select)?;
+    if readable.is_all() {
+        return Ok(());
+    }
+    let types = TableSchema::of(&collection);
+    let check = |path: &str| {
+        let column = path.split('.').next().unwrap_or_default();
+        readable.check(types.stored_path(column)).map_err(refuse_field)
+    };
+    for item in items {
+        match item {
+            SelectItem::Column(column) => check(&column.path)?,
+            SelectItem::Aggregate(aggregate) => aggregate.path.as_deref().map_or(Ok(()), check)?,
+            // A collection without declared columns returns the readable fields instead.
+            SelectItem::Everything => {
+                for column in collection.sql_table.iter().flat_map(|table| &table.columns) {
+                    let field = if column.field.is_empty() { &column.name } else { &column.field };
+                    readable.check(field).map_err(refuse_field)?;
+                }
+            }
+            SelectItem::Embedded(_) => {}
+        }
+    }
+    Ok(())
+}
+
+impl Embedder<'_> {
+    /// Checks everything that `items` select from `collection` and from embedded resources.
+    pub(super) fn check_privileges(
+        &self,
+        collection: &str,
+        items: &[SelectItem],
+    ) -> Result<(), RestFailure> {
+        if !self.caller.is_bound_by_policies() {
+            return Ok(());
+        }
+        check_selected(&*self.state.local()?, self.caller, collection, items)?;
+        self.check_embedded_privileges(collection, items)
+    }
+
+    /// Checks the resources that `items` embed, and the columns that join them.
+    pub(super) fn check_embedded_privileges(
+        &self,
+        collection: &str,
+        items: &[SelectItem],
+    ) -> Result<(), RestFailure> {
+        for item in items.iter().filter(|_| self.caller.is_bound_by_policies()) {
+            let SelectItem::Embedded(wanted) = item else { continue };
+            // Embedding reports an unknown relation itself.
+            let Ok((target, relation)) = self.relation(collection, wanted) else { continue };
+            let view = self.state.local()?;
+            let check = |table: &str, columns: &[&String]| {
+                let fields = columns.iter().map(|it| it.split('.').next().unwrap_or_default());
+                check_fields(&view, self.caller, table, AccessOperation::Select, fields)
+            };
+            if let CollectionRelation::One { column, .. } = &relation {
+                check(collection, &[column])?;
+            } else if let CollectionRelation::Many { column, .. } = &relation {
+                check(&target, &[column])?;
+            } else if let CollectionRelation::Through { junction, near, far, .. } = &relation {
+                check(junction, &[near, far])?;
+            }
+            self.check_privileges(&target, &wanted.items)?;
+        }
+        Ok(())
+    }
+}

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, exceed, refuse};
-use super::model::{API_ROLES, ObjectKey, is_key};
+use super::model::{API_ROLES, ModelTable, ObjectKey, is_key};
 use super::reader::{DefinitionReader, report_missing_relation};
 use crate::ROW_OPERATIONS;
 use crate::definitions::names::is_app_schema;
+use crate::tables::COLUMN_OPERATIONS;
 
 /// The roles in one statement.
 const ROLES_MAX: usize = 64;
@@ -33,6 +34,8 @@ const PRIVILEGES: [&str; 13] = [
 /// The privileges and roles of a statement.
 struct PrivilegeChange {
     privileges: Vec<&'static str>,
+    /// The privileges on single columns, each with its column.
+    columns: Vec<(&'static str, String)>,
     roles: Vec<String>,
     is_granted: bool,
 }
@@ -40,18 +43,26 @@ struct PrivilegeChange {
 impl PrivilegeChange {
     /// Reads the statement up to its objects.
     fn read(cursor: &mut StatementCursor<'_>, is_granted: bool) -> SqlResult<Self> {
+        let mut columns = Vec::new();
         let privileges = cursor.read_list(|cursor| {
             let alternative = "Grant privileges on objects directly to each role.";
             let privilege = cursor.eat_any(&PRIVILEGES);
             let privilege = privilege.ok_or_else(|| cursor.refuse_next(alternative))?;
-            if cursor.is_at("(") {
-                let alternative = "Protect the columns with a trigger, or move them to a table.";
-                return Err(cursor.locate(refuse("a privilege on columns", alternative)));
+            if !cursor.is_at("(") {
+                return Ok(Some(privilege));
             }
-            Ok(privilege)
+            let is_known = COLUMN_OPERATIONS.contains(&privilege) || privilege == "references";
+            if !is_known && !privilege.starts_with("all") {
+                let message = format!("invalid privilege type {privilege} for column");
+                return Err(cursor.locate(SqlError::new("0LP01", message)));
+            }
+            let names = cursor.read_group(StatementCursor::read_name)?;
+            columns.extend(names.into_iter().map(|name| (privilege, name)));
+            Ok(None)
         })?;
+        let privileges = privileges.into_iter().flatten().collect();
         cursor.expect("on")?;
-        Ok(Self { privileges, roles: Vec::new(), is_granted })
+        Ok(Self { privileges, columns, roles: Vec::new(), is_granted })
     }
 
     /// Reads the rest of the statement. No request runs as one of Supabase's internal roles.
@@ -75,6 +86,32 @@ impl PrivilegeChange {
         let operations = ROW_OPERATIONS.into_iter().filter(|operation| self.includes(operation));
         let roles = || self.roles.iter().filter(|role| *role != "service_role");
         operations.flat_map(|operation| roles().map(move |it| (it.clone(), operation))).collect()
+    }
+
+    /// Changes the privileges on the columns of `table`.
+    fn apply_to_columns(&self, table: &mut ModelTable) -> SqlResult<()> {
+        if !self.is_granted {
+            table.column_grants.revoke_all(&self.list_table_grants());
+        }
+        for (privilege, column) in &self.columns {
+            table.require_column(column)?;
+            let operations = COLUMN_OPERATIONS.into_iter();
+            for operation in operations.filter(|it| it == privilege || privilege.starts_with("all"))
+            {
+                for role in self.roles.iter().filter(|role| *role != "service_role") {
+                    table.column_grants.change((role.clone(), operation), column, self.is_granted);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses columns in a statement about other objects than existing tables.
+    fn refuse_columns(&self) -> SqlResult<()> {
+        if self.columns.is_empty() {
+            return Ok(());
+        }
+        Err(SqlError::new("0LP01", "column privileges are only valid for relations"))
     }
 
     fn apply<T: Ord>(&self, granted: &mut BTreeSet<T>, entries: impl IntoIterator<Item = T>) {
@@ -117,6 +154,9 @@ impl DefinitionReader {
         let kind = cursor.eat_any(&kinds).unwrap_or("table");
         let mut objects = cursor.read_list(StatementCursor::read_key)?;
         change.read_grantees(cursor)?;
+        if !["table", "all tables in schema"].contains(&kind) {
+            change.refuse_columns()?;
+        }
         // Clients neither connect to a database nor create objects in it.
         if kind == "database" {
             return Ok(());
@@ -147,11 +187,13 @@ impl DefinitionReader {
             }
         }
         let grants = change.list_table_grants();
-        self.spend(objects.len() * (1 + grants.len()) / 8)?;
+        let entries = grants.len() + change.columns.len() * (1 + change.roles.len());
+        self.spend(objects.len() * (1 + entries) / 8)?;
         // Callers already have every privilege on files, subject to policies.
         for key in objects.iter().filter(|key| !is_granted || !is_key(key, "storage", "objects")) {
             let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;
             change.apply(&mut table.grants, grants.iter().cloned());
+            change.apply_to_columns(table)?;
         }
         Ok(())
     }
@@ -236,6 +278,7 @@ impl DefinitionReader {
         let verb = cursor.eat_any(&["grant", "revoke"]);
         let verb = verb.ok_or_else(|| cursor.reject("GRANT or REVOKE"))?;
         let mut change = PrivilegeChange::read(cursor, verb == "grant")?;
+        change.refuse_columns()?;
         let kind = cursor.eat_any(&["tables", "functions", "routines", "sequences", "types"]);
         let kind = kind.ok_or_else(|| cursor.refuse_next("Grant on each object."))?;
         change.read_grantees(cursor)?;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{DatabaseFacts, PolicyRule};
 use crate::definitions::names::is_app_schema;
 use crate::plan::{NoteKind, PlanNote};
-use crate::{AccessRestriction, DatabaseSchema, ROW_OPERATIONS, TableSchema};
+use crate::{AccessRestriction, DatabaseSchema, ROW_OPERATIONS, TableGrant, TableSchema};
 
 /// Roles of callers in Supabase.
 pub(super) const CALLERS: [&str; 2] = ["anon", "authenticated"];
@@ -16,8 +16,10 @@ pub(super) const CALLERS: [&str; 2] = ["anon", "authenticated"];
 pub(in crate::definitions) struct TableAccess {
     /// Whether each operation is granted to each role, by the last statement that names both.
     grants: BTreeMap<(String, &'static str), bool>,
-    /// The roles and operations that are granted on some columns.
-    pub(super) column_grants: BTreeSet<(String, &'static str)>,
+    /// The roles, operations and columns of the privileges on single columns.
+    column_grants: BTreeSet<(String, &'static str, String)>,
+    /// The table's columns, in their order.
+    columns: Vec<String>,
     /// What keeps operations closed although they are granted.
     pub(super) restrictions: Vec<AccessRestriction>,
     /// What is not granted is closed: the source has all grants, some role is granted something, or
@@ -34,6 +36,7 @@ impl TableAccess {
         let mut access = Self {
             grants: BTreeMap::new(),
             column_grants: BTreeSet::new(),
+            columns: Vec::new(),
             restrictions: table.restrictions.clone(),
             is_known: is_whole && is_app_schema(&table.schema),
         };
@@ -45,14 +48,64 @@ impl TableAccess {
                 for operation in &grant.operations {
                     access.grants.insert((role.to_owned(), *operation), !grant.revoked);
                 }
-                for operation in &grant.column_operations {
-                    if !grant.revoked {
-                        access.column_grants.insert((role.to_owned(), *operation));
-                    }
-                }
             }
+            access.change_columns(grant);
+        }
+        if !access.column_grants.is_empty() {
+            access.columns = table.columns.iter().map(|column| column.name.clone()).collect();
         }
         access
+    }
+
+    /// Revoking a privilege on a table also revokes it on each column.
+    fn change_columns(&mut self, grant: &TableGrant) {
+        if grant.revoked {
+            self.column_grants.retain(|(role, operation, column)| {
+                let is_named = |(own, name): &(&str, String)| {
+                    own == operation && (name == column || name == "%")
+                };
+                !(grant.roles.contains(role)
+                    && (grant.operations.contains(operation) || grant.columns.iter().any(is_named)))
+            });
+            return;
+        }
+        for role in &grant.roles {
+            let columns = grant.columns.iter();
+            self.column_grants.extend(columns.map(|(it, name)| (role.clone(), *it, name.clone())));
+        }
+    }
+
+    /// The roles that a statement names.
+    pub(super) fn list_roles(&self) -> BTreeSet<&str> {
+        let whole = self.grants.keys().map(|(role, _)| role.as_str());
+        whole.chain(self.column_grants.iter().map(|(role, ..)| role.as_str())).collect()
+    }
+
+    /// The columns on which a role has an operation, if it has it on some but not on the table.
+    pub(super) fn find_column_limit(&self, role: &str, operation: &str) -> Option<Vec<&str>> {
+        let is_user = role != "anon";
+        // Every user has the fields of `authenticated`, so its role cannot have fewer.
+        if self.column_grants.is_empty()
+            || self.has_table_privilege(role, operation)
+            || (is_user && self.has_table_privilege("authenticated", operation))
+        {
+            return None;
+        }
+        let holders = [role, "public", if is_user { "authenticated" } else { "anon" }];
+        let granted = self
+            .column_grants
+            .iter()
+            .filter(|(holder, own, _)| *own == operation && holders.contains(&holder.as_str()));
+        let granted: BTreeSet<&str> = granted.map(|(.., column)| column.as_str()).collect();
+        let columns = self.columns.iter().map(String::as_str);
+        let columns: Vec<&str> = columns.filter(|column| granted.contains(column)).collect();
+        (!columns.is_empty()).then_some(columns)
+    }
+
+    /// Whether a statement, and not an assumed default, gives a role an operation.
+    fn is_stated(&self, role: &str, operation: &str) -> bool {
+        self.explicit_grant(role, operation) == Some(true)
+            || self.find_column_limit(role, operation).is_some()
     }
 
     /// What the last statement about a role and an operation says, if there is one.
@@ -61,14 +114,19 @@ impl TableAccess {
         grants.find(|(key, _)| key.0 == role && key.1 == operation).map(|(_, granted)| *granted)
     }
 
-    /// Whether a role has the privilege for an operation on the whole table.
+    /// Whether a role has the privilege for an operation, on the table or on some columns.
     pub(super) fn has_privilege(&self, role: &str, operation: &str) -> bool {
+        self.has_table_privilege(role, operation)
+            || self.find_column_limit(role, operation).is_some()
+    }
+
+    fn has_table_privilege(&self, role: &str, operation: &str) -> bool {
         self.explicit_grant(role, operation).unwrap_or_else(|| {
             if CALLERS.contains(&role) {
                 !self.is_known
             } else {
                 // Dumps omit memberships; the app's own roles usually inherit from this one.
-                self.has_privilege("authenticated", operation)
+                self.has_table_privilege("authenticated", operation)
             }
         })
     }
@@ -82,17 +140,24 @@ impl TableAccess {
         self.has_privilege(role, operation) && !self.restrictions.iter().any(closes)
     }
 
-    /// The roles and operations that a `GRANT` must name to give callers this access to `table`.
+    /// The roles and privileges that a `GRANT` must name to give callers this access to `table`.
     pub(in crate::definitions) fn list_grants(
         &self,
         table: &TableSchema,
-    ) -> Vec<(&'static str, &'static str)> {
+    ) -> Vec<(&'static str, String)> {
         let pairs = CALLERS.into_iter().flat_map(|role| ROW_OPERATIONS.map(|one| (role, one)));
         let is_granted = |(role, operation): &(&str, &str)| {
-            self.allows(role, operation)
-                && (table.row_security || self.explicit_grant(role, operation) == Some(true))
+            self.allows(role, operation) && (table.row_security || self.is_stated(role, operation))
         };
-        pairs.filter(is_granted).collect()
+        let describe = |(role, operation): (&'static str, &str)| {
+            let Some(columns) = self.find_column_limit(role, operation) else {
+                return (role, operation.to_owned());
+            };
+            let quoted: Vec<_> =
+                columns.iter().map(|name| format!("\"{}\"", name.replace('"', "\"\""))).collect();
+            (role, format!("{operation} ({})", quoted.join(", ")))
+        };
+        pairs.filter(is_granted).map(describe).collect()
     }
 
     /// Whether callers may do something with the table, if a policy opens it.
@@ -137,9 +202,8 @@ pub(in crate::definitions) fn open_table(
 ) -> (Vec<Value>, PlanNote) {
     let mut open: Vec<(Vec<&str>, Vec<&str>)> = Vec::new();
     for role in CALLERS {
-        let is_open = |operation: &&str| {
-            access.explicit_grant(role, operation) == Some(true) && access.allows(role, operation)
-        };
+        let is_open =
+            |operation: &&str| access.is_stated(role, operation) && access.allows(role, operation);
         let operations: Vec<&str> = ROW_OPERATIONS.into_iter().filter(is_open).collect();
         match open.iter_mut().find(|(known, _)| *known == operations) {
             Some((_, roles)) => roles.push(role),

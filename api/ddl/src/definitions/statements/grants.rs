@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::SchemaReader;
-use super::routines::argument_count;
+use super::signatures::{read_argument_types, select_overloads};
 use crate::definitions::tokens::{TokenCursor, WrittenName};
-use crate::{ROW_OPERATIONS, SchemaGrant, TableGrant};
+use crate::tables::COLUMN_OPERATIONS;
+use crate::{ROW_OPERATIONS, SchemaGrant, TableGrant, TableSchema};
 
 /// The role that creates the tables of an app.
 const TABLE_OWNER: &str = "postgres";
@@ -36,17 +37,40 @@ impl<'t> PrivilegeChange<'t> {
         Some(Self { privileges, objects, roles, revoked })
     }
 
-    /// Whether it names a privilege, on whole objects or on columns.
-    fn includes(&self, privilege: &str, on_columns: bool) -> bool {
-        self.privileges.split(",").into_iter().any(|item| {
-            let is_dynamic = item.0.iter().any(|token| token.text.contains('%'));
-            (item.starts_with(privilege) || item.starts_with("all") || is_dynamic)
-                && item.contains("(") == on_columns
-        })
+    /// The items of the list of privileges that name `privilege`, on whole objects or on columns.
+    fn list_items(&self, privilege: &str) -> Vec<TokenCursor<'t>> {
+        let mut items = self.privileges.split(",");
+        items.retain(|item| {
+            let mut rest = *item;
+            let is_dynamic = rest.take_until(&["("]).0.iter().any(|token| token.text.contains('%'));
+            item.starts_with(privilege) || item.starts_with("all") || is_dynamic
+        });
+        items
     }
 
-    fn operations(&self, on_columns: bool) -> Vec<&'static str> {
-        ROW_OPERATIONS.into_iter().filter(|one| self.includes(one, on_columns)).collect()
+    /// Whether it names a privilege on whole objects.
+    fn includes(&self, privilege: &str) -> bool {
+        self.list_items(privilege).into_iter().any(|item| !item.contains("("))
+    }
+
+    fn operations(&self) -> Vec<&'static str> {
+        ROW_OPERATIONS.into_iter().filter(|one| self.includes(one)).collect()
+    }
+
+    /// The operations that it names for single columns, each with its column. `%` is a column whose
+    /// name is computed at run time.
+    fn list_columns(&self) -> Vec<(&'static str, String)> {
+        let mut columns = Vec::new();
+        for operation in COLUMN_OPERATIONS {
+            for mut item in self.list_items(operation) {
+                item.take_until(&["("]);
+                for mut column in item.parenthesized().unwrap_or_default() {
+                    let name = column.name().filter(|name| !name.contains('%'));
+                    columns.push((operation, name.unwrap_or("%").to_owned()));
+                }
+            }
+        }
+        columns
     }
 
     fn apply_to(&self, grantees: &mut BTreeSet<String>) {
@@ -129,7 +153,7 @@ impl SchemaReader {
         let mut objects = change.objects;
         let mut tables = Vec::new();
         if objects.eat("schema") {
-            if change.includes("usage", false) {
+            if change.includes("usage") {
                 self.change_schema_usage(&objects.names(), &change.roles, change.revoked);
             }
         } else if objects.eat_any(&["all functions in schema", "all routines in schema"]) {
@@ -140,7 +164,7 @@ impl SchemaReader {
         } else if objects.eat_any(&["function", "routine"]) {
             for mut function in objects.split(",") {
                 if let Some(name) = function.qualified_name() {
-                    self.change_executors(change, name, argument_count(&mut function));
+                    self.change_executors(change, name, read_argument_types(&mut function));
                 }
             }
         } else if objects.eat("all tables in schema") {
@@ -169,12 +193,32 @@ impl SchemaReader {
                 schema: schema.clone(),
                 table: Some(table.clone()),
                 roles: change.roles.clone(),
-                operations: change.operations(false),
-                column_operations: change.operations(true),
+                operations: change.operations(),
+                columns: change.list_columns(),
                 revoked: change.revoked,
             });
         }
         tables
+    }
+
+    /// Moves the privileges on a column to its new name, or drops them if `to` is `None`.
+    pub(super) fn rename_granted_column(
+        &mut self,
+        table: &TableSchema,
+        from: &str,
+        to: Option<&str>,
+    ) {
+        for grant in &mut self.schema.grants {
+            if grant.schema == table.schema && grant.table.as_ref() == Some(&table.name) {
+                grant.columns.retain_mut(|(_, column)| {
+                    let is_it = column.as_str() == from;
+                    if let Some(to) = to.filter(|_| is_it) {
+                        to.clone_into(column);
+                    }
+                    !is_it || to.is_some()
+                });
+            }
+        }
     }
 
     pub(super) fn change_schema_usage(
@@ -194,15 +238,16 @@ impl SchemaReader {
         &mut self,
         change: &PrivilegeChange<'_>,
         function: WrittenName,
-        arguments: Option<usize>,
+        types: Option<Vec<String>>,
     ) {
+        let is_meant = select_overloads(&self.schema.routines, &function.name, types);
         let is_dynamic = function.is_dynamic();
         let matches = |written: &str, name: &str| written == name || written.contains('%');
         let schema = function.schema.as_deref().unwrap_or(if is_dynamic { "%" } else { "public" });
         for routine in &mut self.schema.routines {
             if matches(schema, &routine.name.0)
                 && matches(&function.name, &routine.name.1)
-                && (is_dynamic || arguments.is_none_or(|count| count == routine.arguments))
+                && (is_dynamic || is_meant(routine))
             {
                 change.apply_to(&mut routine.executors);
                 if change.revoked {
@@ -245,7 +290,7 @@ impl SchemaReader {
     }
 
     fn change_table_defaults(&mut self, schema: &str, change: &PrivilegeChange<'_>) {
-        let operations = change.operations(false);
+        let operations = change.operations();
         for role in &change.roles {
             for known in &mut self.new_tables {
                 if known.schema == schema && known.roles.contains(role) {

@@ -132,14 +132,29 @@ impl<'w> PolicyGuard<'w> {
         body: &[u8],
     ) -> Result<TrialOutcome, DecideError> {
         check_document(operation, side, |checked| {
-            match &*self.access(overlay, to, checked, side)? {
-                DocumentAccess::Closed => Ok(false),
-                DocumentAccess::Open => Ok(true),
-                DocumentAccess::Where(filter) => {
-                    FilterMatcher::new(filter).matches_within(body, self.meter)
-                }
-            }
+            let access = self.access(overlay, to, checked, side)?;
+            self.test_access(overlay, &access, body)
         })
+    }
+
+    /// Whether `access`, which was resolved for the current statement, admits a document.
+    pub(super) fn test_access(
+        &self,
+        overlay: &Overlay,
+        access: &DocumentAccess,
+        body: &[u8],
+    ) -> Result<bool, DecideError> {
+        match access {
+            DocumentAccess::Closed => Ok(false),
+            DocumentAccess::Open => Ok(true),
+            DocumentAccess::Where(filter) if filter.has_predicates() => {
+                let lookup = StatementLookup { overlay, cache: &self.lookups, meter: self.meter };
+                lookup.with_predicate_run(|run| run.admits(filter, body, self.meter))
+            }
+            DocumentAccess::Where(filter) => {
+                FilterMatcher::new(filter).matches_within(body, self.meter)
+            }
+        }
     }
 
     fn closed(&self, to: &TargetCollection, operation: AccessOperation) -> DecideError {
@@ -189,7 +204,7 @@ impl<'w> PolicyGuard<'w> {
 
 impl OverlayWriter<'_> {
     /// The caller's policies, where they count for `to`.
-    fn guard(&self, to: &TargetCollection) -> Option<&PolicyGuard<'_>> {
+    pub(super) fn guard(&self, to: &TargetCollection) -> Option<&PolicyGuard<'_>> {
         self.guard.filter(|guard| guard.binds(to))
     }
 
@@ -300,7 +315,8 @@ impl OverlayWriter<'_> {
         Err(DecideError::from(refusal("forbidden", detail)).of_document(id))
     }
 
-    /// `filter` for documents that the caller may read and do this to.
+    /// `filter` for documents that the caller may read and do this to. SQL predicates are left to
+    /// [`Self::keep_permitted`].
     pub(super) fn with_policies(
         &self,
         to: &TargetCollection,
@@ -314,7 +330,7 @@ impl OverlayWriter<'_> {
             match &*guard.access(self.overlay, to, operation, PolicySide::Before)? {
                 DocumentAccess::Closed => conditions.extend(policy::nothing().conditions),
                 DocumentAccess::Where(filter) => {
-                    conditions.extend(filter.conditions.iter().cloned())
+                    conditions.extend(filter.clone().widen().conditions);
                 }
                 DocumentAccess::Open => {}
             }

@@ -66,8 +66,18 @@ pub(super) fn change(
         (None, Some(at)) => drop(after.policies.remove(at)),
         (None, None) => return Err(unknown(name).into()),
     }
+    if wanted.is_some_and(|policy| !policy.fields.is_empty()) {
+        overlay.require_level(proto::FEATURE_LEVEL_8, "A field policy")?;
+        if is_system(&before.name) {
+            let detail = format!("the policies of {:?} cannot have `fields`", before.name);
+            return Err(refusal("invalid_policy", detail).into());
+        }
+    }
     if wanted.map(policy::has_nested_lists).transpose()?.unwrap_or_default() {
         overlay.require_level(proto::FEATURE_LEVEL_7, policy::NESTED_LISTS)?;
+    }
+    if wanted.map(policy::has_predicates).transpose()?.unwrap_or_default() {
+        overlay.require_level(proto::FEATURE_LEVEL_8, policy::SQL_PREDICATES)?;
     }
     for membership in wanted.map(policy::memberships).transpose()?.unwrap_or_default() {
         let name = &*membership.collection;

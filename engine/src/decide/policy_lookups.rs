@@ -6,6 +6,7 @@
 //! when an inner one ends, lookups return to the state before the outer one.
 
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 
 use super::bulk;
 use super::documents::{DecideError, TargetCollection, read};
@@ -13,12 +14,13 @@ use super::overlay::Overlay;
 use super::refusal;
 use super::snapshots::under_restore;
 use crate::catalog::is_system;
+use crate::credential::Principal;
 use crate::date_time::InCollection;
 use crate::error::Error;
-use crate::filter::{FieldTest, Filter, FilterCondition, MembershipQuery};
+use crate::filter::{FieldTest, Filter, FilterCondition, MembershipQuery, PredicateOutcome};
 use crate::json::{FieldPath, MemberNames, Value};
 use crate::matcher::FilterMatcher;
-use crate::policy::{self, MembershipLookup};
+use crate::policy::{self, CollectionPolicies, MembershipLookup};
 use crate::state::record::DocumentRecord;
 use crate::state::{DOC, keys};
 use crate::work::WorkMeter;
@@ -42,6 +44,8 @@ pub(super) struct LookupCache {
     lookups: RefCell<Vec<CachedLookup>>,
     /// The position among the command's writes at which the results are valid.
     position: Cell<usize>,
+    /// A SQL predicate was prepared at that position. Any write can change its results.
+    has_predicates: Cell<bool>,
 }
 
 struct CachedLookup {
@@ -66,10 +70,10 @@ impl LookupCache {
         }
         // The cache stays empty if this fails, or if it reflects writes that were undone.
         let mut lookups = self.lookups.take();
+        let mut has_changed = self.has_predicates.take();
         if is_undone {
-            return Ok(!lookups.is_empty());
+            return Ok(has_changed || !lookups.is_empty());
         }
-        let mut has_changed = false;
         for lookup in &mut lookups {
             meter.spend(from.abs_diff(to) * PASSED_WRITE_STEPS)?;
             let forward = overlay.list_writes(from.min(to)..to);
@@ -174,6 +178,16 @@ impl MembershipLookup for StatementLookup<'_> {
             values: values.clone(),
         });
         Ok(Some(values))
+    }
+
+    fn prepare_predicate(
+        &self,
+        policies: &CollectionPolicies,
+        caller: (&Principal, u64),
+        source: Arc<str>,
+    ) -> Result<PredicateOutcome, DecideError> {
+        self.cache.has_predicates.set(true);
+        self.with_predicate_run(|run| run.prepare_predicate(policies, caller, source))
     }
 }
 

@@ -9,8 +9,13 @@
 //! a permissive policy an operation is closed. A policy does not hold if one of its variables has
 //! no value, whatever it says: so `{"$not": {"team": "$auth.claims.app_metadata.team"}}` opens
 //! nothing to users without a team.
+//!
+//! A filter can contain SQL predicates, which [`predicates`] evaluates.
 
 mod checks;
+mod dependencies;
+mod predicate_host;
+mod predicates;
 mod trial;
 mod variables;
 
@@ -28,12 +33,16 @@ use crate::credential::{AccessOperation, Principal};
 use crate::date_time::InCollection;
 use crate::error::Error;
 use crate::filter::{
-    FILTER_LIST_LEN_MAX, FieldTest, Filter, FilterCondition, MembershipQuery, ResolvedFilter,
-    ValueSet, VariableScope,
+    FILTER_LIST_LEN_MAX, FieldTest, Filter, FilterCondition, MembershipQuery, PredicateOutcome,
+    ResolvedFilter, RowPredicate, ValueSet, VariableScope,
 };
 use crate::json::{self, FieldPath, Value};
 use crate::matcher::FilterMatcher;
+use crate::view::QueryError;
 pub(crate) use checks::check_document;
+pub(crate) use dependencies::PredicateInputs;
+use predicates::ConditionCache;
+pub(crate) use predicates::{PredicateCaller, PredicateRun};
 pub(crate) use trial::values_given;
 pub use trial::{
     PolicyTrial, TrialDocuments, TrialOutcome, TrialVerdict,
@@ -51,6 +60,8 @@ pub const AUTHENTICATED: &str = "authenticated";
 pub const POLICIES_MAX: usize = 64;
 /// What [`has_nested_lists`] finds, as a refusal of it begins.
 pub const NESTED_LISTS: &str = "A nested `$from` lookup";
+/// What [`has_predicates`] finds, as a refusal of it begins.
+pub const SQL_PREDICATES: &str = "A policy with a `$sql` predicate";
 
 /// The system collections whose policies an operator may set, for the services that ask them.
 pub const SYSTEM_COLLECTIONS: [&str; 2] = ["_objects", "_messages"];
@@ -61,9 +72,25 @@ pub struct CollectionPolicies {
     all: Vec<Arc<ParsedPolicy>>,
     /// Fields of the collection that are compared as moments.
     date_time_fields: Vec<String>,
+    /// The columns of a SQL table, whose types decide how strings compare.
+    sql_columns: Arc<[proto::SqlColumn]>,
+    /// The ID of the collection, whose columns predicates can name.
+    collection: Option<u32>,
+    conditions: Arc<ConditionCache>,
 }
 
 impl InCollection for CollectionPolicies {
+    fn in_collection(self, collection: &proto::Collection) -> Self {
+        let sql_columns = crate::order::list_sql_columns(collection).into();
+        let policies = self.comparing_date_times(collection.date_time_fields());
+        Self {
+            sql_columns,
+            collection: Some(collection.id),
+            conditions: Arc::default(),
+            ..policies
+        }
+    }
+
     fn comparing_date_times(self, fields: &[String]) -> Self {
         Self { date_time_fields: fields.to_vec(), ..self }
     }
@@ -77,6 +104,7 @@ struct ParsedPolicy {
     check: Option<Value>,
     /// The collections that it lists values of, within other lists, too.
     listed: Vec<String>,
+    has_predicates: bool,
 }
 
 /// Which version of a document a policy is asked about.
@@ -103,12 +131,36 @@ impl DocumentAccess {
     /// Whether it is open for a document, which is given as it is stored.
     ///
     /// # Errors
-    /// When the document is damaged.
-    pub fn admits(&self, body: &[u8]) -> Result<bool, Error> {
+    /// When the document is damaged, or a predicate fails.
+    pub fn admits(&self, body: &[u8]) -> Result<bool, QueryError> {
         match self {
             Self::Closed => Ok(false),
             Self::Open => Ok(true),
-            Self::Where(filter) => FilterMatcher::new(filter).matches(body),
+            Self::Where(filter) => {
+                let is_match = FilterMatcher::new(filter).matches(body)?;
+                filter.find_failure().map_or(Ok(is_match), Err)
+            }
+        }
+    }
+
+    /// Why one of its predicates has failed, if one has.
+    pub fn find_failure(&self) -> Option<QueryError> {
+        self.with_predicates()?.find_failure()
+    }
+
+    /// Its filter, if that has predicates.
+    pub(crate) fn with_predicates(&self) -> Option<&Filter> {
+        match self {
+            Self::Where(filter) if filter.has_predicates() => Some(filter),
+            _ => None,
+        }
+    }
+
+    /// Access to at least the same documents, without predicates. It can only narrow a search.
+    pub(crate) fn widen(self) -> Self {
+        match self {
+            Self::Where(filter) => Self::Where(filter.widen()),
+            other => other,
         }
     }
 
@@ -156,6 +208,8 @@ pub enum PolicyFailure {
     Variable(String),
     /// With the values of its variables it is no filter: the reason.
     Unusable(String),
+    /// A SQL predicate that it requires is not true for the caller.
+    Predicate,
 }
 
 impl fmt::Display for PolicyFailure {
@@ -165,6 +219,7 @@ impl fmt::Display for PolicyFailure {
             Self::Unusable(reason) => {
                 write!(f, "the filter is invalid with this caller's values: {reason}")
             }
+            Self::Predicate => f.write_str("its `$sql` predicate is not true for this caller"),
         }
     }
 }
@@ -193,6 +248,17 @@ pub(crate) trait MembershipLookup {
     /// `None` if there is no such collection, so that a policy holds for nothing: without members,
     /// `$nin` would hold for everything.
     fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, Self::Error>;
+
+    /// Evaluates a predicate of `policies` for a caller and a time, as far as it does not depend on
+    /// the document. By default it matches nothing.
+    fn prepare_predicate(
+        &self,
+        _policies: &CollectionPolicies,
+        _caller: (&Principal, u64),
+        source: Arc<str>,
+    ) -> Result<PredicateOutcome, Self::Error> {
+        Ok(PredicateOutcome::PerRow(RowPredicate::unbound(source)))
+    }
 }
 
 impl CollectionPolicies {
@@ -218,16 +284,42 @@ impl CollectionPolicies {
             let check =
                 (!definition.check.is_empty()).then(|| parse(&definition.check)).transpose()?;
             let listed = memberships(definition)?.into_iter().map(|one| one.collection).collect();
-            let definition = definition.clone();
-            Ok(Arc::new(ParsedPolicy { using, check, listed, definition }))
+            let (has_predicates, definition) = (has_predicates(definition)?, definition.clone());
+            Ok(Arc::new(ParsedPolicy { using, check, listed, has_predicates, definition }))
         };
         let all = policies.iter().map(policy).collect::<Result<_, Error>>()?;
-        Ok(Self { all, date_time_fields: Vec::new() })
+        Ok(Self { all, ..Self::default() })
     }
 
-    /// Whether one of them lists values of another collection, which may have to be read from disk.
+    /// Whether one of them can read other documents, which may have to be read from disk.
     pub fn look_elsewhere(&self) -> bool {
-        self.listed().next().is_some()
+        self.all.iter().any(|policy| policy.has_predicates || !policy.listed.is_empty())
+    }
+
+    /// Whether the predicates of `policy` need not run, because another policy opens everything.
+    /// PostgreSQL then calls no function either, but still reports a recursive subquery.
+    fn is_redundant(
+        &self,
+        policy: &ParsedPolicy,
+        who: &Principal,
+        operation: AccessOperation,
+        side: PolicySide,
+    ) -> bool {
+        let opens_all = |other: &Arc<ParsedPolicy>| {
+            !other.definition.restrictive
+                && other.is_for(operation, who)
+                && other.template(side).as_object().is_some_and(<[_]>::is_empty)
+        };
+        let can_have_subquery = |source: &str| source.to_ascii_lowercase().contains("from");
+        !policy.definition.restrictive
+            && self.all.iter().any(opens_all)
+            && !list_predicates(policy.template(side)).into_iter().any(can_have_subquery)
+    }
+
+    /// The predicates that decide what `who` can read.
+    fn list_read_predicates(&self, who: &Principal) -> Vec<&str> {
+        let reading = self.all.iter().filter(|policy| policy.is_for(AccessOperation::Select, who));
+        reading.flat_map(|policy| list_predicates(&policy.using)).collect()
     }
 
     /// Names of the collections that they list values of.
@@ -251,12 +343,13 @@ impl CollectionPolicies {
         };
         let mut rules = EffectivePolicies { permissive: Vec::new(), restrictive: Vec::new() };
         for policy in self.all.iter().filter(|policy| policy.is_for(operation, who)) {
-            let template = match side {
-                PolicySide::Before => &policy.using,
-                PolicySide::After => policy.check.as_ref().unwrap_or(&policy.using),
-            };
+            let template = policy.template(side);
+            if policy.has_predicates && self.is_redundant(policy, who, operation, side) {
+                continue;
+            }
             let filter = match Filter::parse_in(template, &scope) {
                 Ok(ResolvedFilter::Filter(filter)) => {
+                    let filter = filter.with_column_types(&self.sql_columns);
                     Ok(filter.comparing_date_times(&self.date_time_fields))
                 }
                 Ok(ResolvedFilter::Unset { variable, .. }) => {
@@ -267,6 +360,14 @@ impl CollectionPolicies {
             if let Some(failure) = scope.failure.take() {
                 return Err(failure);
             }
+            let filter = match filter {
+                Ok(filter) if policy.has_predicates => filter
+                    .resolve_predicates(&mut |it| {
+                        lookup.prepare_predicate(self, (who, now_ms), it.source)
+                    })?
+                    .ok_or(PolicyFailure::Predicate),
+                other => other,
+            };
             let rules = if policy.definition.restrictive {
                 &mut rules.restrictive
             } else {
@@ -279,6 +380,13 @@ impl CollectionPolicies {
 }
 
 impl ParsedPolicy {
+    fn template(&self, side: PolicySide) -> &Value {
+        match side {
+            PolicySide::Before => &self.using,
+            PolicySide::After => self.check.as_ref().unwrap_or(&self.using),
+        }
+    }
+
     fn is_for(&self, operation: AccessOperation, who: &Principal) -> bool {
         let definition = &self.definition;
         let is_for_operation = match PolicyOperation::try_from(definition.operation) {
@@ -361,6 +469,36 @@ impl EffectivePolicies<'_> {
 /// When it is damaged.
 pub fn has_nested_lists(policy: &proto::Policy) -> Result<bool, Error> {
     Ok(memberships(policy)?.iter().any(|membership| membership.depth > 0))
+}
+
+/// Whether a policy has a SQL predicate, which binaries below feature level 8 cannot read.
+///
+/// # Errors
+/// When it is damaged.
+pub fn has_predicates(policy: &proto::Policy) -> Result<bool, Error> {
+    for template in [&policy.using, &policy.check].into_iter().filter(|it| !it.is_empty()) {
+        let template =
+            json::parse(template, &json::STORED).map_err(|e| Error::malformed("a policy", e))?;
+        if !list_predicates(&template).is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The sources of the predicates in a policy's filter.
+pub(crate) fn list_predicates(template: &Value) -> Vec<&str> {
+    let mut sources = Vec::new();
+    for (key, operand) in template.as_object().into_iter().flatten() {
+        match (key.as_str(), operand) {
+            ("$sql", Value::String(source)) => sources.push(source.as_str()),
+            ("$and" | "$or", Value::Array(all)) => {
+                sources.extend(all.iter().flat_map(list_predicates));
+            }
+            _ => {}
+        }
+    }
+    sources
 }
 
 /// Membership lists of a policy, those within others first.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -13,7 +14,7 @@ use super::{
 use crate::credential::{
     ADMIN, AccessOperation, OperatorRole, Principal, SecondFactor, SessionUser,
 };
-use crate::filter::MembershipQuery;
+use crate::filter::{MembershipQuery, PredicateOutcome};
 use crate::json::Value;
 
 /// An operation on a document.
@@ -186,6 +187,17 @@ impl MembershipLookup for TrialLookup<'_> {
 
     fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, String> {
         values_given(of, self.0)
+    }
+
+    fn prepare_predicate(
+        &self,
+        _: &CollectionPolicies,
+        _: (&Principal, u64),
+        _: Arc<str>,
+    ) -> Result<PredicateOutcome, String> {
+        Err("a `$sql` predicate needs the cluster's tables and functions: test this policy on a \
+             running cluster"
+            .to_owned())
     }
 }
 

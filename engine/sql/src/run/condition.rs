@@ -1,0 +1,250 @@
+//! A boolean expression over one row of a table, as a policy has it. The parts that do not read
+//! the row are evaluated once, and the rest for each row.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::QueryFrame;
+use crate::bind::bind_query;
+use crate::limits::with_stack;
+use crate::plan::{BoundExpr, BoundQuery, ExprKind, PlanNode};
+use crate::syntax::definitions::{TopLevelSyntax, parse_standalone};
+use crate::syntax::tokens::{TokenCursor, tokenize, with_parser_stack};
+use crate::{
+    ErrorKind, SqlCatalog, SqlResult, SqlSession, SqlStatement, SqlTable, SqlType, SqlValue,
+    TableField, contain_panics,
+};
+
+/// A condition whose names are resolved in one catalog.
+#[derive(Clone, Debug)]
+pub struct RowCondition {
+    expr: BoundExpr,
+    /// The slots of the row's fields. The next one is not null if there is a row.
+    row_slots: Range<usize>,
+    /// The query that selects `expr` from the table.
+    query: Arc<BoundQuery>,
+    variable_count: usize,
+    /// The names that can be undeclared fields, if the table is schemaless.
+    names: Option<BTreeSet<String>>,
+    tables: Vec<u32>,
+    views: Vec<crate::plan::ViewUse>,
+}
+
+impl RowCondition {
+    /// Fails unless `source` is one expression that the interpreter can parse.
+    pub fn check_syntax(source: &str) -> SqlResult<()> {
+        contain_panics(|| {
+            let tokens = tokenize(source)?;
+            with_parser_stack(|| parse_standalone(&tokens, &[])).map(drop)
+        })
+    }
+
+    /// Resolves `source` for the rows of `table`. Without a table, it cannot name columns.
+    pub fn bind(catalog: &SqlCatalog, table: Option<&SqlTable>, source: &str) -> SqlResult<Self> {
+        // This also ensures that `source` cannot close the parenthesis around it.
+        Self::check_syntax(source)?;
+        let quote = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
+        let from = table.map_or_else(String::new, |table| {
+            format!("from {}.{}", quote(&table.definition.schema), quote(&table.definition.name))
+        });
+        let statement = SqlStatement::parse(&format!("select ({source}\n) and true {from}"))?;
+        contain_panics(|| Self::bind_statement(catalog, table, &statement, &tokenize(source)?))
+    }
+
+    fn bind_statement(
+        catalog: &SqlCatalog,
+        table: Option<&SqlTable>,
+        statement: &SqlStatement,
+        tokens: &[TokenWithSpan],
+    ) -> SqlResult<Self> {
+        let TopLevelSyntax::Query(program) = &statement.0 else {
+            bail!("42601", "a policy's condition must be an expression")
+        };
+        let types = vec![SqlType::Void; program.variables.len()];
+        let query = bind_query(catalog, None, program, 0, &types).0?;
+        let found = match &query.plan {
+            PlanNode::Unit => query.outputs.first().map(|expr| (expr, 0..0)),
+            PlanNode::Project(input, outputs, _) => match (&**input, outputs.first()) {
+                (PlanNode::Scan(scan), Some(expr)) => {
+                    Some((expr, scan.base..scan.base + scan.table.width()))
+                }
+                _ => None,
+            },
+            _ => None,
+        };
+        let Some((expr, row_slots)) = found else {
+            bail!("42803", "a policy cannot call aggregate, window or set-returning functions")
+        };
+        let schemaless = table.filter(|table| table.definition.is_schemaless);
+        if schemaless.is_some_and(|table| names_whole_row(tokens, &table.definition.name)) {
+            refuse!(
+                "a whole row of a schemaless collection in a policy",
+                "Name each field, as in collection.field."
+            );
+        }
+        let expr = expr.clone();
+        Ok(Self {
+            expr,
+            row_slots,
+            query: Arc::new(query),
+            variable_count: types.len(),
+            names: schemaless.map(|_| tokens.iter().filter_map(read_name).collect()),
+            tables: list_tables(catalog, tokens),
+        })
+    }
+
+    /// Whether it holds, if that is the same for all rows.
+    pub fn as_constant(&self) -> Option<bool> {
+        match &self.expr.kind {
+            ExprKind::Constant(value) => Some(value.is_true()),
+            _ => None,
+        }
+    }
+
+    /// The fields that it reads. The undeclared ones can include names that are no fields.
+    pub fn list_fields(&self) -> Vec<TableField> {
+        let mut positions = BTreeSet::new();
+        self.expr.reads(|slot| {
+            if self.row_slots.contains(&slot) {
+                positions.insert(slot - self.row_slots.start);
+            }
+            false
+        });
+        // The last field of a schemaless row holds the undeclared ones.
+        let names = self.names.as_ref().filter(|_| positions.remove(&(self.row_slots.len() - 1)));
+        let undeclared = names.into_iter().flatten().cloned().map(TableField::Undeclared);
+        positions.into_iter().map(TableField::Column).chain(undeclared).collect()
+    }
+
+    /// The IDs of the tables that follow `FROM` or `JOIN` in its own subqueries.
+    pub fn tables(&self) -> &[u32] {
+        &self.tables
+    }
+}
+
+fn read_name(token: &TokenWithSpan) -> Option<String> {
+    match &token.token {
+        Token::Word(word) if word.quote_style.is_some() => Some(word.value.clone()),
+        Token::Word(word) => Some(word.value.to_ascii_lowercase()),
+        _ => None,
+    }
+}
+
+/// Whether `table` stands for a row, as opposed to qualifying a field or following `FROM`.
+fn names_whole_row(tokens: &[TokenWithSpan], table: &str) -> bool {
+    let name_at = |at: usize| tokens.get(at).and_then(read_name);
+    let is_period = |at: usize| tokens.get(at).is_some_and(|it| it.token == Token::Period);
+    (0..tokens.len()).filter(|at| name_at(*at).as_deref() == Some(table)).any(|at| {
+        if is_period(at + 1) {
+            return name_at(at + 2).is_none();
+        }
+        at.checked_sub(1).is_none_or(|before| {
+            !is_period(before) && !matches!(name_at(before).as_deref(), Some("from" | "join"))
+        })
+    })
+}
+
+fn list_tables(catalog: &SqlCatalog, tokens: &[TokenWithSpan]) -> Vec<u32> {
+    let find = |at: usize| {
+        let mut cursor = TokenCursor::new(&tokens[at..]);
+        cursor.eat_any(&["from", "join"])?;
+        while cursor.eat("(") {}
+        let name = cursor.read_qualified().ok()?;
+        catalog.find_table(&name, None).ok().map(|table| table.definition.id)
+    };
+    (0..tokens.len()).filter_map(find).collect()
+}
+
+impl SqlSession<'_> {
+    /// `condition` with each part that does not read the row replaced by its value.
+    pub fn fold_condition(&mut self, condition: &RowCondition) -> SqlResult<RowCondition> {
+        self.with_row(condition, Vec::new(), |session, frame| {
+            session.authorize_views(&condition.query.views)?;
+            let mut folded = condition.clone();
+            if folded.expr.reads(|_| true) {
+                session.fold_expr(frame, &mut folded.expr, false)?;
+            }
+            if !folded.expr.reads(|_| true) {
+                let value = session.eval(frame, &folded.expr)?;
+                folded.expr = BoundExpr::constant(value, SqlType::Bool);
+            }
+            Ok(folded)
+        })
+    }
+
+    /// Whether `condition` is true for `row`.
+    pub fn test_condition(
+        &mut self,
+        condition: &RowCondition,
+        row: Vec<SqlValue>,
+    ) -> SqlResult<bool> {
+        self.with_row(condition, row, |session, frame| {
+            Ok(session.eval(frame, &condition.expr)?.is_true())
+        })
+    }
+
+    fn with_row<T>(
+        &mut self,
+        condition: &RowCondition,
+        row: Vec<SqlValue>,
+        run: impl FnOnce(&mut Self, &mut QueryFrame<'_>) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        self.enter(|session| {
+            session.meter.spend(16 + condition.query.slot_count / 4)?;
+            session.is_in_stored_expression = true;
+            session.authorize_views(&condition.views)?;
+            let variables = vec![SqlValue::Null; condition.variable_count];
+            let mut frame = QueryFrame {
+                variables: &variables,
+                path: None,
+                slots: vec![SqlValue::Null; condition.query.slot_count],
+                subject: SqlValue::Null,
+                buffers: vec![None; condition.query.buffer_count],
+                drains_scans: false,
+                rows_wanted: None,
+                events: Vec::new(),
+            };
+            if !row.is_empty() {
+                frame.restore(condition.row_slots.clone(), row);
+                frame.restore([condition.row_slots.end], [SqlValue::text("")]);
+            }
+            run(session, &mut frame)
+        })
+    }
+
+    fn fold_expr(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        expr: &mut BoundExpr,
+        is_in_let: bool,
+    ) -> SqlResult<()> {
+        self.meter.spend(1)?;
+        let varies = expr.reads(|_| true)
+            || (is_in_let && expr.any(&mut |kind| matches!(kind, ExprKind::Subject)));
+        if !varies {
+            match self.eval(frame, expr) {
+                Ok(value) => *expr = BoundExpr::constant(value, expr.result.clone()),
+                // It fails only for the rows that reach it.
+                Err(error) if error.kind == ErrorKind::Ordinary => {}
+                Err(error) => return Err(error),
+            }
+            return Ok(());
+        }
+        let is_in_let = is_in_let || matches!(expr.kind, ExprKind::Let);
+        let decisive = matches!(expr.kind, ExprKind::And | ExprKind::Or)
+            .then(|| ExprKind::Constant(SqlValue::Bool(matches!(expr.kind, ExprKind::Or))));
+        let mut operands = std::mem::take(&mut expr.operands);
+        for operand in &mut operands {
+            with_stack(|| self.fold_expr(frame, operand, is_in_let))?;
+            if decisive.as_ref() == Some(&operand.kind) {
+                expr.kind = operand.kind.clone();
+                return Ok(());
+            }
+        }
+        expr.operands = operands;
+        Ok(())
+    }
+}

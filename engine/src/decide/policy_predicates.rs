@@ -1,0 +1,154 @@
+//! The SQL predicates of policies in decide. Like `$from` lookups, they see the state before the
+//! statement, and their work counts against the command's budget.
+
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use aerodb_sql::SqlLimits;
+use bytes::Bytes;
+
+use super::documents::{DecideError, read};
+use super::overlay::Overlay;
+use super::policy_lookups::StatementLookup;
+use super::refusal;
+use crate::catalog::Catalog;
+use crate::error::Error;
+use crate::filter::MembershipQuery;
+use crate::json::Value;
+use crate::kv::KvSnapshot;
+use crate::policy::{MembershipLookup, PredicateRun};
+use crate::sql::ScanSource;
+use crate::state::keys;
+use crate::view::QueryError;
+
+/// Steps of the command's `WorkMeter` that take as long as one SQL step.
+const WORK_STEPS_PER_SQL_STEP: u64 = 12;
+/// Steps that it costs to find the earlier version of a document that the command has written.
+const STAGED_STEPS: usize = 50;
+
+/// The documents as they were before the current statement.
+struct StatementState<'a> {
+    lookup: &'a StatementLookup<'a>,
+    applied: OnceCell<(u64, Arc<dyn KvSnapshot>)>,
+}
+
+impl StatementLookup<'_> {
+    /// Gives `work` a run that reads the state before the statement, and charges for it.
+    pub(super) fn with_predicate_run<T>(
+        &self,
+        work: impl FnOnce(&PredicateRun<'_>) -> Result<T, QueryError>,
+    ) -> Result<T, DecideError> {
+        let state = StatementState { lookup: self, applied: OnceCell::new() };
+        let steps_left = self.meter.remaining() / WORK_STEPS_PER_SQL_STEP;
+        let steps_max = SqlLimits::WRITING.steps_max.min(steps_left);
+        let run = PredicateRun::new(&state, &state, SqlLimits { steps_max, ..SqlLimits::WRITING });
+        let result = match work(&run) {
+            Ok(value) => Ok(value),
+            Err(QueryError::Storage(error)) => return Err(error.into()),
+            Err(QueryError::Policy(refused)) => Err(*refused),
+            Err(other) => Err(refusal("query_too_expensive", other.to_string())),
+        };
+        let steps = run.spent().saturating_mul(WORK_STEPS_PER_SQL_STEP);
+        self.meter.spend(usize::try_from(steps).unwrap_or(usize::MAX))?;
+        result.map_err(DecideError::Refused)
+    }
+}
+
+impl StatementState<'_> {
+    fn overlay(&self) -> &Overlay {
+        self.lookup.overlay
+    }
+}
+
+impl MembershipLookup for StatementState<'_> {
+    type Error = QueryError;
+
+    fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
+        self.lookup.values(of).map_err(|error| match error {
+            DecideError::Refused(refused) => QueryError::Policy(Box::new(refused)),
+            DecideError::Failed(error) => error.into(),
+        })
+    }
+}
+
+impl ScanSource for StatementState<'_> {
+    fn catalog(&self) -> &Catalog {
+        self.overlay().catalog()
+    }
+
+    fn applied(&self) -> (u64, Arc<dyn KvSnapshot>) {
+        self.applied.get_or_init(|| self.overlay().applied()).clone()
+    }
+
+    fn read_document(&self, collection: u32, id: &str) -> Result<Option<Bytes>, Error> {
+        Ok(self.overlay().before_statement(collection, id)?.map(|document| document.body))
+    }
+
+    fn is_changed(&self, collection: u32, id: &str) -> bool {
+        self.overlay().is_changed(collection, id)
+    }
+
+    /// The overlay has the keys of current versions, so those of staged documents are replaced.
+    fn list_changed_keys(
+        &self,
+        collection: u32,
+        index: Option<u32>,
+        from: &[u8],
+        to: &[u8],
+        reverse: bool,
+        limit: usize,
+    ) -> Result<Vec<Vec<u8>>, Error> {
+        let (overlay, meter) = (self.overlay(), self.lookup.meter);
+        let find = |id: u32| {
+            let mut indexes = overlay.catalog().indexes(collection).iter();
+            indexes.find(|index| index.definition.id == id).ok_or_else(|| {
+                Error::Inconsistent(format!("index {id} is missing from collection {collection}"))
+            })
+        };
+        let index = index.map(find).transpose()?;
+        let list =
+            |limit| overlay.list_changed_keys((collection, index), (from, to), reverse, limit);
+        // A meter stays exceeded, so the command is refused whatever is returned after that.
+        if meter.spend(overlay.staged_count()).is_err() {
+            return Ok(Vec::new());
+        }
+        if overlay.staged_of(collection).next().is_none() {
+            return list(limit);
+        }
+        let mut found = list(usize::MAX)?;
+        let mut steps = found.len() * STAGED_STEPS;
+        found.retain(|key| {
+            let id = match index {
+                Some(index) => {
+                    let entry = keys::index_parts(key);
+                    index.values_length(entry).and_then(|length| entry.get(length..))
+                }
+                None => Some(keys::doc_id(key)),
+            };
+            let id = id.and_then(|id| std::str::from_utf8(id).ok());
+            id.is_some_and(|id| !overlay.is_staged(collection, id))
+        });
+        for id in overlay.staged_of(collection) {
+            if meter.spend(std::mem::take(&mut steps) + STAGED_STEPS).is_err() {
+                return Ok(Vec::new());
+            }
+            let Some(document) = overlay.before_statement(collection, id)? else { continue };
+            let Some(index) = index else {
+                found.push(keys::doc(collection, id.as_bytes()));
+                continue;
+            };
+            steps = document.body.len();
+            let entries = index.entries(&read(&document, &index.members)?).unwrap_or_default();
+            found.extend(entries.into_keys().map(|values| {
+                keys::index_entry(collection, index.definition.id, &values, id.as_bytes())
+            }));
+        }
+        found.retain(|key| (from..to).contains(&&key[..]));
+        found.sort_unstable();
+        if reverse {
+            found.reverse();
+        }
+        found.truncate(limit);
+        Ok(found)
+    }
+}

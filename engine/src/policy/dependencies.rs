@@ -1,0 +1,78 @@
+//! What the predicates of a collection can read. SQL has no dynamic statements, so it can reach
+//! only what its source names.
+
+use std::collections::BTreeSet;
+
+use crate::catalog::Catalog;
+
+/// The functions and literals whose values depend on the clock.
+const TIME_WORDS: [&str; 13] = [
+    "now",
+    "today",
+    "tomorrow",
+    "yesterday",
+    "age",
+    "current_date",
+    "current_time",
+    "current_timestamp",
+    "localtime",
+    "localtimestamp",
+    "clock_timestamp",
+    "statement_timestamp",
+    "transaction_timestamp",
+];
+
+/// Everything that can change the result of a predicate for the same caller and document.
+#[derive(Default)]
+pub(crate) struct PredicateInputs {
+    /// The IDs of collections.
+    pub(crate) collections: BTreeSet<u32>,
+    pub(crate) reads_time: bool,
+}
+
+/// Whether `name` can occur as a whole word in `source`, which is in lower case.
+fn mentions(source: &str, name: &str) -> bool {
+    let name = name.to_lowercase();
+    let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
+    // Quotes are doubled where such a name is written.
+    name.contains(['"', '\''])
+        || source.match_indices(&name).any(|(at, _)| {
+            !source[..at].ends_with(is_word) && !source[at + name.len()..].starts_with(is_word)
+        })
+}
+
+impl PredicateInputs {
+    /// Follows names to every function, view, table and policy that they could mean.
+    pub(crate) fn of(catalog: &Catalog, predicate: &str) -> Self {
+        let schema = catalog.sql();
+        let mut inputs = Self::default();
+        let functions = schema.catalog().functions().map(|it| (it.name().1, it.source()));
+        let mut definitions: Vec<(&str, &str)> = functions.collect();
+        let views = catalog.sql_definitions().into_iter().flat_map(|all| &all.views);
+        definitions.extend(views.map(|view| (view.name.as_str(), view.query.as_str())));
+        let mut pending = vec![predicate.to_lowercase()];
+        while let Some(source) = pending.pop() {
+            inputs.reads_time |= TIME_WORDS.iter().any(|word| mentions(&source, word));
+            let named = definitions.extract_if(.., |(name, _)| mentions(&source, name));
+            pending.extend(named.map(|(_, definition)| definition.to_lowercase()));
+            for table in schema.tables() {
+                if !mentions(&source, &table.table.definition.name)
+                    || !inputs.collections.insert(table.id())
+                {
+                    continue;
+                }
+                let Some(policies) = catalog.policies(table.id()) else { continue };
+                for policy in &policies.all {
+                    let filter = String::from_utf8_lossy(&policy.definition.using);
+                    inputs.reads_time |= filter.contains("$now");
+                    let predicates = super::list_predicates(&policy.using).into_iter();
+                    pending.extend(predicates.map(str::to_lowercase));
+                }
+                let listed = policies.listed().filter_map(|name| catalog.get(name));
+                let listed = listed.filter_map(|collection| schema.table(collection.id));
+                pending.extend(listed.map(|table| table.table.definition.name.to_lowercase()));
+            }
+        }
+        inputs
+    }
+}

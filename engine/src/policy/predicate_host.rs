@@ -1,0 +1,181 @@
+//! The interpreter's host for predicates. It only reads, and outside `SECURITY DEFINER` functions
+//! it applies the policies of each table that a predicate looks into.
+
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use aerodb_sql::{
+    ErrorKind, FieldUse, ScanOrder, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlMeter,
+    SqlResult, SqlTable,
+};
+
+use super::predicates::{PredicateRun, PredicateScope, fail_policy};
+use super::{DocumentAccess, PolicySide};
+use crate::credential::AccessOperation;
+use crate::filter::Filter;
+use crate::sql::{self, MappedTable, ScanError};
+use crate::view::QueryError;
+use crate::work::{WORK_STEPS_MAX, WorkMeter};
+
+/// The SQL steps that it costs to resolve one policy for a caller.
+const POLICY_STEPS: u64 = 200;
+/// The SQL steps for reading a row's document again.
+const REREAD_STEPS: u64 = 20;
+/// The steps of filter evaluation that count as one SQL step.
+const FILTER_STEPS_PER_STEP: u64 = 32;
+/// Settings that describe the HTTP request, which a subscription does not have.
+const REQUEST_SETTINGS: [&str; 4] =
+    ["request.headers", "request.cookies", "request.method", "request.path"];
+
+/// A caller's read access to a table that a predicate looks into.
+pub(super) struct LookupAccess {
+    /// Narrows the scan.
+    widened: DocumentAccess,
+    /// Decides, if the table's policies have predicates too.
+    exact: Option<Filter>,
+}
+
+pub(super) struct LookupHost<'a> {
+    run: &'a PredicateRun<'a>,
+    scope: &'a PredicateScope,
+    is_definer: bool,
+    /// What fails the evaluation, whatever SQL does afterwards.
+    failure: OnceCell<QueryError>,
+}
+
+impl<'a> LookupHost<'a> {
+    pub(super) fn new(run: &'a PredicateRun<'a>, scope: &'a PredicateScope) -> Self {
+        Self { run, scope, is_definer: false, failure: OnceCell::new() }
+    }
+
+    pub(super) fn into_failure(self) -> Option<QueryError> {
+        self.failure.into_inner()
+    }
+
+    fn fail(&self, cause: QueryError) -> SqlError {
+        let cause = self.failure.get_or_init(|| cause);
+        SqlError::new("58000", cause.to_string()).with_kind(ErrorKind::Host)
+    }
+
+    fn refuse(&self, what: &str) {
+        let error = SqlError::new("0A000", format!("a policy cannot use {what}"));
+        self.failure.get_or_init(|| fail_policy(&error));
+    }
+
+    /// Runs `work` one level deeper, and charges `meter` for it.
+    fn with_nested_run<T>(
+        &self,
+        meter: &mut SqlMeter,
+        work: impl FnOnce(&PredicateRun<'_>) -> Result<T, QueryError>,
+    ) -> SqlResult<T> {
+        let nested = self.run.descend(meter.remaining_steps()).map_err(|cause| self.fail(cause))?;
+        let result = work(&nested).map_err(|cause| self.fail(cause));
+        meter.spend(usize::try_from(nested.spent()).unwrap_or(usize::MAX))?;
+        result
+    }
+
+    fn find_access(
+        &self,
+        table: &MappedTable,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Arc<LookupAccess>> {
+        let (caller, select) = (&self.scope.caller, AccessOperation::Select);
+        if let Some(widened) = sql::decide_access(table, &caller.who, select, self.is_definer)? {
+            return Ok(Arc::new(LookupAccess { widened, exact: None }));
+        }
+        if let Some(known) = self.scope.lookups.lock().get(&table.id()) {
+            return Ok(known.clone());
+        }
+        let access = match self.run.scans.catalog().policies(table.id()) {
+            Some(policies) => self.with_nested_run(meter, |run| {
+                let rules =
+                    policies.rules(&caller.who, select, PolicySide::Before, caller.now_ms, run)?;
+                run.charge(rules.count() as u64 * POLICY_STEPS);
+                Ok(rules.access())
+            })?,
+            None => DocumentAccess::Closed,
+        };
+        let exact = access.with_predicates().cloned();
+        let access = Arc::new(LookupAccess { widened: access.widen(), exact });
+        self.scope.lookups.lock().insert(table.id(), access.clone());
+        Ok(access)
+    }
+
+    fn is_visible(
+        &self,
+        (table, key): (&MappedTable, &str),
+        filter: &Filter,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<bool> {
+        self.with_nested_run(meter, |run| {
+            let Some(body) = run.scans.read_document(table.id(), key)? else { return Ok(false) };
+            let work = WorkMeter::with_limit(WORK_STEPS_MAX);
+            let result = run.admits(filter, &body, &work);
+            run.charge(REREAD_STEPS + work.spent() / FILTER_STEPS_PER_STEP);
+            result
+        })
+    }
+}
+
+impl SqlHost for LookupHost<'_> {
+    fn now_micros(&self) -> i64 {
+        self.scope.caller.now_ms.cast_signed().saturating_mul(1_000)
+    }
+
+    fn fill_random(&mut self, _: &mut [u8]) {
+        self.refuse("random values");
+    }
+
+    fn caller(&self) -> &SqlCaller {
+        &self.scope.caller.described
+    }
+
+    fn authorize_definer(&self) -> SqlResult<()> {
+        sql::authorize_definer(&self.scope.caller.who)
+    }
+
+    fn authorize_fields(&self, uses: &[FieldUse]) -> SqlResult<()> {
+        if self.is_definer {
+            return Ok(());
+        }
+        let (catalog, scope) = (self.run.scans.catalog(), self.scope);
+        sql::authorize_fields(catalog, &scope.schema, &scope.caller.who, uses)
+    }
+
+    fn set_definer(&mut self, is_definer: bool) {
+        self.is_definer = is_definer;
+    }
+
+    fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool {
+        let table = self.scope.schema.mapped(table);
+        table.is_ok_and(|table| sql::can_order(self.run.scans, table, order))
+    }
+
+    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        if request.purpose.is_some() {
+            return Err(SqlError::new("25006", "a policy cannot change or lock rows"));
+        }
+        let table: &MappedTable = self.scope.schema.mapped(request.table)?;
+        let access = self.find_access(table, meter)?;
+        let page = sql::scan_page(self.run.scans, table, request, &access.widened, meter);
+        let mut page = page.map_err(|error| match error {
+            ScanError::Sql(error) => error,
+            ScanError::Storage(cause) => self.fail(cause.into()),
+        })?;
+        if let Some(filter) = &access.exact {
+            for row in std::mem::take(&mut page.rows) {
+                if self.is_visible((table, &*row.key), filter, meter)? {
+                    page.rows.push(row);
+                }
+            }
+        }
+        Ok(page)
+    }
+
+    fn read_setting(&self, name: &str) -> Option<String> {
+        if REQUEST_SETTINGS.contains(&name) {
+            self.refuse(&format!("the setting {name}"));
+        }
+        None
+    }
+}

@@ -65,7 +65,7 @@ pub(super) struct ReadableObjects(Arc<ObjectPolicies>);
 impl ReadableObjects {
     /// Whether an object is among them, given as it is stored.
     pub(super) fn has(&self, stored: &[u8]) -> StorageResult<bool> {
-        Ok(self.0.read.admits(stored).map_err(QueryError::from)?)
+        Ok(self.0.read.admits(stored)?)
     }
 }
 
@@ -147,7 +147,7 @@ impl StorageRights {
 }
 
 fn admits(access: &DocumentAccess, object: &StoredObject) -> StorageResult<bool> {
-    Ok(access.admits(&object.body()?).map_err(QueryError::from)?)
+    Ok(access.admits(&object.body()?)?)
 }
 
 fn allowed(allowed: bool) -> StorageResult<()> {

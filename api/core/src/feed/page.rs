@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aerodb_engine::FilterMatcher;
+use aerodb_engine::field_access::FieldAccess;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::policy::DocumentAccess;
 use aerodb_engine::view::{ChangeKind, EventImages, FeedEvent, FeedRange, QueryError, StateView};
@@ -29,6 +30,18 @@ pub struct ChangeBatch {
     /// Set if the batch ends within the revision after `revision`: the position at which the next
     /// batch continues it.
     pub resume_at: Option<u32>,
+}
+
+impl ChangeBatch {
+    /// Removes the fields that the subscriber cannot read.
+    pub(super) fn mask(mut self, fields: &FieldAccess) -> Self {
+        if !fields.is_all() {
+            for delivered in &mut self.changes {
+                delivered.change = crate::access::mask_change(fields, &delivered.change);
+            }
+        }
+        self
+    }
 }
 
 /// A change delivered to a subscriber.
@@ -143,11 +156,12 @@ pub(super) async fn read_changes(
         None => feed.0.node.local_view()?,
     };
     wanted.confirm(&view)?;
+    let fields = wanted.readable_fields(&view)?;
     feed.0.metrics.from_disk.inc();
     let options = feed.0.options;
     let reading = panics::spawn_blocking(move || {
         let _place = place;
-        read(&view, &wanted, (since, position), changes_max, &options)
+        read(&view, &wanted, (since, position), changes_max, &options).map(|it| it.mask(&fields))
     });
     Ok(reading.await.map_err(Problem::from_join_error)??)
 }
@@ -176,8 +190,9 @@ fn read(
     let is_visible_now = |id: &str| view.admits_latest(&access, &wanted.collection, id).map(Some);
     let (filter, meter) = (wanted.filter.as_ref(), page_meter(&found.items));
     let changes = found.items.into_iter().map(Arc::new);
-    let mut changes =
-        matching_changes(changes, &access, filter, &meter, is_visible_now)?.unwrap_or_default();
+    let mut changes = matching_changes(changes, &access, filter, &meter, is_visible_now)
+        .map_err(|error| access.find_failure().unwrap_or(error))?
+        .unwrap_or_default();
     let cut_at = cut(&mut changes, changes_max);
     if let Some((revision, position)) =
         split.filter(|(revision, _)| cut_at.is_none() && *revision <= end)

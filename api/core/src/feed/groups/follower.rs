@@ -390,14 +390,28 @@ fn read_once(
                     vacant.insert(page.items.into_iter().map(Arc::new).collect())
                 }
             };
-            let access = sight.visible.clone().map_or(DocumentAccess::Open, DocumentAccess::Where);
+            if changes.is_empty() {
+                continue;
+            }
+            let access = match &sight.visible {
+                Some(visible) => view.renew_read_access(&sight.collection, visible)?,
+                None => DocumentAccess::Open,
+            };
+            let visible = match &access {
+                DocumentAccess::Where(filter) => Some(filter.clone()),
+                DocumentAccess::Open => None,
+                DocumentAccess::Closed => continue,
+            };
+            let sight = &CollectionAccess { visible, ..sight.clone() };
             let meter = page_meter(changes.iter().map(Arc::as_ref));
             for change in changes.iter().take_while(|change| change.revision <= to) {
                 let lazy = LazyChange::new(change);
-                let event = match view.admits_latest(&access, &sight.collection, &change.id)? {
-                    true => lazy.seen(sight, &meter)?,
-                    false => lazy.departed(sight)?,
+                let event = if view.admits_latest(&access, &sight.collection, &change.id)? {
+                    lazy.seen(sight, &meter)
+                } else {
+                    lazy.departed(sight)
                 };
+                let event = access.find_failure().map_or(event, Err)?;
                 events.extend(event.map(|event| (place, Arc::new(event))));
             }
         }

@@ -39,8 +39,11 @@ pub struct CollectionAccess {
     pub collection: Arc<Collection>,
     /// The column types of its rows.
     pub types: Arc<TableSchema>,
-    /// The documents that members can read, or `None` for all.
+    /// The documents that members can read, or `None` for all. Its SQL predicates are detached, so
+    /// changes that need them are read from disk, where the policies are evaluated again.
     pub visible: Option<Filter>,
+    /// The fields that members can read.
+    pub fields: aerodb_engine::field_access::FieldAccess,
     /// The members' own filter, or `None` for all readable documents.
     pub wanted: Option<Filter>,
     /// Whether a document that stops matching `wanted` is delivered as a delete.
@@ -209,6 +212,9 @@ fn key_of(epoch: u64, sights: &[CollectionAccess], form: &str) -> GroupKey {
         for filter in [&sight.visible, &sight.wanted] {
             add(&filter.as_ref().map_or_else(Vec::new, |filter| filter.to_value().to_bytes()));
         }
+        add(format!("{:?}", sight.fields.names()).as_bytes());
+        let caller = sight.visible.as_ref().and_then(Filter::describe_predicate_caller);
+        add(caller.unwrap_or_default().as_bytes());
         add(&[u8::from(sight.tells_exits)]);
     }
     hasher.finalize()

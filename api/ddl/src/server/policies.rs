@@ -104,8 +104,8 @@ fn read_policy_clauses(
     Ok(())
 }
 
-/// A condition becomes a filter, so the interpreter need not support it. Its parser still checks
-/// the syntax, and bounds the nesting and backtracking before the translation parses it again.
+/// The interpreter need not support a condition that becomes a filter. Its parser still checks the
+/// syntax, and bounds the nesting and backtracking before the translation parses it again.
 fn read_condition(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
     let (start, condition) = (*cursor, cursor.take_group()?);
     match SqlStatement::parse(&format!("select ({condition})")) {

@@ -2,11 +2,13 @@
 //!
 //! PostgreSQL asks a policy for each request who the caller is. Here that is known for callers who
 //! are not signed in and for users, so each policy is translated for both: `auth.uid()` is null for
-//! the former, and a value for the latter. What cannot mean exactly the same stays out: a
-//! permissive policy opens nothing then, and a restrictive one closes everything.
+//! the former, and a value for the latter. What no filter expresses exactly becomes a SQL
+//! predicate. If the server cannot run that either, a permissive policy opens nothing, and a
+//! restrictive one closes everything.
 
 mod claims;
 mod coalesce;
+mod column_grants;
 mod compare;
 mod decide;
 mod denials;
@@ -17,6 +19,7 @@ mod guards;
 mod joins;
 mod lookup;
 mod operands;
+mod predicates;
 mod restrictions;
 mod scope;
 mod updates;
@@ -25,6 +28,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
+pub(super) use column_grants::add_field_policies;
 pub(super) use decide::chain;
 pub(super) use functions::{database_functions, query_function, written_name};
 pub(super) use grants::{absent_grants, open_table};
@@ -38,10 +42,10 @@ use compare::about_roles;
 use formula::Formula;
 use grants::TableAccess;
 use lookup::is_for;
+use predicates::PolicyTranslation;
 use scope::Refusal;
 use updates::readable_updates;
 
-use super::sql::parse_expression;
 use super::statements::USE_DUMP;
 use crate::plan::{NoteKind, PlanNote};
 use crate::{DatabaseSchema, PolicyStatement, ROW_OPERATIONS, TableSchema};
@@ -290,17 +294,20 @@ fn translated(
     if let Some(reason) = &policy.unknown {
         return Err(Refusal { text: reason.clone(), advice: USE_DUMP.to_owned() });
     }
-    let scope = RuleScope::of_policy(facts, caller, table);
-    let rule = |text: &Option<String>| {
-        let Some(text) = text else { return Ok(None) };
-        let expression = parse_expression(text)
-            .map_err(|error| Refusal::of(text, &format!("cannot read the file: {error}")))?;
-        let formula = scope.decide(&expression, true, 0)?;
-        match formula.too_long() {
-            Some(reason) => Err(Refusal::of(text, &reason)),
-            None => Ok(Some(formula)),
+    let translation = PolicyTranslation { facts, table, policy, caller };
+    match build_rules(policy, |text| translation.translate_to_filter(text)) {
+        Err(_) if translation.has_interpreter() => {
+            build_rules(policy, |text| translation.translate_with_predicates(text))
         }
-    };
+        rules => rules,
+    }
+}
+
+fn build_rules(
+    policy: &PolicyStatement,
+    translate: impl Fn(&str) -> Result<Formula, Refusal>,
+) -> Result<Vec<PolicyRule>, Refusal> {
+    let rule = |text: &Option<String>| text.as_deref().map(&translate).transpose();
     let (using, check) = (rule(&policy.using)?, rule(&policy.check)?);
     // What a policy does not say opens nothing, and closes nothing.
     let unsaid = if policy.restrictive { Formula::ALWAYS } else { Formula::NEVER };

@@ -8,9 +8,9 @@ use super::compare::{about_caller, about_roles};
 use super::formula::{FieldCondition, Formula, membership};
 use super::grants::TableAccess;
 use super::lookup::is_for;
-use super::scope::{CallerClass, DatabaseFacts, RuleScope};
+use super::predicates::PolicyTranslation;
+use super::scope::{CallerClass, DatabaseFacts};
 use super::{PolicyRule, SERVICE_ROLES};
-use crate::definitions::sql::parse_expression;
 use crate::{PolicyStatement, TableSchema};
 
 /// Callers of one kind, and the roles that policies know them by.
@@ -82,11 +82,12 @@ impl UpdateScope<'_> {
     ) -> Vec<Formula> {
         let mut conditions = Vec::new();
         for caller in self.roles.iter().filter(|it| self.access.allows(it.role(), operation)) {
-            let scope = RuleScope::of_policy(self.facts, caller, self.table);
             let policies = self.table.policies.iter().filter(|it| it.unknown.is_none());
             for policy in policies.filter(|it| wanted(it) && is_for(it, caller.role())) {
-                let expression = text(policy).and_then(|text| parse_expression(text).ok());
-                let condition = expression.and_then(|one| scope.decide(&one, true, 0).ok());
+                let Self { facts, table, .. } = *self;
+                let translation = PolicyTranslation { facts, table, policy, caller };
+                let condition =
+                    text(policy).and_then(|it| translation.translate_condition(it).ok());
                 conditions.extend(condition.map(|condition| match caller {
                     CallerClass::User(role) if role != "authenticated" => {
                         let has_role = about_caller("$auth.role", json!({ "$eq": role }), false);

@@ -1,8 +1,15 @@
 //! Sorting: what `order=age.desc,name.asc` means.
 
+mod strings;
+
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
+
+use aerodb_proto::{Collection, SqlColumn};
+
+pub(crate) use strings::StringOrder;
+pub use strings::list_sql_columns;
 
 use crate::date_time::{InCollection, comparable, is_among};
 use crate::json::{FieldPath, PathError, PathMatch, Value};
@@ -155,6 +162,21 @@ impl SortOrder {
         }
     }
 
+    /// This order for a SQL table with these columns, whose types decide how strings sort.
+    #[must_use]
+    pub fn with_column_types(mut self, columns: &[SqlColumn]) -> Self {
+        self.mark_string_orders(|path| StringOrder::find(columns, path));
+        self
+    }
+
+    pub(crate) fn mark_string_orders(&mut self, find: impl Fn(&FieldPath) -> Option<StringOrder>) {
+        for key in &mut self.keys {
+            if let Some(order) = find(&key.path) {
+                key.path.set_string_order(order);
+            }
+        }
+    }
+
     /// Its keys, the most significant first.
     pub fn keys(&self) -> &[SortKey] {
         &self.keys
@@ -237,6 +259,11 @@ impl SortOrder {
 }
 
 impl InCollection for SortOrder {
+    fn in_collection(self, collection: &Collection) -> Self {
+        self.comparing_date_times(collection.date_time_fields())
+            .with_column_types(list_sql_columns(collection))
+    }
+
     fn comparing_date_times(mut self, fields: &[String]) -> Self {
         if !fields.is_empty() {
             self.mark_date_times(|path| is_among(fields, "", path));
@@ -280,7 +307,7 @@ impl SortKey {
     }
 
     fn compare(&self, a: &Value, b: &Value) -> Ordering {
-        let ordering = self.direction.apply(a.compare(b));
+        let ordering = self.direction.apply(self.path.compare_values(a, b));
         match *a == Value::Null || *b == Value::Null {
             true if !self.has_nulls_in_place() => ordering.reverse(),
             _ => ordering,

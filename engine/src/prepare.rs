@@ -2,6 +2,7 @@
 //! make canonical. Runs in parallel on any node and reads no state.
 
 mod backup;
+mod field_policy;
 mod index;
 mod plain;
 mod policy;
@@ -205,7 +206,7 @@ pub fn check_document_count(bytes: &[u8], max: usize) -> Result<(), Error> {
 /// When the id or the body is not acceptable.
 pub fn patch(id: &str, bytes: &[u8], limits: &Limits) -> Result<Bytes, Error> {
     check_id(id)?;
-    change(body(bytes, limits)?, Some(id))
+    change(body(bytes, limits)?, Some(id), limits)
 }
 
 /// The change of `PATCH /api/{c}?filter=`, canonical.
@@ -213,11 +214,11 @@ pub fn patch(id: &str, bytes: &[u8], limits: &Limits) -> Result<Bytes, Error> {
 /// # Errors
 /// When the body is not acceptable.
 pub fn patch_many(bytes: &[u8], limits: &Limits) -> Result<Bytes, Error> {
-    change(body(bytes, limits)?, None)
+    change(body(bytes, limits)?, None, limits)
 }
 
 /// The canonical form of a change that is parsed already; without an id it may name none.
-fn change(value: Value, id: Option<&str>) -> Result<Bytes, Error> {
+fn change(value: Value, id: Option<&str>, limits: &Limits) -> Result<Bytes, Error> {
     let mut fields = object(value)?;
     if DocumentUpdate::is_meant(&fields) {
         let update = DocumentUpdate::parse(&fields).map_err(|error| {
@@ -228,7 +229,7 @@ fn change(value: Value, id: Option<&str>) -> Result<Bytes, Error> {
             };
             Error::new(kind, error.code, error.path, error.message)
         })?;
-        check_update(&update)?;
+        check_update(&update, limits)?;
         return Ok(Value::Object(fields).to_bytes().into());
     }
     let named = take(&mut fields, "id");
@@ -240,12 +241,12 @@ fn change(value: Value, id: Option<&str>) -> Result<Bytes, Error> {
         None => None,
     };
     fields.retain(|(name, _)| !SYSTEM_FIELDS.contains(&name.as_str()));
-    check_fields(&fields)?;
+    check_document_fields(&fields, limits)?;
     Ok(Value::Object(fields).to_bytes().into())
 }
 
 /// Updates write to the caller's own fields only, and bring no field that has no name for one.
-fn check_update(update: &DocumentUpdate) -> Result<(), Error> {
+fn check_update(update: &DocumentUpdate, limits: &Limits) -> Result<(), Error> {
     for (path, values) in update.writes() {
         let place = format!("/{}", escape(&path.to_string()));
         let top = path.segments().first().map_or("", |segment| segment.name());
@@ -255,6 +256,9 @@ fn check_update(update: &DocumentUpdate) -> Result<(), Error> {
         }
         if top == "id" {
             return Err(Error::invalid("id_mismatch", place, "a document's ID cannot be changed"));
+        }
+        if limits.allows_any_nested_names {
+            continue;
         }
         for value in values {
             check_nested(value).map_err(|misnamed| {
@@ -282,7 +286,7 @@ fn document(
         (None, None) => new_id(),
     };
     fields.retain(|(name, _)| !SYSTEM_FIELDS.contains(&name.as_str()));
-    check_fields(&fields)?;
+    check_document_fields(&fields, limits)?;
     let fields = Value::Object(fields).to_bytes();
     if fields.len() > limits.document_bytes_max {
         let message = format!(
@@ -364,6 +368,15 @@ pub fn check_collection_name(name: &str) -> Result<(), Error> {
     let message = "a collection name must start with a letter and have 1 to 64 characters from a-z, A-Z, \
          0-9, `_` and `-`";
     Err(Error::new(InputErrorKind::Malformed, "invalid_collection_name", "/name", message))
+}
+
+/// Like [`check_fields`], but only for the top level if `limits` allow any nested name.
+fn check_document_fields(fields: &[(String, Value)], limits: &Limits) -> Result<(), Error> {
+    if !limits.allows_any_nested_names {
+        return check_fields(fields);
+    }
+    let names: Vec<_> = fields.iter().map(|(name, _)| (name.clone(), Value::Null)).collect();
+    check_fields(&names)
 }
 
 /// Names at the top must not begin with `_`; names anywhere must not begin with `$` or hold a `.`.

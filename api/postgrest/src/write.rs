@@ -9,6 +9,7 @@
 //! did not happen.
 
 mod inserts;
+mod key_updates;
 mod refusals;
 
 use std::collections::BTreeSet;
@@ -109,10 +110,15 @@ pub(super) async fn update(
 ) -> Result<Response, RestFailure> {
     let (parts, body) = request.into_parts();
     let begun = RowWrite::begin(&state, &caller, &name, AccessOperation::Update, parts, body).await;
-    let write = begun.map_err(|failure| failure.for_caller(&caller))?;
+    let mut write = begun.map_err(|failure| failure.for_caller(&caller))?;
     let row = write.with_nulls(write.named(write.body.clone()), |_| true);
-    let patch = set(&write.types.row_to_document(row))?;
-    let all = prepare::patch_many(&patch.to_bytes(), state.limits()).map_err(Problem::from)?;
+    let document = write.types.row_to_document(row);
+    write.assigned_id = write.find_assigned_id(&document)?;
+    let patch = set(&document)?;
+    crate::column_privileges::check_assigned(&state, &caller, &name, &patch)
+        .map_err(|problem| write.in_words(problem.into()))?;
+    let all =
+        prepare::patch_many(&patch.to_bytes(), &write.build_limits()).map_err(Problem::from)?;
     let change =
         |row: &DocumentRow| write.operation("patch", Some(&row.id()), "patch", patch.clone());
     let changed = write.selected(Action::Patch(all), change).await;
@@ -161,6 +167,8 @@ struct RowWrite<'a> {
     defaults: Vec<String>,
     /// The primary key of a table that has SQL columns.
     sql_key: Option<Vec<String>>,
+    /// The value that an update gives the single-column primary key of such a table.
+    assigned_id: Option<String>,
     key: Option<proto::IdempotencyKey>,
 }
 
@@ -173,10 +181,14 @@ impl<'a> RowWrite<'a> {
         parts: Parts,
         body: Body,
     ) -> Result<Self, RestFailure> {
-        if state.catalog().get(collection).is_none()
-            && StoredQuery::find(state, collection).await?.is_some()
-        {
-            return Err(read_only(collection, action));
+        if state.catalog().get(collection).is_none() {
+            let is_query = StoredQuery::find(state, collection).await?.is_some();
+            if crate::sql_views::is_view(&state.catalog(), collection) {
+                return Err(crate::sql_views::refuse_write(collection, action.name()));
+            }
+            if is_query {
+                return Err(read_only(collection, action));
+            }
         }
         if action != AccessOperation::Insert {
             caller.meter().mark_write_by_filter();
@@ -227,17 +239,30 @@ impl<'a> RowWrite<'a> {
             text,
             defaults,
             sql_key,
+            assigned_id: None,
             key,
         };
         if write.returns_rows() {
             let embedder = Embedder::new(state, caller, 0, &write.query);
             embedder.check(collection, &write.query.items, "").await?;
+            embedder.check_privileges(collection, &write.query.items)?;
             if action == AccessOperation::Insert {
                 // Rejects an invalid order before anything is written.
                 write.select_inserted(Vec::new())?;
             }
         }
         Ok(write)
+    }
+
+    /// The limits for the rows of this table.
+    fn build_limits(&self) -> Limits {
+        let limits = self.state.limits();
+        Limits {
+            // An insert can have as many rows as a change by filter.
+            transaction_operations_max: limits.bulk_documents_max,
+            allows_any_nested_names: self.sql_key.is_some(),
+            ..limits.clone()
+        }
     }
 
     /// Whether the answer has the rows that were written.
@@ -265,8 +290,15 @@ impl<'a> RowWrite<'a> {
     fn with_nulls(&self, mut row: Value, wanted: impl Fn(&String) -> bool) -> Value {
         if let Value::Object(members) = &mut row {
             for name in self.query.columns.iter().flatten().filter(|name| wanted(name)) {
+                // An insert completes a document, and an update a row.
+                let is_document = self.action == AccessOperation::Insert;
+                let name = if is_document && name == "id" {
+                    self.types.stored_path(name)
+                } else {
+                    name.as_str()
+                };
                 if !members.iter().any(|(known, _)| known == name) {
-                    members.push((name.clone(), Value::Null));
+                    members.push((name.to_owned(), Value::Null));
                 }
             }
         }
@@ -314,12 +346,9 @@ impl<'a> RowWrite<'a> {
             members.push(("read_revision".to_owned(), Value::UInt(read_revision)));
         }
         let asked = Value::Object(members).to_bytes();
-        // As many rows as a change by filter may have.
-        let limits = self.state.limits();
-        let transaction_operations_max = limits.bulk_documents_max;
-        let limits = Limits { transaction_operations_max, ..limits.clone() };
-        let transaction =
-            prepare::transaction(&asked, &mut new_id, &limits).map_err(Problem::from)?;
+        let mut transaction = prepare::transaction(&asked, &mut new_id, &self.build_limits())
+            .map_err(Problem::from)?;
+        self.add_assigned_id(&mut transaction.operations)?;
         // One request is one SQL statement: no row may authorize another.
         let transaction = proto::Transaction { is_one_statement: true, on_conflict, ..transaction };
         let writer = CallerWriter {
@@ -412,7 +441,8 @@ impl<'a> RowWrite<'a> {
         let RowSelection { limit, offset, .. } = self.query.rows;
         // A bulk write takes a maximum of 0 as no maximum.
         let may_change_rows = self.preferences.affected_max != Some(0);
-        if !self.returns_rows() && limit.is_none() && offset == 0 && may_change_rows {
+        let is_whole = limit.is_none() && offset == 0 && self.assigned_id.is_none();
+        if !self.returns_rows() && is_whole && may_change_rows {
             return self.bulk(all).await;
         }
         for round in 1.. {
@@ -693,7 +723,7 @@ fn columns_of(
     let names = defaults.as_object().unwrap_or_default().iter().map(|(name, _)| name.clone());
     let types = TableSchema::of(found);
     let columns = found.sql_table.iter().filter(|_| wants_defaults).flat_map(|it| &it.columns);
-    let columns = columns.map(|column| column.name.clone()).filter(|name| name != types.id_name());
+    let columns = columns.map(|it| it.name.clone()).filter(|name| types.stored_path(name) != "id");
     let names = names.chain(columns).collect();
     Ok((types, names))
 }

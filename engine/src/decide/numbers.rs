@@ -5,11 +5,14 @@
 
 use aerodb_proto as proto;
 use proto::operation::Action;
-use proto::{NewDocument, Operation, SystemCollection, SystemWrite, Transacted, Transaction};
+use proto::{
+    NewDocument, Operation, SqlColumnSource, SystemCollection, SystemWrite, Transacted, Transaction,
+};
 
 use super::documents::{DecideError, OverlayWriter, TargetCollection, read};
 use super::refusal;
 use crate::json::{self, MemberNames, Value};
+use crate::order::list_sql_columns;
 use crate::view::{QueryError, StateView};
 
 /// Digits of an id.
@@ -28,7 +31,7 @@ pub(super) fn sequences() -> SystemCollection {
 /// The number that `id` stands for.
 fn number(id: &str) -> Option<u64> {
     let is_number = id.len() == DIGITS && id.bytes().all(|byte| byte.is_ascii_digit());
-    is_number.then(|| id.parse().ok()).flatten().filter(|number| (1..=NUMBER_MAX).contains(number))
+    is_number.then(|| id.parse().ok()).flatten().filter(|number| *number <= NUMBER_MAX)
 }
 
 /// The ID that stands for `number`.
@@ -146,6 +149,12 @@ impl OverlayWriter<'_> {
         if !to.integer_ids {
             return Ok(());
         }
+        let collection = self.overlay.catalog().by_id(to.id);
+        let columns = collection.map(|it| list_sql_columns(it)).unwrap_or_default();
+        let key = columns.iter().find(|column| column.field == "id");
+        // The counter is only a fallback for a SQL key without a default.
+        let is_callers_choice = key.is_some_and(|it| it.source() == SqlColumnSource::Plain);
+        let has_own_default = key.is_some_and(|it| !it.expression.is_empty());
         let Some(number) = number(id) else {
             let detail = format!(
                 "invalid ID {id:?} for collection {:?}, which uses integer IDs: send {DIGITS} \
@@ -154,11 +163,11 @@ impl OverlayWriter<'_> {
             );
             return Err(DecideError::from(refusal("invalid_id", detail)).of_document(id));
         };
-        if number <= self.last_number(to)? {
+        if has_own_default || number <= self.last_number(to)? {
             return Ok(());
         }
-        // Counting goes on behind it: with one insert a stranger could use up all numbers.
-        if self.guard.is_some() {
+        // The counter continues after it, so one insert by any user could exhaust the counter.
+        if self.guard.is_some() && !is_callers_choice {
             let detail = format!(
                 "ID {id:?} has not been assigned yet in collection {:?}: omit the ID",
                 to.name
@@ -202,9 +211,8 @@ mod tests {
     #[test]
     fn integer_ids_sort_as_text() {
         assert_eq!(number("0000000000000042"), Some(42));
-        for wrong in
-            ["42", "0000000000000000", "9999999999999999", "000000000000004x", "00000000000000042"]
-        {
+        assert_eq!(number("0000000000000000"), Some(0));
+        for wrong in ["42", "9999999999999999", "000000000000004x", "00000000000000042"] {
             assert_eq!(number(wrong), None, "{wrong}");
         }
         assert!(

@@ -9,11 +9,13 @@ use aerodb_proto::Collection;
 use super::{ElemMatch, FieldTest, Filter, FilterCondition, ValueSet};
 use crate::date_time::{InCollection, comparable, is_among};
 use crate::json::Value;
+use crate::order::list_sql_columns;
 
 impl InCollection for Filter {
     fn in_collection(self, collection: &Collection) -> Self {
         let fields = collection.date_time_fields();
-        self.searching_as(collection).comparing_date_times(fields)
+        let filter = self.searching_as(collection).comparing_date_times(fields);
+        filter.with_column_types(list_sql_columns(collection))
     }
 
     fn comparing_date_times(mut self, fields: &[String]) -> Self {
@@ -44,7 +46,7 @@ fn mark(filter: &mut Filter, fields: &[String], parent: &str) {
                     tests.iter_mut().for_each(|test| mark_elements(test, fields, &within));
                 }
             }
-            FilterCondition::Text(_) => {}
+            FilterCondition::Text(_) | FilterCondition::Predicate(_) => {}
         }
     }
 }

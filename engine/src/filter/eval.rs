@@ -62,6 +62,8 @@ impl FilterCondition {
             }
             // Neither has a text.
             FilterCondition::Text(_) => true,
+            // It needs stored values, so this keeps it out of index-only scans.
+            FilterCondition::Predicate(_) => false,
         }
     }
 
@@ -70,13 +72,14 @@ impl FilterCondition {
         self.evaluate(document, Unmetered)
     }
 
-    fn evaluate(&self, document: &Value, meter: impl Metering) -> bool {
+    pub(super) fn evaluate(&self, document: &Value, meter: impl Metering) -> bool {
         let matches = |filter: &Filter| filter.evaluate(document, meter);
         match self {
             FilterCondition::And(filters) => filters.iter().all(matches),
             FilterCondition::Or(filters) => filters.iter().any(matches),
             FilterCondition::Nor(filters) => !filters.iter().any(matches),
             FilterCondition::Not(filter) => !matches(filter),
+            FilterCondition::Predicate(predicate) => predicate.evaluate(document, meter),
             FilterCondition::Field { path, tests } => {
                 all_hold(tests, FilterOperand::Field { path, document, meter })
             }
@@ -183,7 +186,11 @@ impl<'v, M: Metering> FilterOperand<'v, M> {
 
     /// Whether a value of the operand's type stands to it as `wanted` says.
     fn compares(self, operand: &Value, wanted: fn(Ordering) -> bool) -> bool {
-        self.any_compared(|value| value.kind() == operand.kind() && wanted(value.compare(operand)))
+        let compare = |value: &Value| match self {
+            FilterOperand::Field { path, .. } => path.compare_values(value, operand),
+            FilterOperand::Element { .. } => value.compare(operand),
+        };
+        self.any_compared(|value| value.kind() == operand.kind() && wanted(compare(value)))
     }
 
     fn any_string(self, test: impl Fn(&str) -> bool) -> bool {

@@ -10,6 +10,7 @@ pub(crate) mod bounds;
 mod decode;
 pub(crate) mod encode;
 mod expiry;
+mod functions;
 mod place;
 pub(crate) mod reference;
 mod role;
@@ -19,6 +20,7 @@ mod text;
 mod vector;
 
 pub(crate) use decode::EntryDecoder;
+pub(crate) use functions::{has_key_function, split_key_functions};
 pub(crate) use place::{
     PlaceField, entries_of_area, number as read_number, read_coordinates, read_place,
 };
@@ -80,6 +82,7 @@ pub struct CompiledIndex {
 pub(crate) struct IndexedField {
     pub(crate) path: FieldPath,
     pub(crate) direction: SortDirection,
+    functions: Vec<functions::KeyFunction>,
 }
 
 /// A field's encoded values, and the one that the document is sorted by.
@@ -121,10 +124,11 @@ impl CompiledIndex {
         let field = |field: &proto::IndexField| {
             let direction =
                 if field.descending { SortDirection::Descending } else { SortDirection::Ascending };
-            let path = FieldPath::parse(&field.path).map_err(|error| damaged(&error))?;
+            let (path, functions) = split_key_functions(&field.path);
+            let path = FieldPath::parse(path).map_err(|error| damaged(&error))?;
             let is_date_time = is_among(&definition.date_time_fields, "", &path);
             let path = if is_date_time { path.into_date_time() } else { path };
-            Ok::<_, Error>(IndexedField { path, direction })
+            Ok::<_, Error>(IndexedField { path, direction, functions })
         };
         let fields =
             definition.fields.iter().map(field).collect::<Result<Vec<IndexedField>, _>>()?;
@@ -150,8 +154,10 @@ impl CompiledIndex {
                 .enumerate()
                 .all(|(other, field)| other == at || !fields[at].path.leads_through(&field.path))
         };
-        let holds_values =
-            search.is_none() && definition.tells_values && (0..fields.len()).all(apart);
+        let holds_values = search.is_none()
+            && definition.tells_values
+            && fields.iter().all(|field| field.functions.is_empty())
+            && (0..fields.len()).all(apart);
         Ok(Self { definition, fields, filter, search, members, holds_values })
     }
 
@@ -352,6 +358,8 @@ impl IndexedField {
     /// Appends the encoded `value`, inverted if the field is descending.
     pub(crate) fn encode(&self, value: &Value, out: &mut Vec<u8>) {
         let from = out.len();
+        let result = functions::apply_key_functions(&self.functions, value);
+        let value = result.as_ref().unwrap_or(value);
         match self.path.is_date_time() {
             true => encode::encode(&comparable(value), out),
             false => encode::encode(value, out),

@@ -85,6 +85,9 @@ impl IndexScan {
         filter: Option<&Filter>,
         revision: u64,
     ) -> Result<(), &'static str> {
+        if index.has_key_functions() {
+            return Err("the index has a function, so it only enforces uniqueness");
+        }
         if !index.serves(revision) {
             return Err(match index.definition.state() {
                 _ if index.definition.lacks_entries => {

@@ -4,9 +4,12 @@
 //! through an array by position if the segment is a number, else into each of its elements that is
 //! an object. Arrays directly within arrays are entered by position only.
 
+use std::cmp::Ordering;
 use std::fmt;
+use std::sync::Arc;
 
 use super::Value;
+use crate::order::StringOrder;
 use crate::work::{Metering, Unmetered};
 
 /// Steps that a path costs for each member or element that it passes.
@@ -25,6 +28,8 @@ pub struct FieldPath {
     /// It leads to a field whose texts are compared as moments: another field than one of the same
     /// name whose texts are not.
     is_date_time: bool,
+    /// How its strings sort, if not by code point.
+    string_order: Option<Arc<StringOrder>>,
 }
 
 /// One step of a path.
@@ -107,13 +112,13 @@ impl FieldPath {
             return Err(PathError::TooManySegments);
         }
         let segments = text.split('.').map(PathSegment::parse).collect::<Result<_, _>>()?;
-        Ok(Self { segments, is_date_time: false })
+        Ok(Self { segments, is_date_time: false, string_order: None })
     }
 
     /// The path to the id of a document.
     pub(crate) fn id() -> Self {
         let segments = vec![PathSegment { name: "id".to_owned(), index: None }];
-        Self { segments, is_date_time: false }
+        Self { segments, is_date_time: false, string_order: None }
     }
 
     /// Its steps, at least one.
@@ -130,6 +135,19 @@ impl FieldPath {
     /// Whether the texts that it leads to are compared as moments (`date_time.rs`).
     pub fn is_date_time(&self) -> bool {
         self.is_date_time
+    }
+
+    pub(crate) fn set_string_order(&mut self, order: StringOrder) {
+        self.string_order = Some(Arc::new(order));
+    }
+
+    /// Compares two values of the field.
+    #[inline]
+    pub(crate) fn compare_values(&self, a: &Value, b: &Value) -> Ordering {
+        match (&self.string_order, a, b) {
+            (Some(order), Value::String(a), Value::String(b)) => order.compare(a, b),
+            _ => a.compare(b),
+        }
     }
 
     /// Whether both lead to the same place, however its texts are compared.
@@ -218,6 +236,9 @@ impl fmt::Debug for FieldPath {
         path.field("segments", &self.segments);
         if self.is_date_time {
             path.field("is_date_time", &true);
+        }
+        if let Some(order) = &self.string_order {
+            path.field("string_order", order);
         }
         path.finish()
     }

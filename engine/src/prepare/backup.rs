@@ -19,7 +19,8 @@ pub fn backup_document(
     let value = body(bytes, limits)?;
     let created_ms = read_timestamp(&value, "_created_at")?;
     let updated_ms = read_timestamp(&value, "_updated_at")?;
-    let NewDocument { id, fields } = document(value, None, &mut String::new, limits)?;
+    let limits = limits.with_any_nested_names();
+    let NewDocument { id, fields } = document(value, None, &mut String::new, &limits)?;
     check_id(&id)?;
     let collection = collection.to_owned();
     Ok(BackupDocument { collection, id, fields, created_ms, updated_ms, pending: Vec::new() })

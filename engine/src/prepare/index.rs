@@ -7,7 +7,7 @@ use aerodb_proto as proto;
 
 use super::{Error, InputErrorKind, body, check_collection_name};
 use crate::filter::Filter;
-use crate::index::INDEX_FIELDS_MAX;
+use crate::index::{INDEX_FIELDS_MAX, has_key_function, split_key_functions};
 use crate::json::{FieldPath, Value};
 use crate::limits::Limits;
 use crate::order::{SortDirection, SortKey};
@@ -109,6 +109,12 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
         return Err(invalid("/fields/0", problem));
     }
     check_name(&index)?;
+    if index.fields.iter().any(|field| has_key_function(&field.path))
+        && (!index.unique || index.ttl_seconds.is_some())
+    {
+        let problem = "`$lower`, `$upper` and `$trim` require a unique index without `ttl_seconds`";
+        return Err(invalid("/fields", problem));
+    }
     if index.ttl_seconds.is_some() && index.fields.len() > 1 {
         return Err(invalid(
             "/fields",
@@ -179,7 +185,7 @@ fn field(value: &Value) -> Result<proto::IndexField, Error> {
     for (name, value) in value.as_object().ok_or_else(shape)? {
         match (name.as_str(), value.as_str()) {
             ("path", Some(path)) => {
-                FieldPath::parse(path).map_err(|error| {
+                FieldPath::parse(split_key_functions(path).0).map_err(|error| {
                     Error::new(InputErrorKind::Malformed, error.code(), "/path", error.to_string())
                 })?;
                 field.path = path.to_owned();

@@ -219,7 +219,7 @@ fn operation(
             }
         }
         ("patch", _, Some(value)) => {
-            let patch = change(value, id.as_deref()).map_err(below("patch"))?;
+            let patch = change(value, id.as_deref(), limits).map_err(below("patch"))?;
             if members.upsert { Action::PatchOrCreate(patch) } else { Action::Patch(patch) }
         }
         ("delete", ..) => Action::Delete(true),

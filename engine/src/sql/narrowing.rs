@@ -51,7 +51,8 @@ impl<'t> StoredField<'t> {
             (StoredForm::Plain, TimestampTz) => self.is_date_time,
             _ if self.is_date_time => false,
             (StoredForm::IntegerId, column_type) => matches!(column_type, Int2 | Int4 | Int8),
-            (_, Text | Varchar(_) | Uuid | Date | Time | Timestamp) => true,
+            // Text sorts linguistically, and indexes sort it by code point.
+            (_, Uuid | Date | Time | Timestamp) => true,
             // Other dynamic fields can hold any type, which `jsonb` orders differently.
             (StoredForm::TextId, Dynamic) => self.name == ID_FIELD,
             (StoredForm::Plain, Bool | Int2 | Int4 | Int8 | Numeric(_) | Float8) => true,

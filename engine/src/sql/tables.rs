@@ -1,9 +1,12 @@
 //! Collections as tables: their columns, the fields that store them, and their indexes.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aerodb_proto::{Collection, Index, IndexState, SqlColumn, SqlColumnSource, SqlTableSchema};
+use aerodb_proto::{
+    Collection, Index, IndexState, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema,
+};
 use aerodb_sql::{
     ColumnDefinition, ColumnSource, ErrorKind, IndexDefinition, IndexKind, SqlCatalog, SqlError,
     SqlResult, SqlTable, SqlType, TableDefinition, TableField,
@@ -11,7 +14,9 @@ use aerodb_sql::{
 
 use super::errors::with_hint;
 use super::values::StoredForm;
+use crate::index::has_key_function;
 use crate::json::{self, Value};
+use crate::limits::Limits;
 
 /// The field of a document's ID.
 pub(super) const ID_FIELD: &str = "id";
@@ -45,6 +50,8 @@ pub(super) struct TableLayout {
     /// The native index of each of the definition's indexes.
     native_indexes: Vec<Option<u32>>,
     constraint_names: BTreeMap<String, String>,
+    foreign_keys: Vec<SqlForeignKey>,
+    referenced_by: Vec<String>,
 }
 
 /// A table and the collection that stores it.
@@ -125,6 +132,25 @@ impl MappedTable {
             .map_or(native_index_name, String::as_str)
     }
 
+    /// The foreign keys that a native reference does not enforce, or not completely.
+    pub(crate) fn foreign_keys(&self) -> &[SqlForeignKey] {
+        &self.layout.foreign_keys
+    }
+
+    /// The collections that have such a key to this table.
+    pub(crate) fn referenced_by(&self) -> &[String] {
+        &self.layout.referenced_by
+    }
+
+    /// The limits for this table's documents. A typed JSON column can have any key.
+    pub(crate) fn adjust_limits<'l>(&self, limits: &'l Limits) -> Cow<'l, Limits> {
+        if self.table.definition.is_schemaless {
+            Cow::Borrowed(limits)
+        } else {
+            Cow::Owned(limits.with_any_nested_names())
+        }
+    }
+
     /// The name of the primary key constraint.
     pub fn primary_key_name(&self) -> &str {
         &self.layout.primary_key_name
@@ -180,6 +206,8 @@ impl TableDraft {
             let checks = table.checks.iter().map(|it| (it.name.clone(), it.expression.clone()));
             draft.definition.checks = checks.collect();
             draft.layout.constraint_names.clone_from(&table.constraint_names);
+            draft.layout.foreign_keys.clone_from(&table.foreign_keys);
+            draft.layout.referenced_by.clone_from(&table.referenced_by);
             if !table.primary_key_name.is_empty() {
                 draft.layout.primary_key_name.clone_from(&table.primary_key_name);
             }
@@ -298,7 +326,13 @@ impl TableDraft {
             {
                 continue;
             }
-            let fields = index.fields.iter().map(|it| layout.find_column(definition, &it.path));
+            // An expression is no column, but `ON CONFLICT` without a target needs its index.
+            let fields = index.fields.iter().map(|it| {
+                let expression = has_key_function(&it.path).then(|| it.path.clone());
+                expression
+                    .map(TableField::Undeclared)
+                    .or_else(|| layout.find_column(definition, &it.path))
+            });
             let Some(fields) = fields.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())
             else {
                 continue;

@@ -154,7 +154,10 @@ fn write_plain(value: &SqlValue, column_type: &SqlType) -> SqlResult<Value> {
             JsonValue::String(text) => Value::String(text.replace("+00:00", "Z")),
             other => from_sql_json(&other)?,
         },
-        (SqlValue::Array(items), SqlType::Array(element)) => {
+        (SqlValue::Array(items), _) => {
+            // The inner arrays of a multidimensional one arrive with the element's type.
+            let element =
+                if let SqlType::Array(element) = column_type { &**element } else { column_type };
             let items = items.iter().map(|item| write_plain(item, element));
             Value::Array(items.collect::<SqlResult<_>>()?)
         }

@@ -6,7 +6,7 @@
 
 use std::cmp::Ordering;
 
-use aerodb_proto::Collection;
+use aerodb_proto::{Collection, SqlColumn};
 use indexmap::map::Entry;
 use parking_lot::Mutex;
 
@@ -148,7 +148,10 @@ impl Aggregate {
                 let (a, b) = (comparable(value), comparable(extreme));
                 a.compare(&b) == wanted || (a == b && value.to_bytes() < extreme.to_bytes())
             }
-            false => value.compare(extreme) == wanted || is_shown_before(value, extreme),
+            false => {
+                let ordering = self.path().map(|path| path.compare_values(value, extreme));
+                ordering == Some(wanted) || is_shown_before(value, extreme)
+            }
         };
         if !extreme.as_ref().is_none_or(replaces) {
             return 0;
@@ -256,8 +259,27 @@ impl Grouping {
         order.mark_date_times(|path| answered.contains(&path.to_string()));
     }
 
+    /// Makes `min`, `max` and `order` compare strings as the types of these columns require.
+    pub(super) fn apply_column_types(&mut self, columns: &[SqlColumn], order: &mut SortOrder) {
+        let find = |path: &FieldPath| crate::order::StringOrder::find(columns, path);
+        let groups = self.group_by.iter().filter_map(|path| Some((path.to_string(), find(path)?)));
+        let mut typed: Vec<_> = groups.collect();
+        for (name, aggregate) in &mut self.aggregates {
+            if let Aggregate::Min(path) | Aggregate::Max(path) = aggregate
+                && let Some(string_order) = find(path)
+            {
+                path.set_string_order(string_order.clone());
+                typed.push((name.clone(), string_order));
+            }
+        }
+        order.mark_string_orders(|path| {
+            let name = path.to_string();
+            typed.iter().find(|(known, _)| *known == name).map(|(_, found)| found.clone())
+        });
+    }
+
     /// Calls `visit` with every path that the grouping reads.
-    pub(super) fn each_path<'g>(&'g self, visit: &mut dyn FnMut(&'g FieldPath)) {
+    pub(crate) fn each_path<'g>(&'g self, visit: &mut dyn FnMut(&'g FieldPath)) {
         self.group_by.iter().for_each(&mut *visit);
         self.aggregates.iter().filter_map(|(_, aggregate)| aggregate.path()).for_each(visit);
     }

@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use aerodb_engine::json::{self, Value};
+use aerodb_engine::order::list_sql_columns;
+use aerodb_engine::sql::interpreter::{JsonValue, SqlType, SqlValue};
 use aerodb_proto as proto;
 
 use super::parsed_schema::parsed;
@@ -19,6 +21,8 @@ pub(super) enum LiteralType {
 
 /// The number of digits in a stored integer ID.
 const ID_DIGITS: usize = 16;
+/// The field of a column `id` that is not the whole primary key.
+const ID_COLUMN_FIELD: &str = "id_";
 
 /// The types of a collection's columns.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +40,14 @@ pub struct TableSchema {
     text_indexes: Vec<String>,
     /// The rows are not documents, so `id` is an ordinary column of any type.
     is_untyped: bool,
+    /// It is a SQL table whose column `id` is not the whole primary key.
+    has_id_column: bool,
+    /// It is a SQL table in which no column holds the document ID.
+    hides_id: bool,
+    /// The `timestamptz` fields of a SQL table. They end in `Z` in documents and `+00:00` in rows.
+    timestamps: Vec<String>,
+    /// The columns of a SQL table, with their types if a value has more than one spelling.
+    sql_columns: Vec<(String, Option<SqlType>)>,
 }
 
 impl TableSchema {
@@ -53,7 +65,9 @@ impl TableSchema {
     pub fn of(collection: &proto::Collection) -> Self {
         let schema = collection.schema.as_ref().filter(|schema| !schema.failed);
         let schema = schema.and_then(|schema| parsed(&schema.json));
-        Self { schema, ..Self::of_ids(collection) }
+        let columns = list_sql_columns(collection).iter();
+        let sql_columns = columns.map(|it| (it.name.clone(), find_normalized_type(it))).collect();
+        Self { schema, sql_columns, ..Self::of_ids(collection) }
     }
 
     /// Derives only the type and name of IDs, without parsing the schema.
@@ -75,7 +89,23 @@ impl TableSchema {
         let names = texts().map(|(index, _)| index.name.clone());
         let text_indexes = names.filter(|name| !is_field(name)).collect();
         let table = collection.name.clone();
-        Self { table, integer_ids, id_name, text_indexes, ..Self::default() }
+        let columns = list_sql_columns(collection);
+        let has_id_column = columns.iter().any(|column| column.field == ID_COLUMN_FIELD);
+        let hides_id = !columns.is_empty()
+            && collection.sql_table.as_ref().is_some_and(|it| it.primary_key.len() != 1);
+        let timestamps =
+            columns.iter().filter(|it| it.field.is_empty() && is_timestamp(&it.sql_type));
+        let timestamps = timestamps.map(|column| column.name.clone()).collect();
+        Self {
+            table,
+            integer_ids,
+            id_name,
+            text_indexes,
+            has_id_column,
+            hides_id,
+            timestamps,
+            ..Self::default()
+        }
     }
 
     /// Whether `path` names a full-text index instead of a column.
@@ -90,7 +120,16 @@ impl TableSchema {
 
     /// Maps a column path to its path in documents.
     pub fn stored_path<'p>(&self, path: &'p str) -> &'p str {
-        if self.id_name.as_deref() == Some(path) { "id" } else { path }
+        match path {
+            "id" if self.has_id_column => ID_COLUMN_FIELD,
+            _ if self.id_name.as_deref() == Some(path) => "id",
+            _ => path,
+        }
+    }
+
+    /// Whether `select=*` shows the document ID, under the name `id`.
+    pub fn shows_plain_id(&self) -> bool {
+        self.id_name.is_none() && !self.hides_id
     }
 
     /// Maps a document field to its column name in `select=*`. Returns `None` for system fields and
@@ -98,6 +137,8 @@ impl TableSchema {
     pub fn row_name<'n>(&'n self, member: &'n str) -> Option<&'n str> {
         match &self.id_name {
             _ if member.starts_with('_') => None,
+            _ if member == ID_COLUMN_FIELD && self.has_id_column => Some("id"),
+            None if member == "id" && self.hides_id => None,
             Some(id) if member == "id" => Some(id),
             Some(id) if member == id => None,
             _ => Some(member),
@@ -106,16 +147,25 @@ impl TableSchema {
 
     /// Converts a document to a row, with integer IDs as numbers.
     pub fn document_to_row(&self, document: Value) -> Value {
-        let row = self.convert(document, &number_of);
-        match &self.id_name {
-            Some(name) => rename_member(row, "id", name),
-            None => row,
+        let mut row = self.convert(document, &number_of);
+        for field in &self.timestamps {
+            row = map_at_path(row, field, &spell_offset);
         }
+        if let Some(name) = &self.id_name {
+            row = rename_member(row, "id", name);
+        }
+        if self.has_id_column
+            && let Value::Object(members) = &mut row
+        {
+            members.retain(|(name, _)| name != "id");
+            row = rename_member(row, ID_COLUMN_FIELD, "id");
+        }
+        row
     }
 
     /// Whether any column needs conversion between documents and rows.
-    pub fn has_integer_ids(&self) -> bool {
-        !self.integer_ids.is_empty()
+    pub fn converts_values(&self) -> bool {
+        !self.integer_ids.is_empty() || !self.timestamps.is_empty()
     }
 
     /// Converts the JSON `text` of one document field to its row form, with integer IDs as numbers.
@@ -124,6 +174,11 @@ impl TableSchema {
             && let Some(number) = plain_number(text)
         {
             return Cow::Borrowed(number);
+        }
+        if let Some(local) = text.strip_suffix(b"Z\"")
+            && self.timestamps.iter().any(|field| field == name)
+        {
+            return Cow::Owned([local, b"+00:00\"".as_slice()].concat());
         }
         let mut shown = Cow::Borrowed(text);
         for path in &self.integer_ids {
@@ -142,9 +197,12 @@ impl TableSchema {
 
     /// Converts the value at `path` to its row form, with integer IDs as numbers.
     pub fn value_to_row(&self, path: &str, value: Value) -> Value {
-        match self.has_integer_id(path) {
-            true => map_at_path(value, "", &number_of),
-            false => value,
+        if self.has_integer_id(path) {
+            map_at_path(value, "", &number_of)
+        } else if self.timestamps.iter().any(|field| field == path) {
+            spell_offset(value)
+        } else {
+            value
         }
     }
 
@@ -155,6 +213,7 @@ impl TableSchema {
 
     /// Converts a row to a document, with integer IDs as strings.
     pub fn row_to_document(&self, row: Value) -> Value {
+        let row = if self.has_id_column { rename_member(row, "id", ID_COLUMN_FIELD) } else { row };
         let row = match &self.id_name {
             Some(name) => rename_member(row, name, "id"),
             None => row,
@@ -233,13 +292,16 @@ impl TableSchema {
         types.is_some_and(|types| types.iter().any(|name| name.as_str() == Some("null")))
     }
 
-    /// Rejects a column that cannot exist, because the schema forbids additional properties or the
-    /// ID column was renamed.
+    /// Rejects a column that cannot exist, because a SQL table lacks it, the schema forbids
+    /// additional properties, or the ID column was renamed.
     pub fn check(&self, path: &str) -> Result<(), QuerySyntaxError> {
         let name = path.split('.').next().unwrap_or(path);
         let is_closed = |schema: &&serde_json::Value| schema["additionalProperties"] == false;
         let is_known = match self.schema.as_deref().filter(is_closed) {
             _ if name == self.id_name() => true,
+            _ if !self.sql_columns.is_empty() => {
+                name.starts_with('_') || self.sql_columns.iter().any(|(column, _)| column == name)
+            }
             _ if name == "id" => false,
             Some(schema) => {
                 name.starts_with('_')
@@ -275,7 +337,9 @@ impl TableSchema {
             .as_deref()
             .and_then(|schema| schema.get("properties"))
             .and_then(|all| all.as_object());
-        properties.into_iter().flat_map(|all| all.keys().map(String::as_str))
+        let fields = properties.into_iter().flat_map(|all| all.keys().map(String::as_str));
+        fields
+            .map(|field| if field == ID_COLUMN_FIELD && self.has_id_column { "id" } else { field })
     }
 
     /// Returns the possible values of `text` for the column at `path`: one if the schema declares a
@@ -292,6 +356,15 @@ impl TableSchema {
         if self.has_integer_id(path) {
             return Ok(vec![Value::String(id_text(text.trim()).ok_or_else(|| wrong("bigint"))?)]);
         }
+        let name = self.row_name(path);
+        let column = self.sql_columns.iter().find(|(column, _)| Some(column.as_str()) == name);
+        if let Some((_, Some(column_type))) = column {
+            match SqlValue::parse(text.trim(), column_type).and_then(|value| value.to_json()) {
+                Ok(JsonValue::String(stored)) => return Ok(vec![Value::from(&*stored)]),
+                _ if *column_type == SqlType::Uuid => return Err(wrong("uuid")),
+                _ => {}
+            }
+        }
         Ok(match self.get(path) {
             Some(LiteralType::Text) => vec![Value::String(text.to_owned())],
             Some(LiteralType::Number) => vec![number.ok_or_else(|| wrong("numeric"))?],
@@ -302,6 +375,30 @@ impl TableSchema {
                 .collect(),
         })
     }
+}
+
+/// The type of a column whose values are stored in one of the spellings that PostgreSQL accepts.
+/// Filters already compare the spellings of `timestamptz` as equal.
+fn find_normalized_type(column: &proto::SqlColumn) -> Option<SqlType> {
+    match column.sql_type.as_str() {
+        "uuid" => Some(SqlType::Uuid),
+        "date" => Some(SqlType::Date),
+        "time without time zone" => Some(SqlType::Time),
+        // A document ID has a space in place of the `T`.
+        "timestamp without time zone" if column.field != "id" => Some(SqlType::Timestamp),
+        _ => None,
+    }
+}
+
+fn is_timestamp(sql_type: &str) -> bool {
+    matches!(sql_type, "timestamp with time zone" | "timestamptz")
+}
+
+/// Converts a timestamp in UTC to its row form.
+fn spell_offset(timestamp: Value) -> Value {
+    let local = timestamp.as_str().and_then(|text| text.strip_suffix('Z'));
+    let spelled = local.map(|local| format!("{local}+00:00"));
+    spelled.map_or(timestamp, Value::String)
 }
 
 /// Converts an integer ID to its row form.

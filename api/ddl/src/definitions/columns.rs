@@ -139,7 +139,13 @@ pub(super) fn json_schema(
             json!({ "type": of("string") })
         }
         ColumnKind::Array(element) => {
-            let items = json_schema(base.trim_end_matches("[]"), element, true, schema);
+            let mut items = json_schema(base.trim_end_matches("[]"), element, true, schema);
+            // Any array can have more dimensions. `enum` would refuse the inner arrays anyway.
+            if items.get("enum").is_none()
+                && let Some(Value::Array(types)) = items.get_mut("type")
+            {
+                types.push("array".into());
+            }
             json!({ "type": of("array"), "items": items })
         }
         ColumnKind::Text => {

@@ -1,17 +1,22 @@
 //! Unique constraints and indexes.
 
 use serde_json::{Map, Value, json};
-use sqlparser::ast::{BinaryOperator, Expr};
+use sqlparser::ast::{
+    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, TrimWhereField,
+};
 
 use super::columns::{CollectionColumn, ColumnKind};
 use super::names::{RowKey, free_name};
 use super::policies::{CallerClass, DatabaseFacts, RuleScope};
+use super::references::is_sql_key;
 use super::sql::{bare, name_of, parse_expression, readable, text_of, uncast};
 use crate::plan::{NoteKind, PlanNote};
-use crate::{TableIndex, TableSchema};
+use crate::{ForeignKey, TableIndex, TableSchema};
 
 /// Fields of an index at most.
 const FIELDS_MAX: usize = 8;
+/// The functions of one field.
+const KEY_FUNCTIONS_MAX: usize = 4;
 /// Indexes of a collection at most, references among them.
 const INDEXES_MAX: usize = 64;
 
@@ -45,11 +50,14 @@ pub(super) fn indexes(
         method: "btree".to_owned(),
         condition: None,
         nulls_equal: false,
+        operator_class: String::new(),
         place: table.place.clone(),
     });
     // Unique ones first: they bind, and the others only make queries quick.
+    let lookups =
+        if facts.schema.runs_in_server { list_key_indexes(facts, table) } else { Vec::new() };
     let (unique, others): (Vec<_>, Vec<_>) =
-        key.iter().chain(&table.indexes).partition(|index| index.unique);
+        key.iter().chain(&table.indexes).chain(&lookups).partition(|index| index.unique);
     for index in unique.into_iter().chain(others) {
         let outcome = match outcome(facts, table, index, columns, &references) {
             IndexOutcome::Body(_) if bodies.len() + references.len() >= INDEXES_MAX => {
@@ -90,6 +98,24 @@ pub(super) fn indexes(
     (bodies, notes)
 }
 
+/// Indexes that find the referencing rows of the foreign keys that SQL enforces.
+fn list_key_indexes(facts: &DatabaseFacts<'_>, table: &TableSchema) -> Vec<TableIndex> {
+    let is_indexed = |columns: &[String]| {
+        let mut whole = table.indexes.iter().filter(|index| index.condition.is_none());
+        table.primary_key.starts_with(columns)
+            || whole.any(|index| index.columns.starts_with(columns))
+    };
+    let keys = table.foreign_keys.iter().filter(|key| is_sql_key(facts.schema, key));
+    let index = |key: &ForeignKey| TableIndex {
+        name: format!("{}_rows", key.name),
+        columns: key.columns.clone(),
+        method: "btree".to_owned(),
+        place: table.place.clone(),
+        ..TableIndex::default()
+    };
+    keys.filter(|key| !is_indexed(&key.columns)).map(index).collect()
+}
+
 fn outcome(
     facts: &DatabaseFacts<'_>,
     table: &TableSchema,
@@ -104,7 +130,8 @@ fn outcome(
             Some(name) if !column.starts_with('(') => (name, "desc"),
             _ => (column.as_str(), "asc"),
         };
-        let Some(path) = path_of(name, table, columns) else {
+        let computed = || find_computed_path(name, table, columns).filter(|_| index.unique);
+        let Some(path) = path_of(name, table, columns).or_else(computed) else {
             return lost_expression(index, column);
         };
         if !paths.contains(&path) {
@@ -178,6 +205,53 @@ fn outcome(
         }
     }
     IndexOutcome::Body(body)
+}
+
+/// The path of `lower`, `upper` or `trim` of a string, such as `email.$lower`.
+fn find_computed_path(
+    text: &str,
+    table: &TableSchema,
+    columns: &[CollectionColumn],
+) -> Option<String> {
+    let expression = parse_expression(text).ok()?;
+    let (mut operand, mut functions) = (uncast(&expression), Vec::new());
+    while let Some((function, argument)) = split_key_function(operand) {
+        functions.insert(0, function);
+        operand = uncast(argument);
+    }
+    let path = path_of(&format!("({operand})"), table, columns)?;
+    // The string functions would not apply to the stored value of another type.
+    let is_string =
+        |column: &CollectionColumn| column.name != path || column.kind == ColumnKind::Text;
+    let is_supported =
+        (1..=KEY_FUNCTIONS_MAX).contains(&functions.len()) && columns.iter().all(is_string);
+    is_supported.then(|| format!("{path}.{}", functions.join(".")))
+}
+
+/// The native name of a call's function, and its argument.
+fn split_key_function(call: &Expr) -> Option<(&'static str, &Expr)> {
+    match call {
+        Expr::Trim {
+            expr,
+            trim_where: None | Some(TrimWhereField::Both),
+            trim_what: None,
+            trim_characters: None,
+        } => Some(("$trim", &**expr)),
+        Expr::Function(function) => {
+            let FunctionArguments::List(list) = &function.args else { return None };
+            let [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))] = &list.args[..] else {
+                return None;
+            };
+            let name = function.name.to_string().replace('"', "").to_ascii_lowercase();
+            match name.trim_start_matches("pg_catalog.") {
+                "lower" => Some(("$lower", argument)),
+                "upper" => Some(("$upper", argument)),
+                "btrim" => Some(("$trim", argument)),
+                _ => None,
+            }
+        }
+        _ => None,
+    }
 }
 
 /// The path of an indexed column, or of `(data ->> 'city')`.

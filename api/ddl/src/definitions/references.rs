@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::names::{RowKey, collection_of, collections, field_of};
+use super::names::{RowKey, collection_of, collections, field_of, is_app_schema};
 use crate::plan::{NoteKind, PlanNote};
 use crate::{DatabaseSchema, ForeignKey, TableSchema};
 
@@ -25,6 +25,23 @@ pub(super) struct ReferencePlan<'s> {
 /// Foreign keys that have no counterpart, with the reason and what to do.
 type LostKey<'s> = (&'s TableSchema, PlanNote);
 
+/// Whether a key references something other than a table's ID, so that only SQL can enforce it.
+pub(super) fn is_sql_key(schema: &DatabaseSchema, key: &ForeignKey) -> bool {
+    let target = schema.tables.iter().find(|it| it.schema == key.table.0 && it.name == key.table.1);
+    target.is_some_and(|target| {
+        is_app_schema(&target.schema) && !key.references_id(&target.primary_key)
+    })
+}
+
+impl ForeignKey {
+    /// Whether it references the document ID of a table with this primary key.
+    pub(crate) fn references_id(&self, primary_key: &[String]) -> bool {
+        self.columns.len() == 1
+            && primary_key.len() == 1
+            && (self.referred.is_empty() || self.referred == primary_key)
+    }
+}
+
 /// The references of all tables, and notes about the others.
 pub(super) fn references(schema: &DatabaseSchema) -> (Vec<ReferencePlan<'_>>, Vec<LostKey<'_>>) {
     let (mut plans, mut lost): (Vec<ReferencePlan<'_>>, Vec<LostKey<'_>>) =
@@ -33,6 +50,9 @@ pub(super) fn references(schema: &DatabaseSchema) -> (Vec<ReferencePlan<'_>>, Ve
     for (table, _) in &named {
         let table = *table;
         for key in &table.foreign_keys {
+            if schema.runs_in_server && is_sql_key(schema, key) {
+                continue;
+            }
             match reference(table, key, (schema, &named), &plans) {
                 Ok((plan, difference)) => {
                     plans.push(plan);

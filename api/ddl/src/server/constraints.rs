@@ -199,31 +199,33 @@ impl DefinitionReader {
         let target = cursor.read_key()?;
         let referred = cursor.is_at("(").then(|| cursor.read_group(StatementCursor::read_name));
         let referred = referred.transpose()?.unwrap_or_default();
+        if columns.len() > 1 && cursor.is_at("match full") {
+            return Err(cursor.refuse_next("Check that all of the columns or none are null."));
+        }
         cursor.eat_any(&["match simple", "match full"]);
-        let mut on_delete = "no action";
+        let (mut on_delete, mut on_update) = ("no action", "no action");
         while let Some(event) = cursor.eat_any(&["on delete", "on update"]) {
             let action = cursor.eat_any(&["no action", "restrict", "cascade", "set null"]);
             let action = action.ok_or_else(|| cursor.refuse_next("Use SET NULL or a trigger."))?;
             if event == "on delete" {
                 on_delete = action;
-            } else if matches!(action, "cascade" | "set null") {
-                let message = format!(
-                    "ON UPDATE {} on {}({}) acts as ON UPDATE RESTRICT: changing a referenced key \
-                     of {} fails",
-                    action.to_uppercase(),
-                    describe_key(key),
-                    columns.join(", "),
-                    describe_key(&target)
-                );
-                self.notify("warning", message);
+            } else {
+                on_update = action;
             }
         }
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         let stem = format!("{}_{}", key.1, columns.join("_"));
         let name =
             name.unwrap_or_else(|| choose_name(&stem, "fkey", |it| table.has_constraint(it)));
-        let on_delete = on_delete.to_owned();
-        table.foreign_keys.push(ForeignKey { name, columns, table: target, referred, on_delete });
+        let (on_delete, on_update) = (on_delete.to_owned(), on_update.to_owned());
+        table.foreign_keys.push(ForeignKey {
+            name,
+            columns,
+            table: target,
+            referred,
+            on_delete,
+            on_update,
+        });
         Ok(())
     }
 
@@ -339,16 +341,16 @@ fn read_index_key(cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
     } else {
         (cursor.read_name()?, false)
     };
-    if cursor.is_at("collate") {
-        return Err(cursor.refuse_next("Remove it: strings are ordered by code point."));
-    }
-    // Operator classes and the order of nulls only decide which queries use the index.
-    if ![",", ")", "asc", "desc", "nulls"].iter().any(|word| cursor.is_at(word)) {
+    if cursor.eat("collate") {
         cursor.read_key()?;
+    }
+    // Collations, operator classes and the order of nulls only decide which queries use the index.
+    if ![",", ")", "asc", "desc", "nulls"].iter().any(|word| cursor.is_at(word)) {
+        operator_class = cursor.read_key()?.1;
     }
     let is_descending = cursor.eat_any(&["asc", "desc"]) == Some("desc");
     cursor.eat_any(&["nulls first", "nulls last"]);
-    Ok(IndexKey { source, is_expression, is_descending })
+    Ok(IndexKey { source, is_expression, is_descending, operator_class })
 }
 
 fn read_null_treatment(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {

@@ -1,10 +1,11 @@
 //! The catalog records from which the engine compiles tables, types and routines.
 
 use aerodb_proto::{
-    Collection, SqlCheck, SqlColumn, SqlColumnSource, SqlDefinitions, SqlEnum, SqlSchemaUsage,
-    SqlSequence, SqlTableSchema,
+    Collection, SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDefinitions, SqlDomain,
+    SqlEnum, SqlSchemaUsage, SqlSequence, SqlTableSchema,
 };
 
+use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
 use super::model::{
     DefinitionModel, ModelColumn, ModelTable, ObjectKey, ValueSource, name_collection,
 };
@@ -12,6 +13,8 @@ use super::render::{quote_always, render_next_value, render_type};
 use crate::definitions::names::free_name;
 use crate::definitions::tokens::tokenize;
 
+/// The field of a column `id` that is not the whole primary key.
+pub(super) const ID_COLUMN_FIELD: &str = "id_";
 /// The characters of a field in the name of its reference's index.
 const REFERENCE_FIELD_CHARS_MAX: usize = 48;
 
@@ -68,11 +71,43 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
     SqlDefinitions {
         schemas,
         enums: enums.collect(),
+        domains: describe_domains(model),
+        composite_types: describe_composite_types(model),
         sequences: sequences.collect(),
         functions: model.functions.clone(),
+        views: model.views.values().cloned().collect(),
         service_triggers: model.service_triggers.clone(),
         source: String::new(),
     }
+}
+
+fn describe_domains(model: &DefinitionModel) -> Vec<SqlDomain> {
+    let domains = model.domains.iter().map(|((schema, name), domain)| {
+        let checks = domain.checks.iter().map(|check| SqlCheck {
+            name: check.name.clone(),
+            expression: substitute_value(&check.expression, "value"),
+        });
+        SqlDomain {
+            schema: schema.clone(),
+            name: name.clone(),
+            base_type: render_type(&domain.base),
+            not_null: domain.is_not_null,
+            checks: checks.collect(),
+        }
+    });
+    domains.collect()
+}
+
+fn describe_composite_types(model: &DefinitionModel) -> Vec<SqlCompositeType> {
+    let types = model.composite_types.iter().map(|((schema, name), fields)| {
+        let fields = fields.iter().map(|(name, field_type)| SqlColumn {
+            name: name.clone(),
+            sql_type: render_type(field_type),
+            ..SqlColumn::default()
+        });
+        SqlCompositeType { schema: schema.clone(), name: name.clone(), fields: fields.collect() }
+    });
+    types.collect()
 }
 
 /// Whether a collection's own counter of integer IDs stands for the sequence.
@@ -83,6 +118,10 @@ pub(super) fn is_id_counter(model: &DefinitionModel, key: &ObjectKey) -> bool {
     });
     (sequence.start, sequence.increment) == (1, 1)
         && id.is_some_and(|id| id.source.sequence() == Some(key))
+        && {
+            let columns = model.tables.values().flat_map(|table| &table.columns);
+            columns.filter(|column| column.source.sequence() == Some(key)).count() == 1
+        }
 }
 
 /// Whether the IDs of a table or native collection are integers.
@@ -115,8 +154,8 @@ pub(super) fn describe_table(
         .then(|| (free_name(&format!("{}_pkey", key.1), |_| false), &table.primary_key_name));
     let indexes = table.indexes.iter().map(|it| (free_name(&it.name, |_| false), &it.name));
     let references = table.foreign_keys.iter().filter_map(|foreign_key| {
-        let column = foreign_key.columns.first()?;
-        let field = if is_id(table, column) { "id" } else { column.as_str() };
+        let column = foreign_key.columns.first().filter(|_| has_reference(model, foreign_key))?;
+        let field = find_own_field(table, column).unwrap_or(column.as_str());
         let plain = |it: char| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' };
         let stem: String = field.chars().take(REFERENCE_FIELD_CHARS_MAX).map(plain).collect();
         Some((format!("_ref_{stem}"), &foreign_key.name))
@@ -132,11 +171,22 @@ pub(super) fn describe_table(
         source: String::new(),
         constraint_names: names.map(|(native, name)| (native, name.clone())).collect(),
         primary_key_name: table.primary_key_name.clone(),
+        foreign_keys: table
+            .foreign_keys
+            .iter()
+            .filter_map(|it| describe_foreign_key(model, it))
+            .collect(),
+        referenced_by: list_referrers(model, key),
     }
 }
 
 fn is_id(table: &ModelTable, column: &str) -> bool {
     table.primary_key == [column]
+}
+
+/// The field that stores a column, if it does not have the column's name.
+fn find_own_field(table: &ModelTable, column: &str) -> Option<&'static str> {
+    if is_id(table, column) { Some("id") } else { (column == "id").then_some(ID_COLUMN_FIELD) }
 }
 
 fn describe_column(model: &DefinitionModel, table: &ModelTable, column: &ModelColumn) -> SqlColumn {
@@ -160,14 +210,19 @@ fn describe_column(model: &DefinitionModel, table: &ModelTable, column: &ModelCo
             (SqlColumnSource::Default, next_value(sequence))
         }
     };
-    let mut targets = table.foreign_keys.iter().filter(|key| key.columns == [column.name.as_str()]);
+    let mut targets = table
+        .foreign_keys
+        .iter()
+        .filter(|key| key.columns == [column.name.as_str()] && has_reference(model, key));
+    let labels = base.named().and_then(|key| model.enums.get(key));
     SqlColumn {
         name: column.name.clone(),
         sql_type: render_type(base),
         not_null: column.is_not_null || domain.is_some_and(|domain| domain.is_not_null),
         source: source.into(),
         expression,
-        field: if is_id { "id".to_owned() } else { String::new() },
+        field: find_own_field(table, &column.name).unwrap_or_default().to_owned(),
+        enum_labels: labels.cloned().unwrap_or_default(),
         stores_integer_id: base.is_integer()
             && (is_id || targets.any(|key| has_integer_ids(model, &key.table))),
     }

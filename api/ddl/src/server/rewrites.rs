@@ -1,7 +1,7 @@
 //! Finds the changes that would have to rewrite or validate existing rows.
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
+use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema};
 use aerodb_sql::SqlValue;
 
 use super::model::{DefinitionModel, ModelTable, ObjectKey, describe_key, mentions};
@@ -46,8 +46,14 @@ pub(super) fn describe_rewrite(
     const COPY: &str = "create a new table and copy the rows";
     let (change, alternative) = if old.record.primary_key != new.record.primary_key {
         ("changing the primary key".to_owned(), COPY)
+    } else if changes_id_counter(old.record, new.record) {
+        ("changing the sequence of the primary key".to_owned(), COPY)
     } else if let Some(change) = find_changed_column(old, new) {
         change
+    } else if let Some(foreign_key) = list_new_keys(Some(old.record), new.record)
+        .find(|it| it.columns.iter().all(|name| old.find_column(name).is_some()))
+    {
+        (format!("validating foreign key {}", foreign_key.name), COPY)
     } else if let Some(column) = new.record.columns.iter().find(|column| {
         old.find_column(&column.name).is_none()
             && (column.not_null || column.source() != SqlColumnSource::Plain)
@@ -72,6 +78,35 @@ pub(super) fn describe_rewrite(
          sql --batched`); otherwise {alternative}",
         describe_key(key)
     ))
+}
+
+/// Whether the collection's counter of IDs and a sequence replace each other. Neither knows the
+/// numbers that the other has assigned.
+pub(super) fn changes_id_counter(old: &SqlTableSchema, new: &SqlTableSchema) -> bool {
+    let has_expression = |record: &SqlTableSchema| {
+        let mut ids = record.columns.iter().filter(|it| it.field == "id" && it.stores_integer_id);
+        ids.any(|id| !id.expression.is_empty())
+    };
+    let is_counted = |record: &SqlTableSchema| {
+        let mut ids = record.columns.iter().filter(|it| it.field == "id" && it.stores_integer_id);
+        ids.any(|id| id.expression.is_empty() && id.source() != SqlColumnSource::Plain)
+    };
+    (is_counted(old) && has_expression(new)) || (has_expression(old) && is_counted(new))
+}
+
+/// The foreign keys without a native reference that the rows of `old` need not satisfy.
+pub(super) fn list_new_keys<'t>(
+    old: Option<&'t SqlTableSchema>,
+    new: &'t SqlTableSchema,
+) -> impl Iterator<Item = &'t SqlForeignKey> {
+    new.foreign_keys.iter().filter(move |key| {
+        let is_same = |known: &SqlForeignKey| {
+            known.collection == key.collection
+                && known.columns == key.columns
+                && known.referenced == key.referenced
+        };
+        !key.has_reference && !old.is_some_and(|old| old.foreign_keys.iter().any(is_same))
+    })
 }
 
 fn find_changed_column(

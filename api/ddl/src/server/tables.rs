@@ -82,7 +82,7 @@ impl DefinitionReader {
         Ok(())
     }
 
-    fn check_table_name(&self, key: &ObjectKey) -> SqlResult<()> {
+    pub(super) fn check_table_name(&self, key: &ObjectKey) -> SqlResult<()> {
         let (model, collection) = (&self.model, name_collection(key));
         if model.tables.len() + model.native_collections.len() >= COLLECTIONS_MAX {
             return Err(exceed("collections_max", COLLECTIONS_MAX));
@@ -122,6 +122,9 @@ impl DefinitionReader {
         self.edit_table(key, USE_COLLECTION_API)?.columns.push(column);
         self.is_stale = true;
         while !cursor.is_done() && !cursor.is_at(",") && !cursor.is_at(")") {
+            if read_collation(cursor)? {
+                continue;
+            }
             let mut unnamed = *cursor;
             if unnamed.eat("constraint") {
                 unnamed.read_name()?;
@@ -180,6 +183,9 @@ impl DefinitionReader {
         let is_optional = cursor.eat("if exists");
         cursor.eat("only");
         let key = cursor.read_key()?;
+        if self.model.views.contains_key(&key) {
+            return self.change_view(cursor, &key);
+        }
         if self.model.sequences.contains_key(&key) {
             return read_owner(cursor);
         }
@@ -246,11 +252,17 @@ impl DefinitionReader {
             Some("drop") => self.drop_column(cursor, key),
             Some("alter") => self.alter_column(cursor, key),
             Some(_) => self.validate_constraint(cursor, key),
-            None if ["rename to", "rename constraint", "set schema"]
-                .iter()
-                .any(|it| cursor.is_at(it)) =>
-            {
-                Err(cursor.refuse_next("Create it under the new name, and copy the rows."))
+            None if cursor.is_at("rename to") => {
+                cursor.expect("rename to")?;
+                self.rename_table(key, (key.0.clone(), cursor.read_name()?))
+            }
+            None if cursor.is_at("set schema") => {
+                cursor.expect("set schema")?;
+                self.rename_table(key, (cursor.read_name()?, key.1.clone()))
+            }
+            None if cursor.is_at("rename constraint") => {
+                cursor.expect("rename constraint")?;
+                self.rename_constraint(cursor, key)
             }
             None if cursor.is_at("rename") => {
                 cursor.expect("rename")?;
@@ -311,6 +323,7 @@ impl DefinitionReader {
                 let column_type = self.read_type(cursor)?;
                 self.edit_column(key, &name)?.column_type = column_type;
                 (self.is_stale, self.revalidates_all) = (true, true);
+                read_collation(cursor)?;
                 if cursor.eat("using") {
                     cursor.read_expression(&[","])?;
                     self.edit_table(key, USE_COLLECTION_API)?.rewritten_columns.insert(name);
@@ -325,6 +338,20 @@ impl DefinitionReader {
 fn report_duplicate_column(name: &str, table: &ObjectKey) -> SqlError {
     let table = describe_key(table);
     SqlError::new("42701", format!("column \"{name}\" of relation \"{table}\" already exists"))
+}
+
+/// Reads a `COLLATE` clause, if there is one. It must name the order that all text has.
+fn read_collation(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
+    let start = *cursor;
+    if !cursor.eat("collate") {
+        return Ok(false);
+    }
+    let name = cursor.read_key()?.1;
+    if matches!(name.split(['-', '_', '.']).next(), Some("default" | "en" | "und" | "unicode")) {
+        return Ok(true);
+    }
+    let alternative = "Remove it: text sorts by the Unicode root collation, as English does.";
+    Err(start.locate(refuse(&format!("the collation \"{name}\""), alternative)))
 }
 
 fn read_serial_type(cursor: &mut StatementCursor<'_>) -> Option<ColumnType> {

@@ -1,4 +1,4 @@
-//! Column types, enums and domains.
+//! Column types, enums, domains and composite types.
 
 use std::collections::BTreeSet;
 
@@ -33,6 +33,7 @@ impl DefinitionReader {
         let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(element);
         let printed = parser.and_then(|mut it| it.parse_data_type()).map(|it| type_text(&it));
         let element = match printed {
+            Ok(_) if key.1 == "tsvector" => ElementType::BuiltIn(key.1),
             Ok(_) if key.1 == "vector" => {
                 let dimensions = name.eat("(").then(|| name.read_integer()).transpose()?;
                 let dimensions = dimensions.map(|count| format!("({count})")).unwrap_or_default();
@@ -40,6 +41,10 @@ impl DefinitionReader {
             }
             Ok(printed) if !printed.contains('.') && is_built_in(&printed) => {
                 ElementType::BuiltIn(printed)
+            }
+            _ if self.model.composite_types.contains_key(&key) => {
+                let what = "a composite type in a column or in another type";
+                return Err(start.locate(refuse(what, "Use jsonb.")));
             }
             _ if is_array && self.model.domains.contains_key(&key) => {
                 return Err(start.locate(refuse("an array of a domain", "Use its base type.")));
@@ -59,11 +64,13 @@ impl DefinitionReader {
         Ok(key)
     }
 
-    pub(super) fn create_enum(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+    pub(super) fn create_type(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let key = self.read_new_type_name(cursor)?;
+        if cursor.is_at("as (") {
+            return self.create_composite_type(cursor, key);
+        }
         if !cursor.eat("as enum") {
-            let alternative = "Use jsonb for columns, and RETURNS TABLE for functions.";
-            return Err(cursor.locate(refuse("a type that is not an enum", alternative)));
+            return Err(cursor.refuse_next("Use an enum, a composite type or a domain."));
         }
         let labels = if cursor.eat("( )") {
             Vec::new()
@@ -78,6 +85,29 @@ impl DefinitionReader {
             return Err(report_duplicate_label(label));
         }
         self.model.enums.insert(key, labels);
+        self.is_stale = true;
+        Ok(())
+    }
+
+    fn create_composite_type(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: ObjectKey,
+    ) -> SqlResult<()> {
+        cursor.expect("as")?;
+        let fields =
+            cursor.read_group(|cursor| Ok((cursor.read_name()?, self.read_type(cursor)?)))?;
+        let mut names = BTreeSet::new();
+        for (name, field_type) in &fields {
+            if !names.insert(name) {
+                let message = format!("column \"{name}\" specified more than once");
+                return Err(SqlError::new("42701", message));
+            }
+            if self.model.find_domain(field_type).is_some() {
+                return Err(refuse("a domain in a composite type", "Use its base type."));
+            }
+        }
+        self.model.composite_types.insert(key, fields);
         self.is_stale = true;
         Ok(())
     }
@@ -137,6 +167,7 @@ impl DefinitionReader {
             }
         }
         self.model.domains.insert(key, domain);
+        self.is_stale = true;
         Ok(())
     }
 }

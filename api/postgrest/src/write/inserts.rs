@@ -11,7 +11,7 @@ use http::StatusCode;
 
 use super::{ROUNDS_MAX, RowWrite, set};
 use crate::embed::query;
-use crate::embedded_order::date_time_fields;
+use crate::embedded_order::{date_time_fields, list_sql_columns};
 use crate::error::{RestError, RestFailure};
 use crate::request::ConflictResolution;
 use crate::row_keys::{RowKey, RowKeys, existing};
@@ -128,7 +128,8 @@ impl RowWrite<'_> {
         if let Some(order) = selection.order.as_deref() {
             let date_times = date_time_fields(self.state, self.collection);
             let order = query(&[], Some(order), &self.types, Vec::new())?.order;
-            let order = order.comparing_date_times(&date_times);
+            let columns = list_sql_columns(self.state, self.collection);
+            let order = order.comparing_date_times(&date_times).with_column_types(&columns);
             let mut sorted = Vec::with_capacity(rows.len());
             for row in rows {
                 let key = order.key(&row.parsed()?);

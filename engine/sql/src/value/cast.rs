@@ -134,7 +134,9 @@ impl SqlValue {
             }
             (Array(items), To::Array(element)) => {
                 let from = source.element().unwrap_or(&To::Unknown);
-                let items = items.iter().map(|item| item.clone().cast(from, element, meter));
+                let (from, to) =
+                    if self.is_multidimensional() { (source, target) } else { (from, &**element) };
+                let items = items.iter().map(|item| item.clone().cast(from, to, meter));
                 Self::array(items.collect::<SqlResult<_>>()?)
             }
             (Row(from, values), To::Row(to)) => {

@@ -1,7 +1,9 @@
 //! SQL values, their order and their size.
 
 pub(crate) mod cast;
+pub(crate) mod collation;
 pub(crate) mod decimal;
+mod dimensions;
 pub(crate) mod json;
 pub(crate) mod stored;
 pub(crate) mod text;
@@ -14,7 +16,8 @@ use std::sync::Arc;
 
 use crate::{EnumType, ExactDecimal, JsonValue, RowType, TimeInterval};
 
-/// A value. Clones are cheap. The order is that of `ORDER BY`: nulls are equal and last.
+/// A value. Clones are cheap. In its order, nulls are equal and last, and text sorts by code point.
+/// `ORDER BY` uses [`Self::collate`].
 #[derive(Clone, Debug, Default)]
 pub enum SqlValue {
     /// `NULL`, of any type.
@@ -52,7 +55,7 @@ pub enum SqlValue {
     Vector(Arc<[f32]>),
     /// A label of an enum, by position.
     Enum(Arc<EnumType>, usize),
-    /// A one-dimensional array.
+    /// An array. Its elements are arrays if it has more than one dimension.
     Array(SharedList<SqlValue>),
     /// A row or record.
     Row(Arc<RowType>, SharedList<SqlValue>),

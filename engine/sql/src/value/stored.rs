@@ -70,8 +70,16 @@ impl SqlValue {
                 super::cast::check_integer(number.to_integer(), target)?
             }
             (JsonValue::Array(items), SqlType::Array(element)) => {
-                let items = items.iter().map(|item| Self::from_json(item, element));
-                Self::array(items.collect::<SqlResult<_>>()?)
+                // An element of these types can itself be a JSON array.
+                let is_flat = matches!(
+                    **element,
+                    SqlType::Json | SqlType::Jsonb | SqlType::Dynamic | SqlType::Vector(_)
+                );
+                let read = |item: &JsonValue| match item {
+                    JsonValue::Array(_) if !is_flat => Self::from_json(item, target),
+                    _ => Self::from_json(item, element),
+                };
+                Self::build_rectangular(items.iter().map(read).collect::<SqlResult<_>>()?)?
             }
             (JsonValue::Object(_), SqlType::Row(row)) => Self::row(row, row.read_document(json)?),
             _ => Self::parse(&json.to_string(), target)?,

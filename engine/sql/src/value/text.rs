@@ -3,6 +3,7 @@
 use std::fmt::{self, Write};
 
 use super::cast::check_integer;
+use super::dimensions::DIMENSIONS_MAX;
 use super::time::{self, DAY, DateTimeInput};
 use crate::{ExactDecimal, JsonValue, SqlResult, SqlType, SqlValue, TimeInterval};
 
@@ -50,7 +51,9 @@ fn write_items(f: &mut fmt::Formatter<'_>, items: &[SqlValue], is_array: bool) -
         let text = item.to_string();
         let is_special =
             |c: char| [open, close, ',', '"', '\\'].contains(&c) || c.is_ascii_whitespace();
-        if text.is_empty()
+        if is_array && matches!(item, SqlValue::Array(_)) {
+            f.write_str(&text)?;
+        } else if text.is_empty()
             || text.contains(is_special)
             || is_array && text.eq_ignore_ascii_case("null")
         {
@@ -95,38 +98,68 @@ impl fmt::Display for SqlValue {
     }
 }
 
-/// Splits an array literal into its elements.
-fn split_array(text: &str) -> SqlResult<Vec<Option<String>>> {
+/// The length of the array literal at the start of `text`.
+fn measure_subarray(text: &str) -> Option<usize> {
+    let (mut depth, mut is_quoted, mut bytes) = (0_usize, false, text.bytes().enumerate());
+    loop {
+        match bytes.next()? {
+            (_, b'\\') => {
+                bytes.next()?;
+            }
+            (_, b'"') => is_quoted = !is_quoted,
+            (_, b'{') if !is_quoted => depth += 1,
+            (at, b'}') if !is_quoted && depth == 1 => return Some(at + 1),
+            (_, b'}') if !is_quoted => depth = depth.checked_sub(1)?,
+            _ => {}
+        }
+    }
+}
+
+/// Reads an array literal that is nested in `depth` others.
+fn parse_array(text: &str, element: &SqlType, depth: usize) -> SqlResult<SqlValue> {
+    if depth >= DIMENSIONS_MAX {
+        bail!("54000", "an array can have at most {DIMENSIONS_MAX} dimensions");
+    }
     let malformed = || error!("22P02", "malformed array literal: \"{text}\"");
     let inner = text.trim_ascii().strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
     let mut rest = inner.ok_or_else(malformed)?.trim_ascii();
     let mut items = Vec::new();
     while !rest.is_empty() {
         if rest.starts_with('{') {
-            refuse!("a multidimensional array", "Use jsonb.");
+            let (subarray, after) = rest.split_at(measure_subarray(rest).ok_or_else(malformed)?);
+            items.push(parse_array(subarray, element, depth + 1)?);
+            rest = after.trim_ascii();
+        } else {
+            let (item, after) = split_element(rest).ok_or_else(malformed)?;
+            items.push(item.map_or(Ok(SqlValue::Null), |it| SqlValue::parse(&it, element))?);
+            rest = after.trim_ascii();
         }
-        let is_quoted = rest.starts_with('"');
-        let (mut item, mut characters) = (String::new(), rest[usize::from(is_quoted)..].chars());
-        while is_quoted || !matches!(characters.clone().next(), None | Some(',')) {
-            match characters.next().ok_or_else(malformed)? {
-                '\\' => item.push(characters.next().ok_or_else(malformed)?),
-                '"' if is_quoted => break,
-                '"' | '{' | '}' if !is_quoted => return Err(malformed()),
-                other => item.push(other),
-            }
-        }
-        items.push(match item.trim_ascii() {
-            _ if is_quoted => Some(item),
-            "" => return Err(malformed()),
-            bare => (!bare.eq_ignore_ascii_case("null")).then(|| bare.to_owned()),
-        });
-        rest = characters.as_str().trim_ascii();
         if !rest.is_empty() {
             let next = rest.strip_prefix(',').filter(|next| !next.is_empty());
             rest = next.ok_or_else(malformed)?.trim_ascii();
         }
     }
-    Ok(items)
+    SqlValue::build_rectangular(items)
+}
+
+/// The element at the start of `text`, which is `None` for `NULL`, and the text after it.
+fn split_element(text: &str) -> Option<(Option<String>, &str)> {
+    let is_quoted = text.starts_with('"');
+    let (mut item, mut characters) = (String::new(), text[usize::from(is_quoted)..].chars());
+    while is_quoted || !matches!(characters.clone().next(), None | Some(',')) {
+        match characters.next()? {
+            '\\' => item.push(characters.next()?),
+            '"' if is_quoted => break,
+            '"' | '{' | '}' if !is_quoted => return None,
+            other => item.push(other),
+        }
+    }
+    let item = match item.trim_ascii() {
+        _ if is_quoted => Some(item),
+        "" => return None,
+        bare => (!bare.eq_ignore_ascii_case("null")).then(|| bare.to_owned()),
+    };
+    Some((item, characters.as_str()))
 }
 
 pub(crate) fn build_vector(parts: Vec<f32>, dimensions: Option<u32>) -> SqlResult<SqlValue> {
@@ -238,12 +271,7 @@ impl SqlValue {
                 Some(index) => Self::Enum(enum_type.clone(), index),
                 None => bail!("22P02", "invalid input value for enum {target}: \"{text}\""),
             },
-            SqlType::Array(element) => {
-                let parse = |item: Option<String>| {
-                    item.map_or(Ok(Self::Null), |it| Self::parse(&it, element))
-                };
-                Self::array(split_array(text)?.into_iter().map(parse).collect::<SqlResult<_>>()?)
-            }
+            SqlType::Array(element) => parse_array(text, element, 0)?,
             SqlType::Row(_) | SqlType::Record => {
                 refuse!("a row written as a string", "Use ROW(...).")
             }

@@ -58,7 +58,7 @@ pub enum SqlType {
     Vector(Option<u32>),
     /// An enum.
     Enum(Arc<EnumType>),
-    /// A one-dimensional array.
+    /// An array with any number of dimensions.
     Array(Arc<SqlType>),
     /// A row with known fields.
     Row(Arc<RowType>),

@@ -32,7 +32,7 @@ pub(super) enum RowChange {
     Written {
         before: Option<DocumentRecord>,
     },
-    /// `cascades` is false if the row's key changed, which no foreign key follows.
+    /// `cascades` is false if the row's key changed, so that no `ON DELETE` action applies.
     Removed {
         cascades: bool,
     },

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use aerodb_proto::{OnConflict, Refusal};
 use aerodb_sql::{HostWrite, RequestRegexes, RowOperation, SqlError, SqlResult, SqlSession};
 
+use super::foreign_keys::KeyChange;
 use super::with_session;
 use crate::credential::{ADMIN, USERS};
 use crate::decide::change::DocumentPatch;
@@ -31,6 +32,10 @@ const SESSION_ROWS_MAX: usize = 32;
 pub(in crate::decide) struct NativeState {
     /// Stored rows whose AFTER triggers have not fired yet.
     queued: Vec<HostWrite>,
+    /// Writes whose foreign keys have not been checked yet.
+    key_changes: Vec<KeyChange>,
+    /// Those of them that the next SQL statement takes over.
+    pub(super) settling: Vec<KeyChange>,
     regexes: RequestRegexes,
     file_move: Option<moves::FileMove>,
     /// The command writes a user. Its triggers run without a caller, as they do in Supabase, whose
@@ -46,6 +51,8 @@ impl NativeState {
     /// Drops the AFTER triggers of writes that were rolled back.
     pub(in crate::decide) fn discard_queued(&mut self) {
         self.queued.clear();
+        self.key_changes.clear();
+        self.settling.clear();
     }
 }
 
@@ -133,8 +140,20 @@ impl OverlayWriter<'_> {
         Ok(Some(table.clone()))
     }
 
-    /// Ends a statement by firing the AFTER triggers of its rows.
+    /// Runs the actions of the foreign keys that SQL enforces, and checks these keys.
+    fn settle_keys(&mut self, changes: Vec<KeyChange>) -> Result<(), DecideError> {
+        let mut changes = changes.into_iter();
+        while changes.len() > 0 {
+            self.overlay.sql.native.settling = changes.by_ref().take(SESSION_ROWS_MAX).collect();
+            self.run_for_rows(0, |session, regexes| session.settle_constraints(regexes))?;
+        }
+        Ok(())
+    }
+
+    /// Ends a statement by settling its foreign keys and firing the AFTER triggers of its rows.
     pub(in crate::decide) fn fire_after_triggers(&mut self) -> Result<(), DecideError> {
+        let key_changes = std::mem::take(&mut self.overlay.sql.native.key_changes);
+        self.settle_keys(key_changes)?;
         let mut queued = std::mem::take(&mut self.overlay.sql.native.queued).into_iter();
         while queued.len() > 0 {
             let writes = queued.by_ref().take(SESSION_ROWS_MAX).collect();

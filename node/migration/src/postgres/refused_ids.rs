@@ -1,4 +1,4 @@
-//! Integer ids that no collection takes: those of 0 and below.
+//! Negative integer IDs, which no collection accepts.
 
 use crate::postgres::TableSchema;
 use crate::postgres::rows::{RowFormat, RowPart, RowSource};
@@ -6,7 +6,7 @@ use crate::postgres::table_reader::TableReader;
 use crate::{NoteKind, PlanNote};
 
 /// Beginnings of rows with such an id in the first column, behind the end of a line.
-const REFUSED_BEGINNINGS: [&[u8]; 4] = [b"\n-", b"\n0\t", b"\n0\n", b"\n0\r"];
+const REFUSED_BEGINNINGS: [&[u8]; 1] = [b"\n-"];
 
 /// Says how many rows of a table have an id that its collection refuses.
 pub(crate) fn refused_ids(table: &TableSchema, parts: &[RowPart]) -> Option<PlanNote> {
@@ -15,7 +15,7 @@ pub(crate) fn refused_ids(table: &TableSchema, parts: &[RowPart]) -> Option<Plan
     if !matches!(&*column.sql_type, "integer" | "bigint" | "smallint") {
         return None;
     }
-    let condition = format!("WHERE \"{}\" <= 0", key.replace('"', "\"\""));
+    let condition = format!("WHERE \"{}\" < 0", key.replace('"', "\"\""));
     let parts = parts.iter().filter(|part| may_have_refused_ids(part, table, key));
     let parts: Vec<RowPart> = parts.map(|part| part.narrowed(&condition)).collect();
     let (mut reader, mut position) = (TableReader::new(&parts, Vec::new()), None);
@@ -28,7 +28,7 @@ pub(crate) fn refused_ids(table: &TableSchema, parts: &[RowPart]) -> Option<Plan
         })
     });
     // A row that cannot be read is reported when it should come.
-    let mut refused = ids.filter_map(|id| id.ok().flatten()).filter(|id| *id <= 0);
+    let mut refused = ids.filter_map(|id| id.ok().flatten()).filter(|id| *id < 0);
     let first = refused.next()?;
     let count = 1 + refused.count();
     Some(PlanNote {
@@ -36,7 +36,7 @@ pub(crate) fn refused_ids(table: &TableSchema, parts: &[RowPart]) -> Option<Plan
         subject: format!("column {key}"),
         place: table.place.clone(),
         text: format!(
-            "integer IDs start at 1: rows with an ID of 0 or less, and rows that reference them, \
+            "integer IDs start at 0: rows with a negative ID, and rows that reference them, \
              are not migrated ({count}, such as {first})"
         ),
         advice: format!(

@@ -1,5 +1,6 @@
 //! JSON that another product has stored, as it is written there: no number is rounded on its way.
 
+use std::collections::HashMap;
 use std::fmt;
 
 use serde::de::{MapAccess, Visitor};
@@ -19,6 +20,39 @@ pub(crate) fn plain_json(
     depth: usize,
     document: &mut DocumentConversion<'_>,
 ) -> serde_json::Result<String> {
+    convert_json(json, depth, false, document)
+}
+
+/// Like [`plain_json`], for the value of a JSON column, which keeps all of its keys.
+pub(crate) fn column_json(
+    json: &str,
+    depth: usize,
+    document: &mut DocumentConversion<'_>,
+) -> serde_json::Result<String> {
+    convert_json(json, depth, true, document)
+}
+
+/// The text of an object. As in `jsonb`, the last of several equal keys counts.
+fn join_members(members: &[(String, String)], document: &mut DocumentConversion<'_>) -> String {
+    let last: HashMap<&str, usize> = members.iter().map(|it| it.0.as_str()).zip(0..).collect();
+    let mut kept = Vec::with_capacity(last.len());
+    for (position, (name, value)) in members.iter().enumerate() {
+        if last[name.as_str()] == position {
+            kept.push(format!("{}:{value}", quoted(name)));
+        } else {
+            let text = "appears twice in one object; the last value is kept";
+            document.changed(&format!("field `{name}`"), text, "");
+        }
+    }
+    format!("{{{}}}", kept.join(","))
+}
+
+fn convert_json(
+    json: &str,
+    depth: usize,
+    keeps_names: bool,
+    document: &mut DocumentConversion<'_>,
+) -> serde_json::Result<String> {
     let json = json.trim();
     match json.as_bytes().first() {
         Some(b'[' | b'{') if depth > DEPTH_MAX => {
@@ -29,7 +63,7 @@ pub(crate) fn plain_json(
             let items: Vec<&RawValue> = serde_json::from_str(json)?;
             let items: Vec<String> = items
                 .into_iter()
-                .map(|item| plain_json(item.get(), depth + 1, document))
+                .map(|item| convert_json(item.get(), depth + 1, keeps_names, document))
                 .collect::<serde_json::Result<_>>()?;
             Ok(format!("[{}]", items.join(",")))
         }
@@ -37,8 +71,13 @@ pub(crate) fn plain_json(
             let members = members_of(json)?;
             let members: Vec<(String, String)> = members
                 .into_iter()
-                .map(|(name, value)| Ok((name, plain_json(value.get(), depth + 1, document)?)))
+                .map(|(name, value)| {
+                    Ok((name, convert_json(value.get(), depth + 1, keeps_names, document)?))
+                })
                 .collect::<serde_json::Result<_>>()?;
+            if keeps_names {
+                return Ok(join_members(&members, document));
+            }
             // A value never is a whole document.
             Ok(document.object(members, depth.max(2)))
         }

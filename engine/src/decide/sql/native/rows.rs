@@ -7,6 +7,7 @@ use aerodb_sql::{
     contain_panics,
 };
 
+use super::super::foreign_keys::KeyChange;
 use super::{WriteOrigin, refuse_sql};
 use crate::credential::AccessOperation;
 use crate::decide::documents::{
@@ -62,7 +63,7 @@ impl OverlayWriter<'_> {
                 self.prepare_service_row(table, (sent, &render(sent)), old, former)?;
             (write, document, RowVerdict::Accepted)
         };
-        let is_unchanged = matches!(origin, WriteOrigin::Patch(_))
+        let is_unchanged = matches!(origin, WriteOrigin::Patch(it) if !self.writes_hidden_field(to, it))
             && existing.as_ref().is_some_and(|it| has_content(it, &document));
         let body = match &existing {
             Some(existing) if is_unchanged => existing.body.clone(),
@@ -83,6 +84,7 @@ impl OverlayWriter<'_> {
             return self.resolve_conflict((to, table), &id, (sent, &document), on_conflict);
         }
         let is_created = existing.is_none();
+        let is_moved = !is_created && document.id != sent.id;
         let written = match existing {
             Some(existing) if is_unchanged => {
                 self.check_not_rewritten(to, &sent.id, &existing)?;
@@ -106,6 +108,7 @@ impl OverlayWriter<'_> {
         if table.kind != TableKind::Collection && !is_created && write.assigned.is_empty() {
             return Ok(written);
         }
+        self.queue_key_change(table, &write, is_moved.then_some(sent.id.as_str()))?;
         self.queue_after_triggers(write);
         Ok(WrittenDocument { created: is_created, ..written })
     }
@@ -125,6 +128,7 @@ impl OverlayWriter<'_> {
         }
         self.check_not_rewritten(to, id, &existing)?;
         self.overlay.stage_document(to.id, id, Some(existing), None);
+        self.queue_key_change(table, &write, None)?;
         self.queue_after_triggers(write);
         Ok(true)
     }
@@ -158,6 +162,8 @@ impl OverlayWriter<'_> {
                 .is_none_or(|at| definition.columns[at].source == ColumnSource::Plain);
         // Otherwise the primary key's default or a trigger provides the ID.
         let has_id = !origin.is_id_generated() || is_counted || definition.is_schemaless;
+        // Only an update of the primary key through `/rest/v1` has the ID among its fields.
+        let id = fields.get("id").and_then(Value::as_str).unwrap_or(id);
         let new = table.read_values(has_id.then_some(id), fields).map_err(refuse_sql)?;
         let mut assigned = match origin {
             // Without columns, there are no defaults for the named fields to override.
@@ -258,7 +264,7 @@ impl OverlayWriter<'_> {
         if id == sent.id && fields == sent.fields {
             return Ok(sent.clone());
         }
-        let document = prepare::put(&id, &fields, self.limits);
+        let document = prepare::put(&id, &fields, &table.adjust_limits(self.limits));
         document.map_err(|error| refusal(error.code, error.message).into())
     }
 
@@ -281,7 +287,6 @@ impl OverlayWriter<'_> {
                 return Ok(Some(existing));
             }
             self.overlay.stage_document(to.id, old_id, Some(existing), None);
-            references::ReferenceChecks::default().check_unreferenced(self, to.id, old_id)?;
         }
         if self.overlay.document(to.id, new_id)?.is_some() {
             return Err(already_exists(&to.name, new_id).into());
@@ -303,6 +308,32 @@ impl OverlayWriter<'_> {
                 Err(refuse_sql(SqlError::new("27000", message)))
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Queues a stored write for the foreign keys that SQL enforces. If it has moved the row away
+    /// from `vacated_id`, references are settled at once, because they would take it for a delete.
+    fn queue_key_change(
+        &mut self,
+        table: &MappedTable,
+        write: &HostWrite,
+        vacated_id: Option<&str>,
+    ) -> Result<(), DecideError> {
+        let change = KeyChange::describe(table, write.old.as_ref(), write.new.as_deref());
+        match (change.filter(|_| !self.overlay.sql.skips_triggers), vacated_id) {
+            (Some(mut change), Some(id))
+                if !self.overlay.catalog().referrers(table.id()).is_empty() =>
+            {
+                change.vacated_id = Some(id.to_owned());
+                self.settle_keys(vec![change])
+            }
+            (None, Some(id)) => {
+                references::ReferenceChecks::default().check_unreferenced(self, table.id(), id)
+            }
+            (change, _) => {
+                self.overlay.sql.native.key_changes.extend(change);
+                Ok(())
+            }
         }
     }
 

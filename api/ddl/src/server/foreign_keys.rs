@@ -1,0 +1,165 @@
+//! The foreign keys that SQL enforces: those of several columns or to unique columns, and the
+//! `ON UPDATE` actions of all others.
+
+use aerodb_proto::{SqlForeignKey, SqlKeyAction};
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::cursor::{advise, refuse};
+use super::model::{
+    ColumnType, DefinitionModel, ElementType, ModelTable, ObjectKey, ValueSource, describe_key,
+    name_collection,
+};
+use super::render::{quote_always, quote_key};
+use crate::ForeignKey;
+
+/// Whether a native reference checks the key.
+pub(super) fn has_reference(model: &DefinitionModel, key: &ForeignKey) -> bool {
+    model.tables.get(&key.table).is_none_or(|target| key.references_id(&target.primary_key))
+}
+
+fn list_referenced<'k>(key: &'k ForeignKey, target: &'k ModelTable) -> &'k [String] {
+    if key.referred.is_empty() { &target.primary_key } else { &key.referred }
+}
+
+fn read_action(action: &str) -> SqlKeyAction {
+    match action {
+        "cascade" => SqlKeyAction::Cascade,
+        "set null" => SqlKeyAction::SetNull,
+        _ => SqlKeyAction::Restrict,
+    }
+}
+
+/// The record of a key, unless a native reference does all that it asks for. Only the rows of SQL
+/// tables can change their IDs.
+pub(super) fn describe_foreign_key(
+    model: &DefinitionModel,
+    key: &ForeignKey,
+) -> Option<SqlForeignKey> {
+    let target = model.tables.get(&key.table)?;
+    let (has_reference, on_update) = (has_reference(model, key), read_action(&key.on_update));
+    (!has_reference || on_update != SqlKeyAction::Restrict).then(|| SqlForeignKey {
+        name: key.name.clone(),
+        columns: key.columns.clone(),
+        collection: name_collection(&key.table),
+        referenced: list_referenced(key, target).to_vec(),
+        on_delete: read_action(&key.on_delete).into(),
+        on_update: on_update.into(),
+        has_reference,
+    })
+}
+
+/// The collections that have such a record for `target`.
+pub(super) fn list_referrers(model: &DefinitionModel, target: &ObjectKey) -> Vec<String> {
+    let is_recorded =
+        |key: &ForeignKey| key.table == *target && describe_foreign_key(model, key).is_some();
+    let tables = model.tables.iter().filter(|(_, it)| it.foreign_keys.iter().any(is_recorded));
+    tables.map(|(key, _)| name_collection(key)).collect()
+}
+
+/// The condition for the rows of the table `alias` that violate a key to `target`.
+pub(super) fn render_violation(key: &SqlForeignKey, alias: &str, target: &ObjectKey) -> String {
+    let (mut present, mut equal) = (Vec::new(), Vec::new());
+    for (column, referenced) in key.columns.iter().zip(&key.referenced) {
+        let column = format!("{}.{}", quote_always(alias), quote_always(column));
+        present.push(format!("{column} is not null"));
+        equal.push(format!("aerodb_target.{} = {column}", quote_always(referenced)));
+    }
+    format!(
+        "{} and not exists (select 1 from {} aerodb_target where {})",
+        present.join(" and "),
+        quote_key(target),
+        equal.join(" and ")
+    )
+}
+
+/// Checks that the keys of the table `name` match their targets.
+pub(super) fn check_key_targets(
+    model: &DefinitionModel,
+    name: &ObjectKey,
+    table: &ModelTable,
+) -> SqlResult<()> {
+    for key in &table.foreign_keys {
+        check_key_target(model, table, key).map_err(|mut error| {
+            // `aerodb move` finds the statement by the start of this message.
+            error.message = format!(
+                "foreign key {} on {}.{} cannot be enforced: {}",
+                key.name, name.0, name.1, error.message
+            );
+            error
+        })?;
+    }
+    Ok(())
+}
+
+fn check_key_target(
+    model: &DefinitionModel,
+    table: &ModelTable,
+    key: &ForeignKey,
+) -> SqlResult<()> {
+    let Some(target) = model.tables.get(&key.table) else {
+        if model.is_native(&key.table) && !key.references_id(&["id".to_owned()]) {
+            let what = "a key to a field of a collection that SQL did not create";
+            return Err(refuse(what, "Reference its ID."));
+        }
+        return Ok(());
+    };
+    if describe_foreign_key(model, key).is_none() {
+        return Ok(());
+    }
+    let referenced = list_referenced(key, target);
+    if referenced.len() != key.columns.len() {
+        let message = "the numbers of referencing and referenced columns differ";
+        return Err(SqlError::new("42830", message));
+    }
+    if !is_unique(target, referenced) {
+        let (columns, target) = (referenced.join(", "), describe_key(&key.table));
+        let error =
+            SqlError::new("42830", format!("no unique constraint matches {target}({columns})"));
+        return Err(advise(error, "Add the unique constraint, or drop the foreign key first."));
+    }
+    let is_assigned =
+        key.on_delete == "set null" || read_action(&key.on_update) != SqlKeyAction::Restrict;
+    for (own, other) in key.columns.iter().zip(referenced) {
+        let Some((own, other)) = table.find_column(own).zip(target.find_column(other)) else {
+            continue;
+        };
+        let types = [own, other].map(|column| model.resolve_type(&column.column_type));
+        if name_family(types[0]) != name_family(types[1]) {
+            let message =
+                format!("columns {} and {} have incompatible types", own.name, other.name);
+            return Err(SqlError::new("42804", message));
+        }
+        if is_assigned && matches!(own.source, ValueSource::Generated(_)) {
+            let message = format!("its action would assign the generated column {}", own.name);
+            return Err(SqlError::new("42601", message));
+        }
+    }
+    Ok(())
+}
+
+/// Whether the primary key or a unique index has exactly these columns, in any order.
+fn is_unique(table: &ModelTable, columns: &[String]) -> bool {
+    let is_same =
+        |key: Vec<&String>| key.len() == columns.len() && key.iter().all(|it| columns.contains(it));
+    is_same(table.primary_key.iter().collect())
+        || table.indexes.iter().any(|index| {
+            index.is_unique
+                && index.condition.is_none()
+                && index.keys.iter().all(|key| !key.is_expression)
+                && is_same(index.keys.iter().map(|key| &key.source).collect())
+        })
+}
+
+/// What types have in common whose values compare without a conversion.
+fn name_family(column_type: &ColumnType) -> (String, bool) {
+    let family = match &column_type.element {
+        ElementType::Named(key) => quote_key(key),
+        ElementType::BuiltIn(name) => match name.split('(').next().unwrap_or_default() {
+            "smallint" | "integer" => "bigint",
+            "character varying" | "name" => "text",
+            other => other,
+        }
+        .to_owned(),
+    };
+    (family, column_type.is_array)
+}

@@ -1,0 +1,92 @@
+//! Domains in the signatures of functions. A call checks its arguments against their domains.
+//!
+//! A domain is kept as a table with the one column `value`, which has its type and constraints.
+
+use std::sync::Arc;
+
+use crate::catalog::{SearchPath, list_keys};
+use crate::syntax::tree::TypeSyntax;
+use crate::{
+    ColumnDefinition, ColumnSource, SqlCatalog, SqlResult, SqlSession, SqlTable, SqlType, SqlValue,
+    TableDefinition,
+};
+
+impl SqlCatalog {
+    /// Adds a domain. `checks` are pairs of a name and an expression of `value`. Without any
+    /// constraint, the domain is just another name for `base`.
+    pub fn add_domain(
+        &mut self,
+        (schema, name): (&str, &str),
+        base: SqlType,
+        is_not_null: bool,
+        checks: Vec<(String, String)>,
+    ) -> SqlResult<()> {
+        if !is_not_null && checks.is_empty() {
+            return self.add_type(schema, name, base);
+        }
+        let value = ColumnDefinition {
+            name: "value".to_owned(),
+            column_type: base,
+            is_not_null,
+            source: ColumnSource::Plain,
+        };
+        let definition = TableDefinition {
+            name: name.to_owned(),
+            columns: vec![value],
+            checks,
+            ..Default::default()
+        };
+        let domain = crate::contain_panics(|| SqlTable::new(definition))?;
+        self.domains.insert((schema.to_owned(), name.to_owned()), Arc::new(domain));
+        Ok(())
+    }
+
+    /// The domain with constraints that `syntax` names.
+    pub(crate) fn find_domain(
+        &self,
+        syntax: &TypeSyntax,
+        path: SearchPath<'_>,
+    ) -> Option<&Arc<SqlTable>> {
+        let TypeSyntax::Named(name) = syntax else { return None };
+        list_keys(name, path).find_map(|key| self.domains.get(&key))
+    }
+
+    /// Resolves a type in a signature, where a domain stands for its base type. PostgreSQL ignores
+    /// lengths and precisions there.
+    pub(crate) fn resolve_signature_type(&self, syntax: &TypeSyntax) -> SqlResult<SqlType> {
+        match self.find_domain(syntax, None) {
+            Some(domain) => Ok(domain.field_types[0].base()),
+            None => Ok(self.resolve_type(syntax, None)?.base()),
+        }
+    }
+}
+
+impl SqlSession<'_> {
+    /// Fails if `declared` is a domain that does not allow `value`.
+    pub(super) fn check_domain(
+        &mut self,
+        declared: &TypeSyntax,
+        value: &SqlValue,
+    ) -> SqlResult<()> {
+        let Some(domain) = self.catalog.find_domain(declared, None).cloned() else { return Ok(()) };
+        let (name, types) = (&domain.definition.name, &domain.field_types);
+        if value.is_null() && domain.definition.columns[0].is_not_null {
+            bail!("23502", "domain {name} does not allow null values");
+        }
+        // The base type can have a length or a precision.
+        let row = [value.clone().cast(&types[0].base(), &types[0], &mut self.meter)?];
+        for (constraint, check) in &domain.checks {
+            // A check can call a function that takes the domain.
+            let result =
+                self.descend(|it| it.evaluate_standalone(check, &row, types, &SqlType::Bool))?;
+            if result == SqlValue::Bool(false) {
+                let error = error!(
+                    "23514",
+                    "value for domain {name} violates check constraint \"{constraint}\""
+                );
+                return Err(error.with_constraint(constraint));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,64 @@
+//! Arrays with more than one dimension. They are stored as arrays of arrays, and have the same
+//! type as an array with one dimension.
+
+use crate::{SqlResult, SqlValue};
+
+/// The dimensions of an array, as in PostgreSQL.
+pub(super) const DIMENSIONS_MAX: usize = 6;
+
+impl SqlValue {
+    /// An array of `items`. If they are arrays, they must all have the same dimensions.
+    pub(super) fn build_rectangular(items: Vec<Self>) -> SqlResult<Self> {
+        let inner = items.first().map(Self::list_dimensions).unwrap_or_default();
+        if inner.len() >= DIMENSIONS_MAX {
+            bail!("54000", "an array can have at most {DIMENSIONS_MAX} dimensions");
+        }
+        if items.iter().any(|item| item.list_dimensions() != inner) {
+            bail!("22P02", "multidimensional arrays must have sub-arrays with matching dimensions");
+        }
+        Ok(Self::array(if inner.contains(&0) { Vec::new() } else { items }))
+    }
+
+    /// The length of each dimension. A value that is not an array has none.
+    pub(crate) fn list_dimensions(&self) -> Vec<usize> {
+        let (mut lengths, mut level) = (Vec::new(), Some(self));
+        while let Some(Self::Array(items)) = level {
+            lengths.push(items.len());
+            level = items.first();
+        }
+        lengths
+    }
+
+    /// Whether the value is an array with more than one dimension.
+    #[inline]
+    pub(crate) fn is_multidimensional(&self) -> bool {
+        matches!(self, Self::Array(items) if matches!(items.first(), Some(Self::Array(_))))
+    }
+
+    /// Refuses a value that an operation on the elements of an array would misread.
+    pub(crate) fn require_one_dimension(&self) -> SqlResult<()> {
+        if self.is_multidimensional() {
+            refuse!("this operation on a multidimensional array", "Convert it with to_jsonb.");
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{JsonValue, SqlType, SqlValue};
+
+    #[test]
+    fn nested_arrays_are_read_from_text_and_json() {
+        let (grid, words) = (SqlType::Int4.to_array(), SqlType::Text.to_array());
+        let value = SqlValue::parse("{{1,2}, {3,NULL}}", &grid).unwrap();
+        assert_eq!(value.to_string(), "{{1,2},{3,NULL}}");
+        let json = JsonValue::parse("[[1,2],[3,null]]").unwrap();
+        assert_eq!(SqlValue::from_json(&json, &grid).unwrap(), value);
+        let quoted = r#"{{"}","a\"{"},{b,c}}"#;
+        assert_eq!(SqlValue::parse(quoted, &words).unwrap().to_string(), quoted);
+        for invalid in ["{{1,2},{3}}", "{{1},2}", "{1,{2}}", "{{1}", "{{{{{{{1}}}}}}}"] {
+            assert!(SqlValue::parse(invalid, &grid).is_err(), "{invalid}");
+        }
+    }
+}

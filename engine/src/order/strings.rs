@@ -42,7 +42,8 @@ impl StringOrder {
             return Some(Self::Labels(column.enum_labels.iter().cloned().zip(0..).collect()));
         }
         let name = column.sql_type.split('(').next().unwrap_or_default();
-        matches!(name, "text" | "character varying" | "varchar").then_some(Self::Linguistic)
+        matches!(name, "text" | "character varying" | "varchar" | "citext")
+            .then_some(Self::Linguistic)
     }
 
     pub(crate) fn compare(&self, a: &str, b: &str) -> Ordering {

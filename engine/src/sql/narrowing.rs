@@ -60,6 +60,13 @@ impl<'t> StoredField<'t> {
         }
     }
 
+    /// Whether it stores text that filters and indexes compare by its bytes.
+    pub(super) fn is_plain_text(&self) -> bool {
+        matches!(self.column_type, SqlType::Text | SqlType::Varchar(_))
+            && self.form != StoredForm::Computed
+            && !self.is_date_time
+    }
+
     /// The stored form of `value`, if every stored value that SQL finds equal to it has that form.
     fn encode(&self, value: &SqlValue) -> Option<Value> {
         let float = |float: f64| (float.abs() < EXACT_FLOAT_MAX).then_some(Value::Float(float));
@@ -67,6 +74,9 @@ impl<'t> StoredField<'t> {
             |number: i64| Value::from(format_integer_id(number.clamp(0, INTEGER_ID_MAX)));
         match (self.form, value) {
             (StoredForm::Computed, _) => None,
+            (_, SqlValue::Bytes(bytes)) if *self.column_type != SqlType::Bytea => {
+                str::from_utf8(bytes).ok().filter(|_| self.is_plain_text()).map(Value::from)
+            }
             (StoredForm::IntegerId, SqlValue::Int(number)) => Some(integer_id(*number)),
             (StoredForm::IntegerId, SqlValue::Json(JsonValue::Number(number))) => {
                 number.to_integer().map(integer_id)
@@ -101,7 +111,8 @@ impl<'t> StoredField<'t> {
 
     /// A stored value that is not beyond `value` in the direction of `side`, which is -1 or 1.
     fn encode_bound(&self, value: &SqlValue, side: i64) -> Option<Value> {
-        if !self.preserves_order() {
+        let compares_bytes = matches!(value, SqlValue::Bytes(_)) && self.is_plain_text();
+        if !self.preserves_order() && !compares_bytes {
             return None;
         }
         let SqlValue::TimestampTz(micros) = value else { return self.encode(value) };

@@ -328,6 +328,13 @@ impl TableDraft {
             }
             // An expression is no column, but `ON CONFLICT` without a target needs its index.
             let fields = index.fields.iter().map(|it| {
+                // The index of a `citext` column holds its values in lowercase.
+                if let Some(field) = it.path.strip_suffix(".$lower")
+                    && let Some(TableField::Column(at)) = layout.find_column(definition, field)
+                    && definition.columns[at].column_type == SqlType::Citext
+                {
+                    return Some(TableField::Column(at));
+                }
                 let expression = has_key_function(&it.path).then(|| it.path.clone());
                 expression
                     .map(TableField::Undeclared)

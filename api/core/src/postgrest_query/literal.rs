@@ -342,6 +342,16 @@ impl TableSchema {
             .map(|field| if field == ID_COLUMN_FIELD && self.has_id_column { "id" } else { field })
     }
 
+    fn find_sql_type(&self, path: &str) -> Option<&SqlType> {
+        let name = self.row_name(path)?;
+        self.sql_columns.iter().find(|(column, _)| column == name)?.1.as_ref()
+    }
+
+    /// Whether the column at `path` has the type `citext`.
+    pub(super) fn ignores_case(&self, path: &str) -> bool {
+        self.find_sql_type(path) == Some(&SqlType::Citext)
+    }
+
     /// Returns the possible values of `text` for the column at `path`: one if the schema declares a
     /// type, and otherwise the string and any number or boolean that it parses as. As in
     /// PostgreSQL, whitespace around numbers and booleans is ignored.
@@ -356,9 +366,7 @@ impl TableSchema {
         if self.has_integer_id(path) {
             return Ok(vec![Value::String(id_text(text.trim()).ok_or_else(|| wrong("bigint"))?)]);
         }
-        let name = self.row_name(path);
-        let column = self.sql_columns.iter().find(|(column, _)| Some(column.as_str()) == name);
-        if let Some((_, Some(column_type))) = column {
+        if let Some(column_type) = self.find_sql_type(path).filter(|it| **it != SqlType::Citext) {
             match SqlValue::parse(text.trim(), column_type).and_then(|value| value.to_json()) {
                 Ok(JsonValue::String(stored)) => return Ok(vec![Value::from(&*stored)]),
                 _ if *column_type == SqlType::Uuid => return Err(wrong("uuid")),
@@ -377,11 +385,12 @@ impl TableSchema {
     }
 }
 
-/// The type of a column whose values are stored in one of the spellings that PostgreSQL accepts.
+/// The type of a column in which different strings can mean the same value.
 /// Filters already compare the spellings of `timestamptz` as equal.
 fn find_normalized_type(column: &proto::SqlColumn) -> Option<SqlType> {
     match column.sql_type.as_str() {
         "uuid" => Some(SqlType::Uuid),
+        "citext" => Some(SqlType::Citext),
         "date" => Some(SqlType::Date),
         "time without time zone" => Some(SqlType::Time),
         // A document ID has a space in place of the `T`.

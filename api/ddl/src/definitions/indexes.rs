@@ -6,7 +6,7 @@ use sqlparser::ast::{
 };
 
 use super::columns::{CollectionColumn, ColumnKind};
-use super::names::{RowKey, free_name};
+use super::names::{RowKey, base_type, free_name};
 use super::policies::{CallerClass, DatabaseFacts, RuleScope};
 use super::references::is_sql_key;
 use super::sql::{bare, name_of, parse_expression, readable, text_of, uncast};
@@ -134,6 +134,11 @@ fn outcome(
         let Some(path) = path_of(name, table, columns).or_else(computed) else {
             return lost_expression(index, column);
         };
+        let mut declared = table.columns.iter().filter(|column| column.name == name);
+        let ignores_case = declared
+            .any(|it| base_type(&it.sql_type, facts.schema).rsplit('.').next() == Some("citext"));
+        let path =
+            if index.unique && ignores_case && path != "id" { path + ".$lower" } else { path };
         if !paths.contains(&path) {
             fields.push(json!({ "path": path, "order": order }));
             paths.push(path);

@@ -344,6 +344,7 @@ fn read_index_key(cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
     if cursor.eat("collate") {
         cursor.read_key()?;
     }
+    let mut operator_class = String::new();
     // Collations, operator classes and the order of nulls only decide which queries use the index.
     if ![",", ")", "asc", "desc", "nulls"].iter().any(|word| cursor.is_at(word)) {
         operator_class = cursor.read_key()?.1;

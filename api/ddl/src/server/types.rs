@@ -34,6 +34,7 @@ impl DefinitionReader {
         let printed = parser.and_then(|mut it| it.parse_data_type()).map(|it| type_text(&it));
         let element = match printed {
             Ok(_) if key.1 == "tsvector" => ElementType::BuiltIn(key.1),
+            Ok(_) if key.1 == "citext" => ElementType::BuiltIn(key.1),
             Ok(_) if key.1 == "vector" => {
                 let dimensions = name.eat("(").then(|| name.read_integer()).transpose()?;
                 let dimensions = dimensions.map(|count| format!("({count})")).unwrap_or_default();

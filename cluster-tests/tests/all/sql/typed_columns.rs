@@ -14,6 +14,7 @@ const VALUES: &str = r#"
     create table tastings (
       id uuid primary key default gen_random_uuid(), begins timestamptz, held date, seats int,
       price numeric(6, 2), hall text, sommelier uuid, notes jsonb, scores int[][]);
+    create table growers (name citext unique);
     create domain vintage as int check (value >= 1900);
     create type bottle as (year int, age int);
     create function describe_bottle(made vintage) returns bottle language sql
@@ -40,6 +41,7 @@ async fn typed_columns_behave_as_in_postgresql() {
         ("enums and text have their order", check_order(&service).await),
         ("input is converted", check_input(&service.with_token(None)).await),
         ("functions use domains and composite types", check_named_types(&service).await),
+        ("citext ignores case", check_citext(&service).await),
     ]);
 }
 
@@ -107,6 +109,17 @@ async fn check_named_types(service: &TestClient) -> Result<()> {
     let expected = json!({ "year": 1990, "age": 10 });
     expect_result(service, "describe_bottle", json!({ "made": 1990 }), expected).await?;
     expect_sqlstate(&service.call_rpc("describe_bottle", &json!({ "made": 3 })).await?, "23514")
+}
+
+async fn check_citext(service: &TestClient) -> Result<()> {
+    let grower = json!({ "name": "St. Jean" });
+    service.post("/rest/v1/growers", &grower).await?.ok()?;
+    let duplicate = service.post("/rest/v1/growers", &json!({ "name": "ST. JEAN" })).await?;
+    expect_sqlstate(&duplicate, "23505")?;
+    expect_table(service, "growers?name=eq.st.%20jean", json!([grower])).await?;
+    expect_table(service, "growers?name=eq.st..jean", json!([])).await?;
+    let query = "select name = 'st. jean', name like 'st%', name::text = 'st. jean' from growers";
+    expect_rows(service, query, json!([[true, true, false]])).await
 }
 
 async fn check_sequence_and_expression(client: &TestClient) -> Result<()> {

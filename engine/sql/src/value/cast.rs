@@ -79,6 +79,7 @@ impl SqlValue {
             (Int(number), To::Float8) => Float(*number as f64),
             (Int(number), To::Bool) if *source == To::Int4 => Bool(*number != 0),
             (Bool(value), To::Int4) => Int((*value).into()),
+            (Citext(text), To::Text) => Text(text.clone()),
             (Bool(value), To::Text | To::Varchar(_)) => Self::parse(&value.to_string(), target)?,
             (Numeric(number), _) if target.is_integer() => {
                 check_integer(number.to_integer(), target)?

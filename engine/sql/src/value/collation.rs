@@ -37,6 +37,11 @@ impl SqlValue {
     pub fn collate(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Self::Text(a), Self::Text(b)) => collate_text(a, b),
+            (Self::Citext(a), Self::Citext(b)) => {
+                let fold =
+                    |text: &str| text.chars().flat_map(char::to_lowercase).collect::<String>();
+                collate_text(&fold(a), &fold(b))
+            }
             (Self::Array(a), Self::Array(b)) | (Self::Row(_, a), Self::Row(_, b)) => {
                 Self::collate_lists(a, b)
             }

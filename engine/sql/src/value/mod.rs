@@ -35,6 +35,8 @@ pub enum SqlValue {
     Numeric(ExactDecimal),
     /// `text` or `varchar`.
     Text(Arc<str>),
+    /// `citext`.
+    Citext(Arc<str>),
     /// `bytea`.
     Bytes(Arc<[u8]>),
     /// `uuid`.
@@ -120,7 +122,7 @@ impl SqlValue {
     #[inline]
     pub(crate) fn measure(&self) -> (usize, usize) {
         match self {
-            Self::Text(text) => (text.len(), 0),
+            Self::Text(text) | Self::Citext(text) => (text.len(), 0),
             Self::Bytes(bytes) => (bytes.len(), 0),
             Self::Numeric(number) => (number.weight(), 0),
             Self::Vector(vector) => (vector.len() * 4, 0),
@@ -203,6 +205,9 @@ impl Ord for SqlValue {
             (Int(a), Int(b)) | (Date(a), Date(b)) | (Time(a), Time(b)) => a.cmp(b),
             (Timestamp(a), Timestamp(b)) | (TimestampTz(a), TimestampTz(b)) => a.cmp(b),
             (Text(a), Text(b)) => a.cmp(b),
+            (Citext(a), Citext(b)) => {
+                a.chars().flat_map(char::to_lowercase).cmp(b.chars().flat_map(char::to_lowercase))
+            }
             (Uuid(a), Uuid(b)) => a.cmp(b),
             (Bool(a), Bool(b)) => a.cmp(b),
             (Null, _) | (_, Null) => self.is_null().cmp(&other.is_null()),

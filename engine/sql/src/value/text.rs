@@ -75,7 +75,7 @@ impl fmt::Display for SqlValue {
             Self::Real(number) => write_float(f, number, 6),
             Self::Float(number) => write_float(f, number, 15),
             Self::Numeric(number) => write!(f, "{number}"),
-            Self::Text(text) => f.write_str(text),
+            Self::Text(text) | Self::Citext(text) => f.write_str(text),
             Self::Bytes(bytes) => write!(f, "\\x{}", encode_hex(bytes)),
             Self::Uuid(bytes) => {
                 let groups = [0..4, 4..6, 6..8, 8..10, 10..16].map(|at| encode_hex(&bytes[at]));
@@ -180,6 +180,7 @@ impl SqlValue {
         let trimmed = text.trim_ascii();
         Ok(match target {
             SqlType::Unknown | SqlType::Text => Self::text(text),
+            SqlType::Citext => Self::Citext(text.into()),
             SqlType::Dynamic => Self::Json(JsonValue::String(text.into())),
             SqlType::Void => Self::Null,
             SqlType::Varchar(length) => {

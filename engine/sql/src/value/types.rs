@@ -36,6 +36,8 @@ pub enum SqlType {
     Text,
     /// `varchar(n)`.
     Varchar(u32),
+    /// `citext`: text that ignores case in comparisons.
+    Citext,
     /// `bytea`.
     Bytea,
     /// `uuid`.
@@ -144,6 +146,7 @@ impl SqlType {
             "float8" | "float" | "double precision" => Self::Float8,
             "text" | "varchar" | "character varying" | "name" => Self::Text,
             "bytea" => Self::Bytea,
+            "citext" => Self::Citext,
             "uuid" => Self::Uuid,
             "date" => Self::Date,
             "time" | "time without time zone" => Self::Time,
@@ -211,7 +214,8 @@ impl SqlType {
             Self::Numeric(_) => (Number, 3),
             Self::Float4 => (Number, 4),
             Self::Float8 => (Number, 5),
-            Self::Text | Self::Varchar(_) => (String, 0),
+            Self::Citext => (String, 0),
+            Self::Text | Self::Varchar(_) => (String, 1),
             Self::Date => (DateTime, 0),
             Self::Timestamp => (DateTime, 1),
             Self::TimestampTz => (DateTime, 2),
@@ -287,6 +291,7 @@ impl SqlValue {
             Self::Float(_) => SqlType::Float8,
             Self::Numeric(_) => SqlType::NUMERIC,
             Self::Text(_) => SqlType::Text,
+            Self::Citext(_) => SqlType::Citext,
             Self::Bytes(_) => SqlType::Bytea,
             Self::Uuid(_) => SqlType::Uuid,
             Self::Date(_) => SqlType::Date,
@@ -321,6 +326,7 @@ impl fmt::Display for SqlType {
             Self::Float8 => "double precision",
             Self::Text => "text",
             Self::Varchar(_) => "character varying",
+            Self::Citext => "citext",
             Self::Bytea => "bytea",
             Self::Uuid => "uuid",
             Self::Date => "date",

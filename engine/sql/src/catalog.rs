@@ -9,7 +9,9 @@ use crate::syntax::definitions::{FunctionSelector, FunctionSyntax, TopLevelSynta
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::{QualifiedName, SyntaxSummary, TypeSyntax};
-use crate::{EnumType, RowType, SqlResult, SqlStatement, SqlTable, SqlType, TableDefinition};
+use crate::{
+    EnumType, RowType, SqlResult, SqlStatement, SqlTable, SqlType, SqlView, TableDefinition,
+};
 
 /// Plans of one query for different shapes of its record variables.
 const PLAN_VARIANTS_MAX: usize = 4;
@@ -27,7 +29,10 @@ type ObjectKey = (String, String);
 #[derive(Clone, Debug, Default)]
 pub struct SqlCatalog {
     tables: BTreeMap<ObjectKey, Arc<SqlTable>>,
+    pub(crate) views: BTreeMap<ObjectKey, Arc<SqlView>>,
     types: BTreeMap<ObjectKey, SqlType>,
+    /// The domains that have constraints.
+    pub(crate) domains: BTreeMap<ObjectKey, Arc<SqlTable>>,
     sequences: BTreeSet<ObjectKey>,
     functions: BTreeMap<ObjectKey, Vec<Arc<SqlFunction>>>,
     /// By table id, in the order of their names, in which they fire.
@@ -150,7 +155,7 @@ impl SqlFunction {
     }
 }
 
-fn list_keys<'a>(
+pub(crate) fn list_keys<'a>(
     name: &'a QualifiedName,
     path: SearchPath<'a>,
 ) -> impl Iterator<Item = ObjectKey> + 'a {
@@ -324,8 +329,24 @@ impl SqlCatalog {
         name: &QualifiedName,
         path: SearchPath<'_>,
     ) -> SqlResult<&Arc<SqlTable>> {
+        if self.find_view(name, path).is_some() {
+            refuse!(format!("changing the view \"{name}\""), "Use the table that it reads.");
+        }
         let table = list_keys(name, path).find_map(|key| self.tables.get(&key));
         table.ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
+    }
+
+    /// The view `name`, unless a table precedes it on the path.
+    pub(crate) fn find_view(
+        &self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> Option<&Arc<SqlView>> {
+        if self.views.is_empty() {
+            return None;
+        }
+        let mut keys = list_keys(name, path).take_while(|key| !self.tables.contains_key(key));
+        keys.find_map(|key| self.views.get(&key))
     }
 
     pub(crate) fn find_sequence(&self, name: &str, path: SearchPath<'_>) -> SqlResult<String> {
@@ -366,6 +387,10 @@ impl SqlCatalog {
                 array @ SqlType::Array(_) => Ok(array),
                 element => Ok(element.to_array()),
             },
+            TypeSyntax::Named(name) if self.find_domain(syntax, path).is_some() => {
+                let what = format!("the domain {name} outside a column or a function's signature");
+                refuse!(what, "Use its base type.")
+            }
             TypeSyntax::Named(name) => {
                 let named = list_keys(name, path).find_map(|key| self.types.get(&key));
                 named.cloned().ok_or_else(|| error!("42704", "type \"{name}\" does not exist"))
@@ -374,7 +399,13 @@ impl SqlCatalog {
                 let Some((column, table @ [_, ..])) = parts.split_last() else {
                     bail!("42704", "variable \"{}\" does not exist", parts.join("."));
                 };
-                let table = self.find_table(&QualifiedName::from_parts(table.to_vec())?, path)?;
+                let relation = QualifiedName::from_parts(table.to_vec())?;
+                if let Some(view) = self.find_view(&relation, path) {
+                    let field = view.row_type.fields.iter().find(|field| field.0 == *column);
+                    let missing = || error!("42703", "column \"{column}\" does not exist");
+                    return field.map(|field| field.1.clone()).ok_or_else(missing);
+                }
+                let table = self.find_table(&relation, path)?;
                 table.find_field(column)?;
                 Ok(table
                     .row_type
@@ -491,7 +522,7 @@ impl SqlCatalog {
         if let Some(inputs) = inputs {
             let types = inputs
                 .iter()
-                .map(|it| Ok(self.resolve_type(it, None)?.base()))
+                .map(|it| self.resolve_signature_type(it))
                 .collect::<SqlResult<Vec<_>>>()?;
             overloads.retain(|function| function.takes(&types));
         }
@@ -534,8 +565,7 @@ impl SqlCatalog {
 
     fn create_function(&mut self, syntax: &Arc<FunctionSyntax>, replaces: bool) -> SqlResult<()> {
         let parameters = &syntax.parameters;
-        // PostgreSQL ignores lengths and precisions in signatures.
-        let resolve = |declared: &TypeSyntax| self.resolve_type(declared, None).map(|it| it.base());
+        let resolve = |declared: &TypeSyntax| self.resolve_signature_type(declared);
         let parameter_types =
             parameters.iter().map(|it| resolve(&it.declared)).collect::<SqlResult<Vec<_>>>()?;
         let inputs: Vec<_> =

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use aerodb_search::text::TextSearch;
+
 use crate::{JsonValue, SortDirection, SqlError, SqlMeter, SqlResult, SqlTable, SqlValue};
 
 /// Who made the request.
@@ -35,6 +37,17 @@ pub enum TableField {
     Column(usize),
     /// A top-level field that is not declared. Its values are [`SqlValue::Json`].
     Undeclared(String),
+}
+
+/// The fields of a table that a statement reads or assigns.
+#[derive(Debug)]
+pub struct FieldUse {
+    /// The table.
+    pub table: Arc<SqlTable>,
+    /// The write that assigns the fields, or `None` if they are read.
+    pub write: Option<RowOperation>,
+    /// The fields. [`crate::UNDECLARED_FIELDS`] stands for all undeclared ones.
+    pub fields: Vec<TableField>,
 }
 
 /// A row and its identity.
@@ -70,7 +83,8 @@ pub struct ScanCondition<'a> {
     pub field: &'a TableField,
     /// The comparison.
     pub operator: ScanOperator,
-    /// The right operand. It has the field's representation and is not `NULL`.
+    /// The right operand, which is not `NULL`. It has the field's representation, or is a `bytea`
+    /// that the bytes of a text column are compared with.
     pub value: SqlValue,
 }
 
@@ -79,8 +93,33 @@ pub struct ScanCondition<'a> {
 pub struct ScanOrder {
     /// The columns that the scan's conditions fix to one value.
     pub fixed_columns: Vec<usize>,
+    /// The text columns among `keys` that sort by their bytes instead of linguistically.
+    pub encoded_columns: Vec<usize>,
     /// The columns to order by.
     pub keys: Vec<(usize, SortDirection)>,
+}
+
+/// A search in one field, which a text or vector index may serve.
+#[derive(Debug)]
+pub struct ScanSearch<'a> {
+    /// The field.
+    pub field: &'a TableField,
+    /// What is searched for.
+    pub kind: SearchKind,
+}
+
+/// What a [`ScanSearch`] asks for.
+#[derive(Debug)]
+pub enum SearchKind {
+    /// At least the rows that match.
+    Text(TextSearch),
+    /// The rows that have a vector, nearest first. The order can be approximate.
+    Nearest {
+        /// `cosine`, `euclidean` or `product`.
+        distance: &'static str,
+        /// The vector to compare with.
+        vector: Arc<[f32]>,
+    },
 }
 
 /// A request for one page of a table's rows.
@@ -94,6 +133,8 @@ pub struct ScanRequest<'a> {
     pub conditions: &'a [ScanCondition<'a>],
     /// The required order. It is set only if [`SqlHost::can_order`] accepted it.
     pub order: Option<&'a ScanOrder>,
+    /// The required search. It is set only if [`SqlHost::can_search`] accepted it.
+    pub search: Option<&'a ScanSearch<'a>>,
     /// How many rows are likely to be needed. The page can have more or fewer.
     pub rows_wanted: usize,
     /// [`ScanPage::next`] of the previous page.
@@ -159,11 +200,20 @@ pub trait SqlHost {
     /// Triggers do not ask.
     fn authorize_definer(&self) -> SqlResult<()>;
 
+    /// Fails with `42501` unless the running code has the privileges for these fields. It is called
+    /// before each statement, because scans return whole rows.
+    fn authorize_fields(&self, uses: &[FieldUse]) -> SqlResult<()>;
+
     /// Turns policies off for the code of a definer, or on again.
     fn set_definer(&mut self, is_definer: bool);
 
     /// Whether an index returns the rows in this order, with SQL's comparison of values and nulls.
     fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool;
+
+    /// Whether an index serves this search. Otherwise the interpreter examines every row.
+    fn can_search(&self, _table: &SqlTable, _search: &ScanSearch<'_>) -> bool {
+        false
+    }
 
     /// Reads rows that the policies allow. Calls [`SqlMeter::count_read`] for each row examined.
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage>;

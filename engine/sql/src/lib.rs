@@ -20,14 +20,17 @@ mod syntax;
 mod table;
 pub mod testing;
 mod value;
+mod view;
 
 pub use catalog::{SqlCatalog, SqlFunction, SqlTrigger};
 pub use error::{ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
+pub use host::FieldUse;
 pub use host::{
     CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanOrder, ScanPage,
-    ScanRequest, SqlCaller, SqlHost, StoredRow, TableField,
+    ScanRequest, ScanSearch, SearchKind, SqlCaller, SqlHost, StoredRow, TableField,
 };
 pub use limits::{SqlLimits, SqlMeter};
+pub use run::condition::RowCondition;
 pub use run::write::phases::{HostWrite, RequestRegexes, RowVerdict};
 pub use session::{QueryResult, SqlSession, contain_panics, is_panic_contained};
 pub use syntax::definitions::{DefinitionName, SqlStatement};
@@ -36,8 +39,10 @@ pub use syntax::tree::SortDirection;
 pub use table::{
     ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, SqlTable, TableDefinition,
 };
+pub use value::collation::collate_text;
 pub use value::decimal::ExactDecimal;
 pub use value::json::JsonValue;
 pub use value::time::TimeInterval;
 pub use value::types::{EnumType, RowType, SqlType, UNDECLARED_FIELDS};
 pub use value::{SharedList, SqlValue};
+pub use view::{SqlView, ViewDefinition};

@@ -33,6 +33,14 @@ pub(crate) const REGEX_BYTES_MAX: usize = 2 << 20;
 pub(crate) const CACHED_REGEX_BYTES_MAX: usize = 128 << 10;
 /// Compiled regular expressions that a catalog keeps.
 pub(crate) const CACHED_REGEXES_MAX: usize = 128;
+/// Nesting of views.
+pub(crate) const VIEW_DEPTH_MAX: usize = 16;
+/// Computed values in the conditions that enter one definer view. Further conditions stay outside.
+pub(crate) const BARRIER_OPERANDS_MAX: usize = 16;
+/// Rows that are first taken from a vector index.
+pub(crate) const NEAREST_ROWS_MIN: usize = 40;
+/// Rows that are taken from a vector index if too few of the first ones meet the conditions.
+pub(crate) const NEAREST_ROWS_MAX: usize = 1_000;
 /// Rows in one page of a scan.
 pub(crate) const PAGE_ROWS_MAX: usize = 256;
 /// Steps between two calls of [`crate::SqlHost::check_interrupt`].

@@ -12,7 +12,7 @@ use crate::limits::with_stack;
 use crate::syntax::tree::{JoinKind, SetOperator, SubqueryKind, WindowFrame};
 use crate::{
     RowOperation, RowType, ScanOperator, ScanOrder, SortDirection, SqlFunction, SqlTable, SqlType,
-    SqlValue, TableField,
+    SqlValue, SqlView, TableField,
 };
 
 /// A shared value that is equal only to itself.
@@ -125,16 +125,17 @@ impl ValueComparison {
     pub(crate) fn test(self, a: &SqlValue, b: &SqlValue) -> Option<bool> {
         let accepts = |ordering: Ordering| self.accepts[(ordering as i8 + 1) as usize];
         match self.nulls {
-            NullHandling::Comparable => Some(accepts(a.cmp(b))),
+            NullHandling::Comparable => Some(accepts(a.collate(b))),
             _ if a.is_null() || b.is_null() => None,
-            NullHandling::Strict => Some(accepts(a.cmp(b))),
+            NullHandling::Strict if self.accepts[0] == self.accepts[2] => Some(accepts(a.cmp(b))),
+            NullHandling::Strict => Some(accepts(a.collate(b))),
             NullHandling::Fieldwise => {
                 let (is_equality, mut has_null) = (self.accepts[0] == self.accepts[2], false);
                 for (a, b) in a.items().iter().zip(b.items()) {
                     if a.is_null() || b.is_null() {
                         has_null = true;
                     } else if a != b {
-                        return (is_equality || !has_null).then(|| accepts(a.cmp(b)));
+                        return (is_equality || !has_null).then(|| accepts(a.collate(b)));
                     }
                 }
                 (!has_null).then_some(self.accepts[1])
@@ -211,6 +212,39 @@ pub(crate) struct BoundQuery {
     pub(crate) buffer_count: usize,
     /// The types of record variables that the plan assumes.
     pub(crate) assumptions: Vec<(usize, SqlType)>,
+    /// The fields that the caller needs privileges for.
+    pub(crate) field_uses: Vec<crate::FieldUse>,
+    /// The views that it reads. Plans are shared, so privileges are checked at each run.
+    pub(crate) views: Vec<ViewUse>,
+}
+
+#[derive(Debug)]
+pub(crate) struct ViewUse {
+    pub(crate) view: Arc<SqlView>,
+    /// Whether another view names it.
+    pub(crate) is_nested: bool,
+    /// Whether a definer view names it, so that the caller needs no privilege on it.
+    pub(crate) as_owner: bool,
+}
+
+/// A definer view. Only leakproof conditions pass from the statement to its rows.
+#[derive(Debug)]
+pub(crate) struct BarrierPlan {
+    pub(crate) input: PlanNode,
+    /// The name of the view.
+    pub(crate) name: String,
+    /// All slots of the view's query.
+    pub(crate) slots: Range<usize>,
+    /// Values for those conditions, which are computed into the slots after `slots`.
+    pub(crate) operands: Vec<BoundExpr>,
+}
+
+/// A search for a `tsquery`, or for the nearest vectors by a `distance`.
+#[derive(Debug)]
+pub(crate) struct SearchPlan {
+    pub(crate) field: TableField,
+    pub(crate) distance: Option<&'static str>,
+    pub(crate) operand: BoundExpr,
 }
 
 #[derive(Debug)]
@@ -264,6 +298,7 @@ pub(crate) enum PlanNode {
         base: usize,
     },
     Modify(Box<ModifyPlan>),
+    Barrier(Box<BarrierPlan>),
 }
 
 #[derive(Debug)]
@@ -282,6 +317,9 @@ pub(crate) struct ScanPlan {
     pub(crate) purpose: Option<RowOperation>,
     pub(crate) conditions: Vec<(TableField, ScanOperator, BoundExpr)>,
     pub(crate) order: Option<ScanOrder>,
+    pub(crate) search: Option<SearchPlan>,
+    /// Whether a definer view reads the table, so that policies and privileges do not apply.
+    pub(crate) as_owner: bool,
 }
 
 #[derive(Debug)]
@@ -315,6 +353,8 @@ pub(crate) struct SortPlan {
     pub(crate) keys: Vec<(usize, SortDirection)>,
     /// The order of the scan below that makes sorting unnecessary.
     pub(crate) scan_order: Option<(Arc<SqlTable>, ScanOrder)>,
+    /// Whether the first key is a distance by which the scan below can search.
+    pub(crate) is_by_distance: bool,
 }
 
 /// A call of an aggregate or window function.

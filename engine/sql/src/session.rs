@@ -41,6 +41,8 @@ pub struct SqlSession<'a> {
     pub(crate) sequence_values: BTreeMap<String, i64>,
     /// The regular expressions that this session has been charged for compiling.
     pub(crate) regexes: BTreeMap<String, crate::builtins::ActiveRegex>,
+    /// Counts the vector searches that ended before their last row.
+    pub(crate) truncated_searches: u64,
     open_savepoints: usize,
     /// The step count at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
@@ -89,6 +91,7 @@ impl<'a> SqlSession<'a> {
             write_count: 0,
             sequence_values: BTreeMap::new(),
             regexes: BTreeMap::new(),
+            truncated_searches: 0,
             open_savepoints: 0,
             next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
         }

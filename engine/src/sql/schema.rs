@@ -6,10 +6,12 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use aerodb_proto::{Collection, RunSql, SqlCall, SqlDefinitions, SqlFunctionSource, SqlSequence};
+use aerodb_proto::{
+    Collection, RunSql, SqlCall, SqlDefinitions, SqlFunctionSource, SqlSequence, SqlViewSource,
+};
 use aerodb_sql::{
     DefinitionName, JsonValue, RowOperation, SqlCatalog, SqlError, SqlFunction, SqlResult,
-    SqlStatement, SqlTable,
+    SqlStatement, SqlTable, ViewDefinition,
 };
 
 use super::OBJECTS_COLLECTION;
@@ -65,7 +67,7 @@ pub struct SqlSchema {
     /// By source, for the next compilation.
     parsed: ParsedStatements,
     broken: Vec<BrokenStatement>,
-    /// Those of types and tables, followed by one for each of `broken`.
+    /// Those of types, tables and views, followed by one for each of `broken`.
     problems: Vec<DefinitionProblem>,
 }
 
@@ -93,9 +95,7 @@ impl SqlSchema {
         for collection in &collections {
             schema.add_collection(collection, previous);
         }
-        for SqlFunctionSource { source, grantees } in &definitions.functions {
-            schema.add_statement(source, StatementOwner::Function(grantees.clone()), previous);
-        }
+        schema.add_functions_and_views(definitions, previous);
         for collection in &collections {
             for source in collection.sql_table.iter().flat_map(|table| &table.triggers) {
                 schema.add_statement(source, StatementOwner::Collection(collection.id), previous);
@@ -112,9 +112,12 @@ impl SqlSchema {
     fn add_types(&mut self, definitions: &SqlDefinitions) {
         self.stored = SqlDefinitions {
             enums: definitions.enums.clone(),
+            domains: definitions.domains.clone(),
+            composite_types: definitions.composite_types.clone(),
             sequences: definitions.sequences.clone(),
             source: definitions.source.clone(),
             schemas: definitions.schemas.clone(),
+            views: definitions.views.clone(),
             ..SqlDefinitions::default()
         };
         for usage in &definitions.schemas {
@@ -132,6 +135,7 @@ impl SqlSchema {
                 self.problems.push(DefinitionProblem { object, error });
             }
         }
+        self.problems.extend(super::named_types::add_named_types(&mut self.catalog, definitions));
         for sequence in &definitions.sequences {
             self.catalog.add_sequence(&sequence.schema, &sequence.name);
             let name = format!("{}.{}", sequence.schema, sequence.name);
@@ -172,6 +176,66 @@ impl SqlSchema {
         }
         self.problems
             .push(DefinitionProblem { object: format!("table {}", collection.name), error });
+    }
+
+    /// A view can call functions and read views, and a function can return the rows of a view, so
+    /// they are added in rounds.
+    fn add_functions_and_views(&mut self, definitions: &SqlDefinitions, previous: Option<&Self>) {
+        let mut functions: Vec<_> = definitions.functions.iter().collect();
+        let mut views: Vec<_> = definitions.views.iter().collect();
+        while !views.is_empty() {
+            let waiting = functions.len() + views.len();
+            functions.retain(|function| !self.try_add_function(function, previous));
+            views.retain(|view| self.compile_view(view, previous).is_err());
+            if functions.len() + views.len() == waiting {
+                break;
+            }
+        }
+        for view in views {
+            if let Err(error) = self.compile_view(view, previous) {
+                let object = format!("view {}.{}", view.schema, view.name);
+                self.problems.push(DefinitionProblem { object, error });
+            }
+        }
+        for SqlFunctionSource { source, grantees } in functions {
+            self.add_statement(source, StatementOwner::Function(grantees.clone()), previous);
+        }
+    }
+
+    fn try_add_function(&mut self, function: &SqlFunctionSource, previous: Option<&Self>) -> bool {
+        self.catalog.set_default_grantees(function.grantees.clone());
+        self.parse(&function.source, previous).is_ok_and(|statement| {
+            statement.created_name().is_some_and(|name| name.trigger.is_none())
+                && self.catalog.define(&statement).is_ok()
+        })
+    }
+
+    fn compile_view(&mut self, view: &SqlViewSource, previous: Option<&Self>) -> SqlResult<()> {
+        let definition = ViewDefinition {
+            schema: view.schema.clone(),
+            name: view.name.clone(),
+            columns: view.columns.clone(),
+            is_invoker: view.is_invoker,
+            grantees: view.grantees.iter().cloned().chain(["service_role".to_owned()]).collect(),
+        };
+        let query = self.parse(&view.query, previous)?;
+        self.catalog.add_view(definition, query)
+    }
+
+    /// Adds a new view.
+    ///
+    /// # Errors
+    /// When its query is invalid, or its name is taken.
+    pub fn add_view(&mut self, view: &SqlViewSource) -> SqlResult<()> {
+        self.compile_view(view, None)?;
+        self.stored.views.push(view.clone());
+        Ok(())
+    }
+
+    /// Why the stored view `schema.name` does not compile.
+    pub fn find_view_problem(&self, schema: &str, name: &str) -> Option<&SqlError> {
+        let object = format!("view {schema}.{name}");
+        self.problems.iter().find(|problem| problem.object == object).map(|it| &it.error)
     }
 
     fn parse(&mut self, source: &str, previous: Option<&Self>) -> SqlResult<Arc<SqlStatement>> {
@@ -425,7 +489,8 @@ impl SqlSchema {
             return Ok(self.catalog.can_call_write(self.find_function(call)?.0));
         }
         let mut can_write = false;
-        for source in &run.statements {
+        // Generated statements are queries without calls of defined functions.
+        for source in run.statements.iter().filter(|_| !run.is_generated) {
             can_write |= self.catalog.can_statement_write(&SqlStatement::parse(source)?);
         }
         Ok(can_write)

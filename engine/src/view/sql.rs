@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use aerodb_proto::{AuditScope, Collection, Refusal, RunSql, SqlDefinitions, SqlResults};
 use aerodb_sql::{
-    ErrorKind, RowOperation, ScanOrder, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost,
-    SqlLimits, SqlMeter, SqlResult, SqlTable,
+    ErrorKind, RowOperation, ScanOrder, ScanPage, ScanRequest, ScanSearch, SqlCaller, SqlError,
+    SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable,
 };
 use bytes::Bytes;
 
+use super::sql_search::add_search;
 use super::{ListQuery, QueryError, StateView};
 use crate::catalog::Catalog;
 use crate::credential::{AccessOperation, Principal};
@@ -191,8 +192,9 @@ impl ReadingHost<'_> {
         Ok(access)
     }
 
-    /// Reads a collection as it was before the restore that is writing to it, as direct reads do.
-    fn scan_before_restore(
+    /// Reads a collection as direct reads do. These use search indexes, and see a collection as it
+    /// was before the restore that is writing to it.
+    fn scan_by_query(
         &mut self,
         (table, collection): (&MappedTable, &Collection),
         request: &ScanRequest<'_>,
@@ -201,11 +203,14 @@ impl ReadingHost<'_> {
     ) -> SqlResult<ScanPage> {
         table.check_readable()?;
         let filter = sql::narrow_conditions(table, collection, request.conditions);
-        let query = ListQuery {
+        let mut query = ListQuery {
             filter: Some(filter).filter(|filter| !filter.conditions.is_empty()),
             cursor: request.cursor.as_deref().map(|it| String::from_utf8_lossy(it).into_owned()),
             ..ListQuery::of(request.rows_wanted)
         };
+        if let Some(search) = request.search {
+            add_search(&mut query, table.field_name(search.field), search)?;
+        }
         let page = self.view.list(collection, &query.within(access), self.context.is_cancelled);
         let page = page.map_err(|cause| self.fail(cause))?;
         let rows = page.items.iter().map(|body| {
@@ -230,6 +235,13 @@ impl SqlHost for ReadingHost<'_> {
         &self.caller
     }
 
+    fn authorize_fields(&self, uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
+        if self.is_definer {
+            return Ok(());
+        }
+        sql::authorize_fields(&self.view.catalog, self.schema, self.context.who, uses)
+    }
+
     fn authorize_definer(&self) -> SqlResult<()> {
         sql::authorize_definer(self.context.who)
     }
@@ -240,6 +252,14 @@ impl SqlHost for ReadingHost<'_> {
 
     fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool {
         self.schema.mapped(table).is_ok_and(|table| sql::can_order(self.view, table, order))
+    }
+
+    fn can_search(&self, table: &SqlTable, search: &ScanSearch<'_>) -> bool {
+        self.schema.mapped(table).is_ok_and(|table| {
+            self.view.catalog.get(&table.collection).is_some_and(|collection| {
+                self.view.has_search_index(collection, table.field_name(search.field), search)
+            })
+        })
     }
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
@@ -256,12 +276,12 @@ impl SqlHost for ReadingHost<'_> {
             if collection.audit() == AuditScope::ReadsAndWrites {
                 self.audited.entry(collection.id).or_insert_with(|| collection.clone());
             }
-            if view.catalog.is_restoring(collection.id) {
-                return self.scan_before_restore((table, collection), request, &access, meter);
+            if request.search.is_some() || view.catalog.is_restoring(collection.id) {
+                return self.scan_by_query((table, collection), request, &access, meter);
             }
         }
         sql::scan_page(view, table, request, &access, meter).map_err(|error| match error {
-            ScanError::Sql(error) => error,
+            ScanError::Sql(error) => access.find_failure().map_or(error, |cause| self.fail(cause)),
             ScanError::Storage(cause) => self.fail(cause.into()),
         })
     }

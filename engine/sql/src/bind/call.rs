@@ -243,6 +243,14 @@ impl QueryBinder<'_> {
         mut operands: Vec<BoundExpr>,
     ) -> SqlResult<BoundExpr> {
         let types = list_types(&operands);
+        let ignores_case = matches!(&types[..], [SqlType::Citext, _]);
+        let symbol = match symbol {
+            "~~" if ignores_case => "~~*",
+            "!~~" if ignores_case => "!~~*",
+            "~" if ignores_case => "~*",
+            "!~" if ignores_case => "!~*",
+            other => other,
+        };
         let is_number = |it: &&SqlType| it.is_untyped() || it.category().0 == TypeCategory::Number;
         let is_string = |it: &&SqlType| it.is_untyped() || it.category().0 == TypeCategory::String;
         let is_json_or_bytes =

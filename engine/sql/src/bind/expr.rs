@@ -207,7 +207,9 @@ impl QueryBinder<'_> {
                 Ok(BoundExpr::constant(value.clone(), result.clone()))
             }
             SyntaxExpr::Name(path, position) => {
-                self.bind_name(path).map_err(|error| error.at(*position))
+                let bound = self.bind_name(path).map_err(|error| error.at(*position))?;
+                self.pin_name(path, &bound, *position);
+                Ok(bound)
             }
             SyntaxExpr::Parameter(number) => match self.program.positional.get(number - 1) {
                 Some(&slot) if self.variable_types[slot] != SqlType::Void => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::expr::{compare, unify};
 use super::{BoundRelation, NameScope, QueryBinder, describe_columns, find_column};
-use crate::builtins::FunctionBody;
+use crate::builtins::{FunctionBody, text_query_type};
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::tree::{
@@ -46,6 +46,7 @@ pub(super) fn scan_table(
     table: &Arc<SqlTable>,
     base: usize,
     purpose: Option<RowOperation>,
+    as_owner: bool,
 ) -> PlanNode {
     PlanNode::Scan(Box::new(ScanPlan {
         table: table.clone(),
@@ -53,6 +54,8 @@ pub(super) fn scan_table(
         purpose,
         conditions: Vec::new(),
         order: None,
+        search: None,
+        as_owner,
     }))
 }
 
@@ -99,12 +102,16 @@ impl QueryBinder<'_> {
         name: &str,
     ) -> SqlResult<BoundRelation> {
         let base = self.allocate_slots(table.width() + 1)?;
+        if !self.view.as_owner {
+            self.field_uses.tables.push((base, table.clone()));
+        }
         Ok(BoundRelation {
             name: name.to_owned(),
             row_type: table.row_type.clone(),
             base,
             marker: base + table.width(),
             table: Some(table.clone()),
+            view_schema: None,
             is_scalar: false,
         })
     }
@@ -139,7 +146,7 @@ impl QueryBinder<'_> {
         })
     }
 
-    fn name_relation(
+    pub(super) fn name_relation(
         &mut self,
         plan: PlanNode,
         row_type: Arc<RowType>,
@@ -162,6 +169,7 @@ impl QueryBinder<'_> {
                 base,
                 marker,
                 table: None,
+                view_schema: None,
                 is_scalar: false,
             }),
         ))
@@ -187,13 +195,22 @@ impl QueryBinder<'_> {
                 alias,
             );
         }
+        let catalog = self.catalog;
+        if let Some(view) = catalog.find_view(name, self.path) {
+            return self.bind_view(view, alias);
+        }
         let table = self.catalog.find_table(name, self.path)?;
         self.read_tables.push(table.definition.id);
         let mut relation =
             self.allocate_table(table, alias.map_or(&name.name, |alias| &alias.name))?;
         relation.row_type = rename_fields(relation.row_type, alias)?;
         Ok((
-            scan_table(table, relation.base, self.is_locking.then_some(RowOperation::Update)),
+            scan_table(
+                table,
+                relation.base,
+                self.is_locking.then_some(RowOperation::Update),
+                self.view.as_owner,
+            ),
             NameScope::from_relation(relation),
         ))
     }
@@ -245,16 +262,15 @@ impl QueryBinder<'_> {
                 bound.result = SqlType::Row(RowType::new(declared)?);
             }
             let start = fields.len();
+            // A `tsquery` is a row only internally.
+            let is_spread = bound.result.is_row() && bound.result != text_query_type();
             match &bound.result {
-                SqlType::Row(row_type) => fields.extend(row_type.fields.iter().cloned()),
+                SqlType::Row(row_type) if is_spread => {
+                    fields.extend(row_type.fields.iter().cloned())
+                }
                 scalar => fields.push((column, scalar.clone())),
             }
-            calls.push(SetCall {
-                is_spread: bound.result.is_row(),
-                call: bound,
-                returns_set,
-                slots: start..fields.len(),
-            });
+            calls.push(SetCall { is_spread, call: bound, returns_set, slots: start..fields.len() });
         }
         let base = self.allocate_slots(fields.len() + 1)?;
         let ordinal_slot = base + fields.len();

@@ -1,13 +1,21 @@
 //! Binding: resolves the names and types of a syntax tree and turns it into a plan.
 
+mod barrier;
 mod call;
 mod expr;
+mod field_uses;
 mod from;
 mod modify;
 mod optimize;
+mod pinning;
 mod query;
+mod search;
+mod view;
 
 use std::sync::Arc;
+
+pub(crate) use pinning::pin_names;
+pub(crate) use view::describe_view;
 
 use crate::catalog::SearchPath;
 use crate::limits::{PLAN_NODES_MAX, too_complex};
@@ -25,6 +33,8 @@ struct BoundRelation {
     /// A slot that is null only when an outer join found no row.
     marker: usize,
     table: Option<Arc<SqlTable>>,
+    /// The schema, if it is a view.
+    view_schema: Option<String>,
     /// Whether its name stands for its only column, as for a function that returns no row type.
     is_scalar: bool,
 }
@@ -76,12 +86,17 @@ struct QueryBinder<'a> {
     /// The ids of the tables in `FROM` clauses, and of those that are written.
     read_tables: Vec<u32>,
     written_tables: Vec<u32>,
+    field_uses: field_uses::FieldUses,
     calls_writer: bool,
     volatile_calls: usize,
     is_locking: bool,
     slot_count: usize,
     buffer_count: usize,
     node_count: usize,
+    view: view::ViewContext,
+    views: Vec<ViewUse>,
+    /// Present while the source of a new view is rewritten.
+    edits: Option<pinning::SourceEdits>,
 }
 
 /// Binds a query of `program`, whose variables currently have `variable_types`. Also returns the
@@ -94,26 +109,8 @@ pub(crate) fn bind_query(
     variable_types: &[SqlType],
 ) -> (SqlResult<BoundQuery>, usize) {
     let (syntax, variable_scope) = &program.queries[id];
-    let mut binder = QueryBinder {
-        catalog,
-        path,
-        program,
-        variable_scope: *variable_scope,
-        variable_types,
-        assumptions: Vec::new(),
-        scopes: Vec::new(),
-        ctes: Vec::new(),
-        pending: PendingCalls::default(),
-        read_slots: Vec::new(),
-        read_tables: Vec::new(),
-        written_tables: Vec::new(),
-        calls_writer: false,
-        volatile_calls: 0,
-        is_locking: false,
-        slot_count: 0,
-        buffer_count: 0,
-        node_count: 0,
-    };
+    let mut binder = QueryBinder::new(catalog, path, program, variable_types);
+    binder.variable_scope = *variable_scope;
     (finish_query(&mut binder, syntax), binder.node_count + 1)
 }
 
@@ -153,6 +150,8 @@ fn finish_query(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlResult
         slot_count: binder.slot_count,
         buffer_count: binder.buffer_count,
         assumptions: std::mem::take(&mut binder.assumptions),
+        views: std::mem::take(&mut binder.views),
+        field_uses: std::mem::take(&mut binder.field_uses.uses),
     })
 }
 
@@ -230,7 +229,39 @@ impl NameScope {
     }
 }
 
-impl QueryBinder<'_> {
+impl<'a> QueryBinder<'a> {
+    fn new(
+        catalog: &'a SqlCatalog,
+        path: SearchPath<'a>,
+        program: &'a ProgramSyntax,
+        variable_types: &'a [SqlType],
+    ) -> Self {
+        Self {
+            catalog,
+            path,
+            program,
+            variable_scope: None,
+            variable_types,
+            assumptions: Vec::new(),
+            scopes: Vec::new(),
+            ctes: Vec::new(),
+            pending: PendingCalls::default(),
+            read_slots: Vec::new(),
+            read_tables: Vec::new(),
+            written_tables: Vec::new(),
+            field_uses: field_uses::FieldUses::default(),
+            calls_writer: false,
+            volatile_calls: 0,
+            is_locking: false,
+            slot_count: 0,
+            buffer_count: 0,
+            node_count: 0,
+            view: view::ViewContext::default(),
+            views: Vec::new(),
+            edits: None,
+        }
+    }
+
     fn count_nodes(&mut self, count: usize) -> SqlResult<()> {
         self.node_count += count;
         if self.node_count > PLAN_NODES_MAX {
@@ -278,6 +309,7 @@ impl QueryBinder<'_> {
             });
             false
         });
+        self.record_reads(&expr);
         self.count_nodes(count).map(|()| expr)
     }
 
@@ -308,6 +340,7 @@ impl QueryBinder<'_> {
                     [] => true,
                     [schema] => {
                         it.table.as_ref().is_some_and(|table| table.definition.schema == *schema)
+                            || it.view_schema.as_ref() == Some(schema)
                     }
                     _ => false,
                 };

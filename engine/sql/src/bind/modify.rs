@@ -73,7 +73,7 @@ impl QueryBinder<'_> {
                 } else {
                     RowOperation::Update
                 };
-                let mut input = (scan_table(table, plan.base, Some(plan.operation)), scope);
+                let mut input = (scan_table(table, plan.base, Some(plan.operation), false), scope);
                 if let Some(from) = from {
                     let joined = self.bind_from(from, self.scopes.len())?;
                     plan.carried = joined.1.list_slots();
@@ -88,6 +88,7 @@ impl QueryBinder<'_> {
                 plan.rows.push(self.bind_assignments(table, change)?);
             }
         }
+        self.record_writes(&plan);
         let outputs = self.bind_items(modify.returning.as_deref().unwrap_or_default())?;
         self.scopes.pop();
         let visible = outputs.len();

@@ -1,6 +1,7 @@
 //! Moves conditions and orders down to the scans, and chooses how to join. The rules use no
 //! statistics, so a plan depends only on the catalog.
 
+use super::search::request_nearest;
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::tree::JoinKind;
@@ -17,12 +18,16 @@ fn filter(plan: PlanNode, conditions: Vec<BoundExpr>) -> PlanNode {
     if conditions.is_empty() { plan } else { PlanNode::Filter(Box::new(plan), conditions) }
 }
 
-fn reads_any(expr: &BoundExpr, slots: &[usize]) -> bool {
+pub(super) fn reads_any(expr: &BoundExpr, slots: &[usize]) -> bool {
     expr.reads(|slot| slots.contains(&slot))
 }
 
 /// Rewrites `expr` for the input of a projection, if it reads only outputs that are plain copies.
-fn substitute(expr: &BoundExpr, outputs: &[BoundExpr], base: usize) -> Option<BoundExpr> {
+pub(super) fn substitute(
+    expr: &BoundExpr,
+    outputs: &[BoundExpr],
+    base: usize,
+) -> Option<BoundExpr> {
     let find = |slot: usize| outputs.get(slot.checked_sub(base)?);
     let kind = match &expr.kind {
         ExprKind::Slot(slot) => {
@@ -37,8 +42,15 @@ fn substitute(expr: &BoundExpr, outputs: &[BoundExpr], base: usize) -> Option<Bo
     Some(BoundExpr::new(kind, operands, expr.result.clone()))
 }
 
+/// The string in `convert_to(string, 'UTF8')`. Its bytes sort as indexes sort the string.
+fn find_encoded(expr: &BoundExpr) -> Option<&BoundExpr> {
+    let ExprKind::BuiltIn(function) = &expr.kind else { return None };
+    let is_encoding = crate::builtins::find_overloads("convert_to").first() == Some(*function);
+    expr.operands.first().filter(|_| is_encoding)
+}
+
 impl ScanPlan {
-    fn find_field(&self, expr: &BoundExpr) -> Option<TableField> {
+    pub(super) fn find_field(&self, expr: &BoundExpr) -> Option<TableField> {
         let find = |expr: &BoundExpr| expr.as_slot()?.checked_sub(self.base);
         let columns = self.table.definition.columns.len();
         match &expr.kind {
@@ -52,16 +64,19 @@ impl ScanPlan {
         }
     }
 
+    /// Whether `value` can be computed before the scan.
+    pub(super) fn is_known(&self, value: &BoundExpr) -> bool {
+        !value.is_volatile()
+            && !value.reads(|slot| (self.base..=self.base + self.table.width()).contains(&slot))
+    }
+
     /// `condition` as a comparison of a field with a value that is known before the scan.
     fn narrow_by(&self, condition: &BoundExpr) -> Option<(TableField, ScanOperator, BoundExpr)> {
         let [a, b] = &condition.operands[..] else { return None };
-        let is_known = |value: &BoundExpr| {
-            !value.is_volatile()
-                && !value.reads(|slot| (self.base..=self.base + self.table.width()).contains(&slot))
-        };
         let (field, value, is_swapped) =
             [(a, b, false), (b, a, true)].into_iter().find_map(|(field, value, is_swapped)| {
-                Some((self.find_field(field).filter(|_| is_known(value))?, value, is_swapped))
+                let field = find_encoded(field).unwrap_or(field);
+                Some((self.find_field(field).filter(|_| self.is_known(value))?, value, is_swapped))
             })?;
         let operator = match condition.kind {
             ExprKind::Compare(ValueComparison::EQUAL) => ScanOperator::Equal,
@@ -96,30 +111,58 @@ fn reaches_index(plan: &PlanNode, condition: &BoundExpr) -> bool {
         PlanNode::Project(input, outputs, base) => {
             substitute(condition, outputs, *base).is_some_and(|it| reaches_index(input, &it))
         }
-        PlanNode::Aggregate { input, keys, calls, carried } => {
-            passes_groups(condition, keys, calls, carried) && reaches_index(input, condition)
+        PlanNode::Aggregate { input, keys, calls, .. } => {
+            passes_groups(condition, keys, calls) && reaches_index(input, condition)
+        }
+        PlanNode::Window { input, calls, carried } => {
+            passes_windows(condition, calls, carried) && reaches_index(input, condition)
+        }
+        PlanNode::Distinct(input, keys) => {
+            passes_distinct(condition, input, keys) && reaches_index(input, condition)
+        }
+        PlanNode::Sort(sort) => reaches_index(&sort.input, condition),
+        PlanNode::Barrier(barrier) => barrier
+            .admit(condition, &mut Vec::new())
+            .is_some_and(|it| reaches_index(&barrier.input, &it)),
+        PlanNode::SetOperation { sides, work_buffer: None, .. } => {
+            sides.iter().all(|side| reaches_index(side, condition))
         }
         PlanNode::Join(join) => {
-            join.kind != JoinKind::Full
-                && !reads_any(condition, &join.slots[1])
-                && reaches_index(&join.sides[0], condition)
+            let reaches = |side: usize| {
+                !reads_any(condition, &join.slots[1 - side])
+                    && reaches_index(&join.sides[side], condition)
+            };
+            let can_swap = join.kind == JoinKind::Inner && !join.is_lateral;
+            join.kind != JoinKind::Full && (reaches(0) || can_swap && reaches(1))
         }
         _ => false,
     })
 }
 
-/// Whether `condition` is the same for all rows of a group.
-fn passes_groups(
-    condition: &BoundExpr,
-    keys: &[BoundExpr],
-    calls: &[AggregateCall],
-    carried: &[usize],
-) -> bool {
-    let varies = |slot| {
-        calls.iter().any(|call| call.slot == slot)
-            || carried.contains(&slot) && !keys.iter().any(|key| key.as_slot() == Some(slot))
+/// Whether `condition` is the same for all rows of a group. The binder has checked that everything
+/// above an aggregation reads its input only through values that the keys determine.
+fn passes_groups(condition: &BoundExpr, keys: &[BoundExpr], calls: &[AggregateCall]) -> bool {
+    !keys.is_empty() && !condition.reads(|slot| calls.iter().any(|call| call.slot == slot))
+}
+
+/// Whether `condition` keeps or removes whole partitions of every window.
+fn passes_windows(condition: &BoundExpr, calls: &[AggregateCall], carried: &[usize]) -> bool {
+    let varies = |slot: usize, call: &AggregateCall| {
+        let partition = &call.order[..call.window.map_or(0, |(width, _)| width)];
+        call.slot == slot
+            || carried.contains(&slot) && partition.iter().all(|key| key.as_slot() != Some(slot))
     };
-    !keys.is_empty() && !condition.reads(varies)
+    !condition.reads(|slot| calls.iter().any(|call| varies(slot, call)))
+}
+
+/// Whether `condition` is the same for all rows of `input` that have equal `keys`.
+fn passes_distinct(condition: &BoundExpr, input: &PlanNode, keys: &[usize]) -> bool {
+    let columns = match input {
+        PlanNode::Sort(sort) => sort.slots.clone(),
+        PlanNode::Project(_, outputs, base) => *base..*base + outputs.len(),
+        _ => return false,
+    };
+    !condition.reads(|slot| columns.contains(&slot) && !keys.contains(&slot))
 }
 
 /// Asks the scan below `plan` for an order, if nothing in between reorders rows.
@@ -138,17 +181,22 @@ fn request_order(
         PlanNode::Join(join) if join.kind != JoinKind::Full => {
             request_order(&mut join.sides[0], keys)
         }
-        PlanNode::Scan(scan) => {
+        PlanNode::Barrier(barrier) => request_order(&mut barrier.input, keys),
+        PlanNode::Scan(scan) if scan.search.is_none() => {
             let to_column = |field: &TableField| {
                 if let TableField::Column(at) = field { Some(*at) } else { None }
             };
+            let find_column = |key: &BoundExpr| to_column(&scan.find_field(key)?);
+            let encoded = keys.iter().filter_map(|(key, _)| find_column(find_encoded(key)?));
+            let encoded_columns: Vec<usize> = encoded.collect();
             let keys = keys
                 .iter()
-                .map(|(key, direction)| Some((to_column(&scan.find_field(key)?)?, *direction)))
+                .map(|(key, way)| Some((find_column(find_encoded(key).unwrap_or(key))?, *way)))
                 .collect::<Option<_>>()?;
             let fixed = scan.conditions.iter().filter(|it| it.1 == ScanOperator::Equal);
             scan.order = Some(ScanOrder {
                 fixed_columns: fixed.filter_map(|it| to_column(&it.0)).collect(),
+                encoded_columns,
                 keys,
             });
             Some(scan.table.clone()).zip(scan.order.clone())
@@ -223,6 +271,7 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
             PlanNode::Scan(mut scan) => {
                 scan.conditions =
                     conditions.iter().filter_map(|condition| scan.narrow_by(condition)).collect();
+                scan.search = conditions.iter().find_map(|it| scan.find_text_search(it));
                 PlanNode::Scan(scan)
             }
             PlanNode::Project(input, outputs, base) => {
@@ -235,9 +284,8 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                 PlanNode::Project(descend(input, pushed), outputs, base)
             }
             PlanNode::Aggregate { input, keys, calls, carried } => {
-                let pushed = conditions
-                    .extract_if(.., |it| passes_groups(it, &keys, &calls, &carried))
-                    .collect();
+                let pushed =
+                    conditions.extract_if(.., |it| passes_groups(it, &keys, &calls)).collect();
                 PlanNode::Aggregate { input: descend(input, pushed), keys, calls, carried }
             }
             PlanNode::Sort(mut sort) => {
@@ -246,7 +294,23 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                     (BoundExpr::slot(sort.slots.start + at, crate::SqlType::Unknown), *direction)
                 });
                 sort.scan_order = request_order(&mut sort.input, keys.collect());
+                if let Some(&(at, direction)) = sort.keys.first()
+                    && !direction.is_descending
+                    && !direction.nulls_first
+                {
+                    let key = BoundExpr::slot(sort.slots.start + at, crate::SqlType::Unknown);
+                    sort.is_by_distance = request_nearest(&mut sort.input, &key);
+                }
                 PlanNode::Sort(sort)
+            }
+            PlanNode::Barrier(mut barrier) => {
+                let (mut pushed, mut operands) = (Vec::new(), Vec::new());
+                conditions.retain(|it| {
+                    barrier.admit(it, &mut operands).map(|it| pushed.push(it)).is_none()
+                });
+                barrier.input = optimize(barrier.input, pushed);
+                barrier.operands = operands;
+                PlanNode::Barrier(barrier)
             }
             PlanNode::With(ctes, input) => {
                 PlanNode::With(ctes, descend(input, std::mem::take(&mut conditions)))
@@ -255,19 +319,28 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                 PlanNode::Expand { input: descend(input, Vec::new()), calls, ordinal_slot }
             }
             PlanNode::Window { input, calls, carried } => {
-                PlanNode::Window { input: descend(input, Vec::new()), calls, carried }
+                let pushed =
+                    conditions.extract_if(.., |it| passes_windows(it, &calls, &carried)).collect();
+                PlanNode::Window { input: descend(input, pushed), calls, carried }
             }
             PlanNode::Distinct(input, slots) => {
-                PlanNode::Distinct(descend(input, Vec::new()), slots)
+                let pushed =
+                    conditions.extract_if(.., |it| passes_distinct(it, &input, &slots)).collect();
+                PlanNode::Distinct(descend(input, pushed), slots)
             }
             PlanNode::Limit { input, limit, offset } => {
                 PlanNode::Limit { input: descend(input, Vec::new()), limit, offset }
             }
             PlanNode::SetOperation { operator, is_all, sides, slots, work_buffer } => {
+                let pushed = if work_buffer.is_none() {
+                    std::mem::take(&mut conditions)
+                } else {
+                    Vec::new()
+                };
                 PlanNode::SetOperation {
                     operator,
                     is_all,
-                    sides: Box::new(sides.map(|side| optimize(side, Vec::new()))),
+                    sides: Box::new(sides.map(|side| optimize(side, pushed.clone()))),
                     slots,
                     work_buffer,
                 }

@@ -106,7 +106,13 @@ fn sort_rows(
     if keys.is_empty() {
         input
     } else {
-        PlanNode::Sort(Box::new(SortPlan { input, slots, keys, scan_order: None }))
+        PlanNode::Sort(Box::new(SortPlan {
+            input,
+            slots,
+            keys,
+            scan_order: None,
+            is_by_distance: false,
+        }))
     }
 }
 
@@ -350,14 +356,17 @@ impl QueryBinder<'_> {
                     outputs.push((name, self.bind_expr(expr)?));
                     continue;
                 }
-                SelectItem::Star(None) => {
+                SelectItem::Star(None, _) => {
                     match self.scopes.last().filter(|scope| !scope.relations.is_empty()) {
                         Some(scope) => scope.columns.clone(),
                         None => bail!("42601", "SELECT * with no tables specified is not valid"),
                     }
                 }
-                SelectItem::Star(Some(row)) => self.spread_row(row)?,
+                SelectItem::Star(Some(row), _) => self.spread_row(row)?,
             };
+            if let SelectItem::Star(row, position) = item {
+                self.pin_star(row.as_ref(), &columns, *position)?;
+            }
             for (name, column) in columns {
                 outputs.push((name, self.note_use(column)?));
             }

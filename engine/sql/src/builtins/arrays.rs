@@ -12,12 +12,10 @@ fn contains_all(outer: &SqlValue, inner: &SqlValue) -> bool {
 }
 
 /// A bound or length, which is null for an empty array and for other dimensions.
-fn describe_dimension(arguments: &[SqlValue], value: usize) -> SqlResult<SqlValue> {
-    Ok(if arguments[0].items().is_empty() || arguments[1].int() != 1 {
-        Null
-    } else {
-        Int(value as i64)
-    })
+fn describe_dimension(arguments: &[SqlValue], describe: fn(usize) -> usize) -> SqlResult<SqlValue> {
+    let at = usize::try_from(arguments[1].int()).ok().and_then(|number| number.checked_sub(1));
+    let length = at.and_then(|at| arguments[0].list_dimensions().get(at).copied());
+    Ok(length.filter(|length| *length > 0).map_or(Null, |length| Int(describe(length) as i64)))
 }
 
 fn generate_series(
@@ -70,9 +68,12 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         });
     }
     r.add_lenient("greatest", "T, T... -> T", |_, a| {
-        Ok(a.iter().filter(|it| !it.is_null()).rev().max().cloned().unwrap_or_default())
+        let values = a.iter().filter(|it| !it.is_null()).rev();
+        Ok(values.max_by(|x, y| x.collate(y)).cloned().unwrap_or_default())
     });
-    r.add_lenient("least", "T, T... -> T", |_, a| Ok(a.iter().min().cloned().unwrap_or_default()));
+    r.add_lenient("least", "T, T... -> T", |_, a| {
+        Ok(a.iter().min_by(|x, y| x.collate(y)).cloned().unwrap_or_default())
+    });
     r.add_lenient("num_nulls", "any, any... -> int4", |_, a| {
         Ok(Int(a.iter().filter(|it| it.is_null()).count() as i64))
     });
@@ -81,6 +82,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
 
     r.add_accessor("[]", "T[], int8 -> T", |_, a| {
+        a[0].require_one_dimension()?;
         let at = usize::try_from(a[1].int()).ok().and_then(|index| index.checked_sub(1));
         Ok(at.and_then(|at| a[0].items().get(at)).cloned().unwrap_or_default())
     });
@@ -91,11 +93,13 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         );
         Ok(SqlValue::array(a[0].items().get(start..end).unwrap_or_default().to_vec()))
     });
-    r.add_accessor("cardinality", "T[] -> int4", |_, a| Ok(Int(a[0].items().len() as i64)));
-    r.add_accessor("array_length array_upper", "T[], int4 -> int4", |_, a| {
-        describe_dimension(a, a[0].items().len())
+    r.add_accessor("cardinality", "T[] -> int4", |_, a| {
+        Ok(Int(a[0].list_dimensions().iter().product::<usize>() as i64))
     });
-    r.add_accessor("array_lower", "T[], int4 -> int4", |_, a| describe_dimension(a, 1));
+    r.add_accessor("array_length array_upper", "T[], int4 -> int4", |_, a| {
+        describe_dimension(a, std::convert::identity)
+    });
+    r.add_accessor("array_lower", "T[], int4 -> int4", |_, a| describe_dimension(a, |_| 1));
     r.add("@>", "T[], T[] -> bool", |_, a| Ok(Bool(contains_all(&a[0], &a[1]))));
     r.add("<@", "T[], T[] -> bool", |_, a| Ok(Bool(contains_all(&a[1], &a[0]))));
     r.add("&&", "T[], T[] -> bool", |_, a| {

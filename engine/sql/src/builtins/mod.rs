@@ -12,6 +12,7 @@ mod json;
 mod math;
 mod patterns;
 mod strings;
+mod text_search;
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use std::sync::LazyLock;
 
 pub(crate) use math::add_values;
 pub(crate) use patterns::{ActiveRegex, RegexCache};
+pub(crate) use text_search::{read_text_query, text_query_type};
 
 use crate::catalog::SearchPath;
 use crate::plan::ValueComparison;
@@ -138,6 +140,7 @@ fn parse_pattern(text: &str) -> TypePattern {
         ("T", _) => TypePattern::Element,
         ("T[]", _) => TypePattern::Array,
         ("any", _) => TypePattern::Any,
+        ("tsquery", _) => TypePattern::Exact(text_query_type()),
         (_, Some(exact)) => TypePattern::Exact(if name == text { exact } else { exact.to_array() }),
         _ => {
             let value =
@@ -262,6 +265,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         math::register,
         patterns::register,
         strings::register,
+        text_search::register,
     ];
     modules.iter().for_each(|register| register(&mut registry));
     registry
@@ -301,10 +305,7 @@ pub(crate) fn refuse_known_gap(name: &QualifiedName) -> SqlResult<()> {
         | (_, "crypt" | "gen_salt" | "pgp_sym_encrypt" | "pgp_sym_decrypt") => {
             "Handle secrets in a JavaScript function."
         }
-        (
-            _,
-            "to_tsvector" | "to_tsquery" | "plainto_tsquery" | "websearch_to_tsquery" | "ts_rank",
-        ) => "Use a search index through the API.",
+        (_, "ts_headline") => "Select _excerpts from the table through the API.",
         (None | Some("extensions"), "http" | "http_get" | "http_post") => {
             "Use net.http_post, which does not wait for the response."
         }

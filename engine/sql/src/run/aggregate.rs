@@ -68,7 +68,7 @@ impl<'a> SqlSession<'a> {
                     if state.count == 1 { value } else { add_values(&state.value, &value)? };
             }
             AggregateKind::Extreme(wanted) => {
-                if state.count == 1 || value.cmp(&state.value) != wanted.reverse() {
+                if state.count == 1 || value.collate(&state.value) != wanted.reverse() {
                     self.meter.retain(value.measure().0.saturating_sub(state.value.measure().0))?;
                     state.value = value;
                 }
@@ -88,7 +88,8 @@ impl<'a> SqlSession<'a> {
         if call.is_distinct {
             let mut seen = BTreeSet::new();
             inputs.retain(|input| seen.insert(input[arguments.clone()].to_vec()));
-            inputs.sort_by(|a, b| a[arguments.clone()].cmp(&b[arguments.clone()]));
+            let first = arguments.start;
+            inputs.sort_by(|a, b| SqlValue::collate_lists(&a[first..], &b[first..]));
         }
         inputs.sort_by(|a, b| compare_rows(&call.directions, a, b));
         inputs.iter().try_for_each(|input| self.accumulate(call, state, input))?;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::QueryFrame;
-use crate::builtins::{BuiltInFunction, CallContext, FunctionBody};
+use crate::builtins::{BuiltInFunction, CallContext, FunctionBody, TypePattern};
 use crate::limits::{BYTES_PER_STEP, with_stack};
 use crate::plan::*;
 use crate::syntax::tree::SubqueryKind;
@@ -193,6 +193,7 @@ impl SqlSession<'_> {
         subject: &SqlValue,
         array: &SqlValue,
     ) -> SqlResult<SqlValue> {
+        array.require_one_dimension()?;
         let items = array.items();
         match test {
             _ if array.is_null() => Ok(SqlValue::Null),
@@ -233,6 +234,11 @@ impl SqlSession<'_> {
         };
         if function.is_strict && arguments.iter().any(SqlValue::is_null) {
             return self.meter.spend(1).map(|()| SqlValue::Null);
+        }
+        for (parameter, argument) in function.parameters.iter().zip(arguments) {
+            if function.reads_arguments && matches!(parameter.pattern, TypePattern::Array) {
+                argument.require_one_dimension()?;
+            }
         }
         let bytes = if function.reads_arguments {
             arguments.iter().map(|it| it.measure().0).sum()

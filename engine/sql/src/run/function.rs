@@ -19,7 +19,7 @@ pub(super) fn name_operation(operation: RowOperation) -> &'static str {
 
 impl SqlSession<'_> {
     /// Whether the current role has a privilege that is granted to `grantees`.
-    fn is_granted(&self, grantees: &BTreeSet<String>) -> bool {
+    pub(super) fn is_granted(&self, grantees: &BTreeSet<String>) -> bool {
         let caller = self.host.caller();
         self.is_definer
             || caller.is_owner
@@ -70,6 +70,7 @@ impl SqlSession<'_> {
                     parameter.name
                 ),
             };
+            self.check_domain(&parameter.declared, &run.values[slot])?;
             if syntax.options.is_strict && run.values[slot].is_null() {
                 return Ok(if function.returns_set() {
                     SqlValue::array(Vec::new())
@@ -134,7 +135,10 @@ impl SqlSession<'_> {
         .map(drop)
     }
 
-    fn descend<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
+    pub(super) fn descend<T>(
+        &mut self,
+        run: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
         if self.call_depth >= self.meter.limits.call_depth_max {
             return Err(SqlError::limit(
                 "54001",

@@ -1,10 +1,14 @@
 //! Execution. Plans push their rows into a sink, one at a time, through the statement's slots.
 
 mod aggregate;
+pub(crate) mod condition;
+mod domain;
 mod eval;
 mod function;
 mod program;
 mod rows;
+mod search;
+mod view;
 pub(crate) mod write;
 
 use std::rc::Rc;
@@ -106,6 +110,10 @@ impl SqlSession<'_> {
         if query.is_write && site.is_stable {
             bail!("0A000", "writes are not allowed in a non-volatile function");
         }
+        if !query.field_uses.is_empty() {
+            self.host.authorize_fields(&query.field_uses)?;
+        }
+        self.authorize_views(&query.views)?;
         self.meter.spend(2 + query.slot_count / 4)?;
         let mut frame = QueryFrame {
             variables: site.values,

@@ -421,6 +421,7 @@ impl SqlSession<'_> {
                 let element = array_type
                     .element()
                     .ok_or_else(|| error!("42804", "FOREACH expression must yield an array"))?;
+                array.require_one_dimension()?;
                 let mut items = array.items().iter();
                 repeat(self, run, &mut |session, run| {
                     Ok(items
@@ -607,6 +608,7 @@ impl SqlSession<'_> {
             SqlValue::Null => bail!("22004", "array subscript in assignment must not be null"),
             _ => refuse!("an array whose first subscript is not 1", "Use array_append."),
         };
+        current.require_one_dimension()?;
         let length = current.items().len().max(at + 1);
         self.meter.reserve(length * size_of::<SqlValue>())?;
         let mut items = current.items().to_vec();

@@ -5,10 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::{QueryFrame, RowList, RowSink, count_row_bytes};
-use crate::limits::{BYTES_PER_STEP, PAGE_ROWS_MAX, with_stack};
+use crate::limits::{
+    BYTES_PER_STEP, NEAREST_ROWS_MAX, NEAREST_ROWS_MIN, PAGE_ROWS_MAX, with_stack,
+};
 use crate::plan::*;
 use crate::syntax::tree::{JoinKind, SetOperator};
-use crate::{ScanCondition, ScanRequest, SortDirection, SqlResult, SqlSession, SqlType, SqlValue};
+use crate::{
+    ScanCondition, ScanRequest, SearchKind, SortDirection, SqlResult, SqlSession, SqlType, SqlValue,
+};
 
 pub(crate) fn compare_rows(
     keys: &[(usize, SortDirection)],
@@ -21,7 +25,7 @@ pub(crate) fn compare_rows(
         } else {
             direction.is_descending
         };
-        if is_reversed { b[at].cmp(&a[at]) } else { a[at].cmp(&b[at]) }
+        if is_reversed { b[at].collate(&a[at]) } else { a[at].collate(&b[at]) }
     };
     keys.iter().map(compare).find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
 }
@@ -124,10 +128,11 @@ impl<'a> SqlSession<'a> {
                 self.emit_rows(frame, rows.iter().cloned(), *base.., sink)
             }
             PlanNode::Modify(modify) => self.run_modify(frame, modify, sink),
+            PlanNode::Barrier(barrier) => self.run_barrier(frame, barrier, sink),
         })
     }
 
-    fn fill_slots(
+    pub(super) fn fill_slots(
         &mut self,
         frame: &mut QueryFrame<'_>,
         outputs: &[BoundExpr],
@@ -208,7 +213,8 @@ impl<'a> SqlSession<'a> {
         scan: &ScanPlan,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
-        let rows_wanted = frame.rows_wanted.take().unwrap_or(PAGE_ROWS_MAX).clamp(1, PAGE_ROWS_MAX);
+        let limit = frame.rows_wanted.take();
+        let rows_wanted = limit.unwrap_or(PAGE_ROWS_MAX).clamp(1, PAGE_ROWS_MAX);
         let mut conditions = Vec::with_capacity(scan.conditions.len());
         for (field, operator, value) in &scan.conditions {
             let value = self.eval(frame, value)?;
@@ -218,18 +224,33 @@ impl<'a> SqlSession<'a> {
             conditions.push(ScanCondition { field, operator: *operator, value });
         }
         let order = scan.order.as_ref().filter(|order| self.host.can_order(&scan.table, order));
+        let search = self.prepare_search(frame, scan, limit.is_some())?;
+        let is_nearest =
+            matches!(&search, Some(it) if matches!(it.kind, SearchKind::Nearest { .. }));
+        let mut candidates_left = limit.filter(|_| is_nearest);
         let mut request = ScanRequest {
             table: &scan.table,
             purpose: scan.purpose,
             conditions: &conditions,
             order,
+            search: search.as_ref(),
             rows_wanted,
             cursor: None,
         };
         let mut rows = Vec::new();
         loop {
             self.meter.spend(16)?;
-            let page = self.host.scan(&request, &mut self.meter)?;
+            // Only the scan runs as the owner. A view's functions run as the caller.
+            let was_definer = self.set_definer(self.is_definer || scan.as_owner);
+            let page = self.host.scan(&request, &mut self.meter);
+            self.set_definer(was_definer);
+            let mut page = page?;
+            if let Some(left) = &mut candidates_left {
+                *left = left.saturating_sub(page.rows.len());
+                if *left == 0 && page.next.take().is_some() {
+                    self.truncated_searches += 1;
+                }
+            }
             for mut row in page.rows {
                 row.values.push(SqlValue::Text(row.key));
                 rows.push(if frame.drains_scans {
@@ -380,11 +401,29 @@ impl<'a> SqlSession<'a> {
             session.meter.statement_bytes -= dropped;
             Ok(true)
         };
-        frame.rows_wanted = None;
-        self.run_plan(frame, &sort.input, &mut |session, frame| {
-            rows.push(session.retain_row(frame.save(sort.slots.clone()))?);
-            if rows.len() / 2 > rows_max.max(16) { shrink(session, &mut rows) } else { Ok(true) }
-        })?;
+        let mut candidates = (sort.is_by_distance && rows_max <= NEAREST_ROWS_MAX)
+            .then(|| (2 * rows_max).clamp(NEAREST_ROWS_MIN, NEAREST_ROWS_MAX));
+        loop {
+            let truncated = self.truncated_searches;
+            frame.rows_wanted = candidates;
+            self.run_plan(frame, &sort.input, &mut |session, frame| {
+                rows.push(session.retain_row(frame.save(sort.slots.clone()))?);
+                if rows.len() / 2 > rows_max.max(16) {
+                    shrink(session, &mut rows)
+                } else {
+                    Ok(true)
+                }
+            })?;
+            if rows.len() >= rows_max
+                || truncated == self.truncated_searches
+                || candidates.is_none_or(|count| count == NEAREST_ROWS_MAX)
+            {
+                break;
+            }
+            // Conditions that the index cannot apply have removed too many candidates.
+            rows.clear();
+            candidates = Some(NEAREST_ROWS_MAX);
+        }
         shrink(self, &mut rows)?;
         self.emit_rows(frame, rows, sort.slots.clone(), sink)
     }

@@ -483,7 +483,7 @@ impl<'a> TreeLowering<'a> {
             other => {
                 let (what, alternative) = match other {
                     Expr::SimilarTo { .. } => ("SIMILAR TO", "Use ~ or LIKE."),
-                    Expr::Collate { .. } => ("COLLATE", "Omit it; text sorts by code point."),
+                    Expr::Collate { .. } => ("COLLATE", "Omit it; text sorts linguistically."),
                     Expr::GroupingSets(_) | Expr::Cube(_) | Expr::Rollup(_) => {
                         ("a grouping set", "Combine queries with UNION ALL.")
                     }

@@ -236,7 +236,7 @@ impl TreeLowering<'_> {
             }
         };
         let ast::WildcardAdditionalOptions {
-            wildcard_token: _,
+            wildcard_token,
             opt_ilike,
             opt_exclude,
             opt_except,
@@ -245,7 +245,7 @@ impl TreeLowering<'_> {
             opt_alias,
         } = options;
         refuse_foreign!(opt_ilike, opt_exclude, opt_except, opt_replace, opt_rename, opt_alias);
-        Ok(SelectItem::Star(row))
+        Ok(SelectItem::Star(row, super::tokens::locate(wildcard_token.0.span)))
     }
 
     fn lower_alias(&mut self, alias: &ast::TableAlias) -> SqlResult<AliasSyntax> {

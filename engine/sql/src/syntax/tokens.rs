@@ -361,8 +361,10 @@ impl<'a> TokenCursor<'a> {
         if self.eat("array") | self.eat("[") {
             self.read_number().ok();
             self.eat("]");
-            if self.is_at("[") {
-                return Err(self.refuse("a multidimensional array", "Use jsonb."));
+            // As in PostgreSQL, the number of dimensions is not part of the type.
+            while self.eat("[") {
+                self.read_number().ok();
+                self.eat("]");
             }
             result = TypeSyntax::Array(Box::new(result));
         }
@@ -370,6 +372,7 @@ impl<'a> TokenCursor<'a> {
     }
 
     fn read_element_type(&mut self) -> SqlResult<TypeSyntax> {
+        let is_quoted = matches!(self.peek(), Token::Word(word) if word.quote_style.is_some());
         let mut parts = match self.eat_any(&["double precision", "character varying"]) {
             Some(name) => vec![name.to_owned()],
             None => self.read_list(".", Self::read_name)?,
@@ -388,9 +391,16 @@ impl<'a> TokenCursor<'a> {
             *last = format!("{last} {zone}");
         }
         let name = QualifiedName::from_parts(parts)?;
-        let is_system =
-            name.name == "vector" || matches!(name.schema.as_deref(), None | Some("pg_catalog"));
-        let built_in = SqlType::from_name(&name.name).filter(|_| is_system);
+        let is_system = matches!(name.name.as_str(), "vector" | "citext")
+            || matches!(name.schema.as_deref(), None | Some("pg_catalog"));
+        let built_in = match name.name.as_str() {
+            "tsvector" | "regconfig" => Some(SqlType::Text),
+            // Dumps write the labels of `setweight` with this type.
+            "char" if is_quoted => Some(SqlType::Text),
+            "tsquery" => Some(crate::builtins::text_query_type()),
+            other => SqlType::from_name(other),
+        };
+        let built_in = built_in.filter(|_| is_system);
         Ok(TypeSyntax::BuiltIn(match (built_in, &modifiers[..]) {
             (Some(plain), []) => plain,
             (Some(SqlType::Numeric(_)), &[precision, ref scale @ ..])
@@ -406,15 +416,11 @@ impl<'a> TokenCursor<'a> {
             }
             (None, _) => {
                 let alternative = match name.name.as_str() {
-                    "char" | "character" | "bpchar" | "citext" | "inet" | "cidr" | "xml" => {
-                        "Use text."
-                    }
+                    "char" | "character" | "bpchar" | "inet" | "cidr" | "xml" => "Use text.",
                     "money" => "Use numeric.",
                     "timetz" | "time with time zone" => "Use time or timestamptz.",
                     "refcursor" => "Use FOR ... IN query LOOP.",
-                    "regclass" | "oid" | "tsvector" | "tsquery" | "jsonpath" => {
-                        "Use text or jsonb."
-                    }
+                    "regclass" | "oid" | "jsonpath" => "Use text or jsonb.",
                     "int4range" | "int8range" | "numrange" | "daterange" | "tsrange"
                     | "tstzrange" => "Use two values for the bounds.",
                     "anyelement" | "anyarray" => "Define one overload for each type.",

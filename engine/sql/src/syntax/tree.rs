@@ -172,7 +172,7 @@ pub(crate) struct SelectSyntax {
 pub(crate) enum SelectItem {
     Expr(SyntaxExpr, Option<String>),
     /// `*`, or `row.*`.
-    Star(Option<SyntaxExpr>),
+    Star(Option<SyntaxExpr>, SourcePosition),
 }
 
 #[derive(Debug)]

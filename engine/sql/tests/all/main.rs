@@ -8,6 +8,7 @@ mod limits;
 #[path = "../../../../cluster-tests/src/skip.rs"]
 #[allow(unreachable_pub)]
 mod skip;
+mod views;
 
 use aerodb_sql::testing::MemoryDatabase;
 

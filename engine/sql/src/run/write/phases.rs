@@ -110,6 +110,17 @@ impl SqlSession<'_> {
         })
     }
 
+    /// Runs a statement that only performs the host's cascades and checks its constraints.
+    pub fn settle_constraints(&mut self, regexes: &mut RequestRegexes) -> SqlResult<()> {
+        self.enter_with(regexes, |session| {
+            let mark = session.host.mark_writes();
+            session.host.begin_statement();
+            let result = session.finish_statement(mark, Vec::new());
+            session.host.end_statement();
+            result
+        })
+    }
+
     /// The row that `values` collides with in the table's unique index at position `index`.
     pub fn find_duplicate(
         &mut self,

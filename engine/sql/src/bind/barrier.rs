@@ -1,0 +1,54 @@
+//! Decides which of a caller's conditions may enter a definer view. Inside, they run on rows that
+//! the view hides, so they must neither fail nor call a function with those values.
+
+use super::search::is_call_of;
+use crate::limits::{BARRIER_OPERANDS_MAX, with_stack};
+use crate::plan::*;
+
+impl BarrierPlan {
+    /// `condition` in a form that is safe on hidden rows. Its parts that do not depend on the row
+    /// are appended to `operands`, and evaluated before any row is read.
+    pub(super) fn admit(
+        &self,
+        condition: &BoundExpr,
+        operands: &mut Vec<BoundExpr>,
+    ) -> Option<BoundExpr> {
+        let known = operands.len();
+        let admitted = self.rewrite(condition, operands);
+        if admitted.is_none() {
+            operands.truncate(known);
+        }
+        admitted
+    }
+
+    fn rewrite(&self, expr: &BoundExpr, operands: &mut Vec<BoundExpr>) -> Option<BoundExpr> {
+        if matches!(expr.kind, ExprKind::Constant(_) | ExprKind::Slot(_) | ExprKind::Variable(_)) {
+            return Some(expr.clone());
+        }
+        if !expr.reads(|slot| self.slots.contains(&slot)) {
+            if expr.is_volatile() || operands.len() == BARRIER_OPERANDS_MAX {
+                return None;
+            }
+            let slot = self.slots.end + operands.len();
+            operands.push(expr.clone());
+            return Some(BoundExpr::slot(slot, expr.result.clone()));
+        }
+        let is_leakproof = matches!(
+            expr.kind,
+            ExprKind::Compare(_)
+                | ExprKind::Quantified { test: ElementTest::Compare(_) | ElementTest::Search, .. }
+                | ExprKind::And
+                | ExprKind::Or
+                | ExprKind::Not
+                | ExprKind::Member(_)
+        );
+        if !is_leakproof && !["is null", "is not null", "@@"].iter().any(|it| is_call_of(expr, it))
+        {
+            return None;
+        }
+        let rewritten = with_stack(|| {
+            expr.operands.iter().map(|it| self.rewrite(it, operands)).collect::<Option<_>>()
+        })?;
+        Some(BoundExpr::new(expr.kind.clone(), rewritten, expr.result.clone()))
+    }
+}

@@ -1,0 +1,66 @@
+//! Finds the conditions and orders that a text or vector index can serve.
+
+use super::optimize::{reads_any, substitute};
+use crate::builtins::find_overloads;
+use crate::limits::with_stack;
+use crate::plan::*;
+use crate::syntax::tree::JoinKind;
+use crate::{SqlType, TableField};
+
+/// The distance operators, with the names that vector indexes use.
+const DISTANCES: [(&str, &str); 3] = [("<=>", "cosine"), ("<->", "euclidean"), ("<#>", "product")];
+
+/// Whether `expr` calls the built-in function or operator `name`.
+pub(super) fn is_call_of(expr: &BoundExpr, name: &str) -> bool {
+    matches!(expr.kind, ExprKind::BuiltIn(called) if find_overloads(name).contains(called))
+}
+
+impl ScanPlan {
+    /// `condition` as a search of one column for a `tsquery` that is known before the scan.
+    pub(super) fn find_text_search(&self, condition: &BoundExpr) -> Option<SearchPlan> {
+        let [a, b] = &condition.operands[..] else { return None };
+        let (text, query) = if a.result.is_row() { (b, a) } else { (a, b) };
+        if !is_call_of(condition, "@@") || !self.is_known(query) {
+            return None;
+        }
+        let text = if is_call_of(text, "to_tsvector") { text.operands.last()? } else { text };
+        Some(SearchPlan { field: self.find_field(text)?, distance: None, operand: query.clone() })
+    }
+
+    fn find_vector_field(&self, expr: &BoundExpr) -> Option<TableField> {
+        let is_converted = matches!(expr.kind, ExprKind::Cast(SqlType::Dynamic, _));
+        self.find_field(if is_converted { &expr.operands[0] } else { expr })
+    }
+
+    fn find_vector_search(&self, key: &BoundExpr) -> Option<SearchPlan> {
+        let [a, b] = &key.operands[..] else { return None };
+        let (_, distance) = DISTANCES.into_iter().find(|(symbol, _)| is_call_of(key, symbol))?;
+        [(a, b), (b, a)].into_iter().find_map(|(column, vector)| {
+            let field = self.find_vector_field(column).filter(|_| self.is_known(vector))?;
+            Some(SearchPlan { field, distance: Some(distance), operand: vector.clone() })
+        })
+    }
+}
+
+/// Asks the scan below `plan` for the rows with the smallest `key`, if that is a vector distance.
+/// A barrier stops this, because hidden rows would take the place of candidates.
+pub(super) fn request_nearest(plan: &mut PlanNode, key: &BoundExpr) -> bool {
+    with_stack(|| match plan {
+        PlanNode::Filter(input, _) => request_nearest(input, key),
+        PlanNode::Project(input, outputs, base) => {
+            let computed = key.as_slot().and_then(|slot| outputs.get(slot.checked_sub(*base)?));
+            let key = computed.cloned().or_else(|| substitute(key, outputs, *base));
+            key.is_some_and(|key| request_nearest(input, &key))
+        }
+        PlanNode::Join(join) => {
+            join.kind != JoinKind::Full
+                && !reads_any(key, &join.slots[1])
+                && request_nearest(&mut join.sides[0], key)
+        }
+        PlanNode::Scan(scan) if scan.search.is_none() => {
+            scan.search = scan.find_vector_search(key);
+            scan.search.is_some()
+        }
+        _ => false,
+    })
+}

@@ -1,0 +1,155 @@
+//! Binds views. A view is expanded like a subquery, so conditions and orders reach its scans.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::from::BoundFrom;
+use super::{QueryBinder, QueryOutput, describe_columns};
+use crate::limits::{BARRIER_OPERANDS_MAX, VIEW_DEPTH_MAX, too_complex, with_stack};
+use crate::plan::*;
+use crate::syntax::program::ProgramSyntax;
+use crate::syntax::tree::AliasSyntax;
+use crate::view::find_program;
+use crate::{RowType, SqlCatalog, SqlResult, SqlView, ViewDefinition};
+
+/// The view whose query is being bound.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ViewContext {
+    /// Zero outside of views.
+    depth: usize,
+    /// Whether relations are read with the owner's rights. As in PostgreSQL, only the innermost
+    /// view decides, so a `security_invoker` view applies policies even inside a definer view.
+    pub(super) as_owner: bool,
+}
+
+/// A table's id and the name of one of its columns.
+type ColumnOrigin = (u32, String);
+
+/// Binds the query of a new view. Returns its columns, and which columns of tables they copy.
+pub(crate) fn describe_view(
+    catalog: &SqlCatalog,
+    program: &ProgramSyntax,
+    definition: &ViewDefinition,
+) -> SqlResult<(Arc<RowType>, Vec<Option<ColumnOrigin>>)> {
+    let mut binder = QueryBinder::new(catalog, None, program, &[]);
+    binder.view.depth = 1;
+    let output = binder.bind_statement(&program.queries[0].0, false)?;
+    let row_type = name_columns(&output, definition)?;
+    let mut seen = BTreeSet::new();
+    if let Some((name, _)) = row_type.fields.iter().find(|field| !seen.insert(field.0.clone())) {
+        bail!("42701", "column \"{name}\" specified more than once");
+    }
+    let mut origins = BTreeMap::new();
+    trace_origins(&output.plan, &mut origins);
+    let columns = output.columns.iter();
+    Ok((row_type, columns.map(|(_, column)| origins.get(&column.as_slot()?).cloned()).collect()))
+}
+
+fn name_columns(output: &QueryOutput, definition: &ViewDefinition) -> SqlResult<Arc<RowType>> {
+    let mut fields = describe_columns(&output.columns)?.fields.clone();
+    if definition.columns.len() > fields.len() {
+        bail!("42601", "view \"{}\" has more column names than columns", definition.name);
+    }
+    for (field, name) in fields.iter_mut().zip(&definition.columns) {
+        field.0.clone_from(name);
+    }
+    RowType::new(fields)
+}
+
+/// Records the slots that hold unchanged columns of tables. The columns of a set operation have no
+/// origin, as in PostgREST.
+fn trace_origins(plan: &PlanNode, origins: &mut BTreeMap<usize, ColumnOrigin>) {
+    with_stack(|| match plan {
+        PlanNode::Scan(scan) => {
+            for ((name, _), slot) in scan.table.row_type.fields.iter().zip(scan.base..) {
+                origins.insert(slot, (scan.table.definition.id, name.clone()));
+            }
+        }
+        PlanNode::Project(input, outputs, base) => {
+            trace_origins(input, origins);
+            for (output, slot) in outputs.iter().zip(*base..) {
+                let find = |expr: &BoundExpr| origins.get(&expr.as_slot()?).cloned();
+                let origin = match &output.kind {
+                    ExprKind::Member(name) => {
+                        find(&output.operands[0]).map(|(table, _)| (table, name.clone()))
+                    }
+                    _ => find(output),
+                };
+                origins.extend(origin.map(|origin| (slot, origin)));
+            }
+        }
+        PlanNode::With(ctes, input) => {
+            ctes.iter().for_each(|cte| trace_origins(&cte.plan, origins));
+            trace_origins(input, origins);
+        }
+        PlanNode::Buffered { cte, base, .. } => {
+            for (source, slot) in cte.iter().flat_map(|cte| &cte.slots).zip(*base..) {
+                let origin = origins.get(source).cloned();
+                origins.extend(origin.map(|origin| (slot, origin)));
+            }
+        }
+        PlanNode::Join(join) => join.sides.iter().for_each(|side| trace_origins(side, origins)),
+        PlanNode::Sort(sort) => trace_origins(&sort.input, origins),
+        PlanNode::Barrier(barrier) => trace_origins(&barrier.input, origins),
+        PlanNode::Filter(input, _)
+        | PlanNode::Distinct(input, _)
+        | PlanNode::Expand { input, .. }
+        | PlanNode::Aggregate { input, .. }
+        | PlanNode::Window { input, .. }
+        | PlanNode::Limit { input, .. } => trace_origins(input, origins),
+        PlanNode::Unit
+        | PlanNode::Values(..)
+        | PlanNode::SetOperation { .. }
+        | PlanNode::Modify(_) => {}
+    });
+}
+
+impl<'a> QueryBinder<'a> {
+    pub(super) fn bind_view(
+        &mut self,
+        view: &'a Arc<SqlView>,
+        alias: Option<&AliasSyntax>,
+    ) -> SqlResult<BoundFrom> {
+        let (outer, definition) = (self.view, &view.definition);
+        if outer.depth >= VIEW_DEPTH_MAX {
+            return Err(too_complex("view_depth_max", VIEW_DEPTH_MAX));
+        }
+        self.views.push(ViewUse {
+            view: view.clone(),
+            is_nested: outer.depth > 0,
+            as_owner: outer.as_owner,
+        });
+        // The query sees none of the statement's names.
+        let (program, first_slot) = (find_program(&view.query)?, self.slot_count);
+        let names = (self.program, self.variable_scope, self.path);
+        (self.program, self.variable_scope, self.path) = (program, None, None);
+        let hidden =
+            (std::mem::take(&mut self.scopes), std::mem::take(&mut self.ctes), self.edits.take());
+        self.view = ViewContext { depth: outer.depth + 1, as_owner: !definition.is_invoker };
+        let output = self.bind_statement(&program.queries[0].0, false);
+        (self.program, self.variable_scope, self.path) = names;
+        (self.scopes, self.ctes, self.edits) = hidden;
+        self.view = outer;
+        let output = output.map_err(|mut error| {
+            error.position = None;
+            error
+        })?;
+
+        let row_type = name_columns(&output, definition)?;
+        let base = output.columns.first().and_then(|(_, column)| column.as_slot()).unwrap_or(0);
+        let mut plan = output.plan;
+        if !definition.is_invoker {
+            let operand_base = self.allocate_slots(BARRIER_OPERANDS_MAX)?;
+            plan = PlanNode::Barrier(Box::new(BarrierPlan {
+                input: plan,
+                name: definition.name.clone(),
+                slots: first_slot..operand_base,
+                operands: Vec::new(),
+            }));
+        }
+        let (plan, mut scope) =
+            self.name_relation(plan, row_type, base, &definition.name, alias)?;
+        scope.relations[0].view_schema = Some(definition.schema.clone());
+        Ok((plan, scope))
+    }
+}

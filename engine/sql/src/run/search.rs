@@ -1,0 +1,32 @@
+//! Turns a planned text or vector search into a request to the host.
+
+use super::QueryFrame;
+use crate::builtins::read_text_query;
+use crate::plan::ScanPlan;
+use crate::{ScanSearch, SearchKind, SqlResult, SqlSession, SqlValue};
+
+impl SqlSession<'_> {
+    /// The search of `scan`, if an index serves it. Nearest rows are searched only if their number
+    /// `is_limited`.
+    pub(super) fn prepare_search<'p>(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        scan: &'p ScanPlan,
+        is_limited: bool,
+    ) -> SqlResult<Option<ScanSearch<'p>>> {
+        let Some(plan) = scan.search.as_ref().filter(|it| is_limited || it.distance.is_none())
+        else {
+            return Ok(None);
+        };
+        let kind = match (plan.distance, self.eval(frame, &plan.operand)?) {
+            // A zero vector has no cosine distance.
+            (Some(distance), SqlValue::Vector(vector)) if vector.iter().any(|x| *x != 0.0) => {
+                Some(SearchKind::Nearest { distance, vector })
+            }
+            (Some(_), _) => None,
+            (None, query) => read_text_query(&query).map(SearchKind::Text),
+        };
+        let search = kind.map(|kind| ScanSearch { field: &plan.field, kind });
+        Ok(search.filter(|search| self.host.can_search(&scan.table, search)))
+    }
+}

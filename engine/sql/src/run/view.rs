@@ -1,0 +1,62 @@
+//! Runs views: privileges, and the barrier around a definer view.
+
+use super::{QueryFrame, RowSink};
+use crate::plan::{BarrierPlan, ViewUse};
+use crate::{SqlResult, SqlSession};
+
+impl<'a> SqlSession<'a> {
+    /// Fails unless the current role can read all `views` of a statement.
+    pub(super) fn authorize_views(&self, views: &[ViewUse]) -> SqlResult<()> {
+        for ViewUse { view, is_nested, as_owner } in views {
+            let definition = &view.definition;
+            if let Some(grantees) = self.catalog.schema_grantees.get(&definition.schema)
+                && !is_nested
+                && !self.is_in_stored_expression
+                && !self.is_granted(grantees)
+            {
+                bail!("42501", "permission denied for schema {}", definition.schema);
+            }
+            if !as_owner && !self.is_granted(&definition.grantees) {
+                bail!("42501", "permission denied for view {}", definition.name);
+            }
+            if !definition.is_invoker && !self.is_definer {
+                self.host.authorize_definer().map_err(|mut error| {
+                    error.message = format!("permission denied for view {}", definition.name);
+                    error.detail = Some("The view reads with its owner's rights.".to_owned());
+                    error.hint = Some("Read it as a user, or set security_invoker.".to_owned());
+                    error
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn run_barrier(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        barrier: &BarrierPlan,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let rows_wanted = frame.rows_wanted;
+        self.fill_slots(frame, &barrier.operands, barrier.slots.end)?;
+        frame.rows_wanted = rows_wanted;
+        let mut is_from_sink = false;
+        let result = self.run_plan(frame, &barrier.input, &mut |session, frame| {
+            sink(session, frame).inspect_err(|_| is_from_sink = true)
+        });
+        match result {
+            // A data exception quotes its value, which can belong to a row that the view hides.
+            Err(error)
+                if error.code.starts_with("22")
+                    && !is_from_sink
+                    && !self.host.caller().is_owner =>
+            {
+                let mut concealed =
+                    error!(&error.code, "view \"{}\" failed on an invalid value", barrier.name);
+                concealed.hint = Some("Query it as a developer to see the value.".to_owned());
+                Err(concealed.with_kind(error.kind))
+            }
+            other => other,
+        }
+    }
+}

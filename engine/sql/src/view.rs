@@ -1,0 +1,80 @@
+//! Views: named queries that are bound wherever a statement names them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::bind::{describe_view, pin_names};
+use crate::session::contain_panics;
+use crate::syntax::definitions::TopLevelSyntax;
+use crate::syntax::program::ProgramSyntax;
+use crate::{RowType, SqlCatalog, SqlResult, SqlStatement, SqlType};
+
+/// What the host declares about a view.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ViewDefinition {
+    /// The schema.
+    pub schema: String,
+    /// The name.
+    pub name: String,
+    /// Names that replace those of the query's first columns.
+    pub columns: Vec<String>,
+    /// Whether it reads tables with the caller's rights instead of the owner's.
+    pub is_invoker: bool,
+    /// The roles that can read it. `public` is every role.
+    pub grantees: BTreeSet<String>,
+}
+
+/// A view in a catalog.
+#[derive(Debug)]
+pub struct SqlView {
+    /// What the host declared.
+    pub definition: ViewDefinition,
+    /// The columns.
+    pub row_type: Arc<RowType>,
+    /// For each column that copies one of a table, the table's id and the name of that column.
+    pub origins: Vec<Option<(u32, String)>>,
+    pub(crate) query: Arc<SqlStatement>,
+}
+
+/// The program whose only query defines a view.
+pub(crate) fn find_program(query: &SqlStatement) -> SqlResult<&ProgramSyntax> {
+    match &query.0 {
+        TopLevelSyntax::Query(program) if !program.positional.is_empty() => {
+            bail!("42P02", "a view cannot have parameters")
+        }
+        TopLevelSyntax::Query(program) if !program.summary.has_writes => Ok(program),
+        _ => bail!("42601", "a view must be defined by a query that does not modify rows"),
+    }
+}
+
+impl SqlCatalog {
+    /// Adds a view. Everything that `query` names must exist, so views cannot form a cycle.
+    pub fn add_view(
+        &mut self,
+        definition: ViewDefinition,
+        query: Arc<SqlStatement>,
+    ) -> SqlResult<()> {
+        let program = find_program(&query)?;
+        // Whether a statement can write is inferred without looking into its views.
+        if self.can_statement_write(&query) {
+            refuse!("a view that calls a function that can write", "Use a function instead.");
+        }
+        let (row_type, origins) = contain_panics(|| describe_view(self, program, &definition))?;
+        let key = (definition.schema.clone(), definition.name.clone());
+        self.add_type(&key.0, &key.1, SqlType::Row(row_type.clone()))?;
+        self.views.insert(key, Arc::new(SqlView { definition, row_type, origins, query }));
+        Ok(())
+    }
+
+    /// The view with this name.
+    pub fn view(&self, schema: &str, name: &str) -> Option<&Arc<SqlView>> {
+        self.views.get(&(schema.to_owned(), name.to_owned()))
+    }
+
+    /// Rewrites the query of a new view so that columns which are added to its tables later do not
+    /// change its meaning: each `*` is expanded, and columns of joins are qualified.
+    pub fn pin_view_query(&self, query: &str) -> SqlResult<String> {
+        let statement = SqlStatement::parse(query)?;
+        contain_panics(|| pin_names(self, find_program(&statement)?, query))
+    }
+}

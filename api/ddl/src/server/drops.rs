@@ -42,13 +42,15 @@ impl DefinitionReader {
         if kind == "table" {
             return self.drop_tables(&keys, is_optional, cascades);
         }
+        if kind == "view" {
+            return self.drop_views(&keys, is_optional, cascades);
+        }
         for key in &keys {
             self.spend_search()?;
             match kind {
                 "type" | "domain" => self.drop_type(key, is_optional, cascades)?,
                 "sequence" => self.drop_sequence(key, is_optional, cascades)?,
                 "schema" => self.drop_schema(&key.1, is_optional, cascades)?,
-                "view" => self.fail_unless(is_optional, report_missing_relation(key))?,
                 "extension" => {
                     self.notify("notice", "built-in functions stay available".to_owned())
                 }
@@ -134,6 +136,7 @@ impl DefinitionReader {
         for key in dropped {
             let mut dependents = self.remove_references(key);
             dependents.extend(self.remove_policies(|_, condition| reads_table(condition, key))?);
+            dependents.extend(self.remove_broken_views(&key.1)?);
             dependents.extend(self.remove_broken_functions(&key.1)?);
             self.report_dependents(&format!("table {}", describe_key(key)), dependents, cascades)?;
         }
@@ -168,6 +171,7 @@ impl DefinitionReader {
         let object = format!("column {name} of table {}", describe_key(key));
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         table.columns.retain(|column| column.name != name);
+        table.column_grants.rename_column(name, None);
         table.rewritten_columns.insert(name.to_owned());
         table.checks.retain(|check| !mentions(&check.expression, name));
         table.foreign_keys.retain(|key| key.columns.iter().all(|column| column != name));
@@ -188,9 +192,10 @@ impl DefinitionReader {
         self.is_stale = true;
         let has_name =
             |condition: TokenCursor<'_>| condition.0.iter().any(|token| token.name() == Some(name));
-        let dependents = self.remove_policies(|table, condition| {
+        let mut dependents = self.remove_policies(|table, condition| {
             table == key && has_name(condition) && !condition.contains("from")
         })?;
+        dependents.extend(self.remove_broken_views(name)?);
         self.report_dependents(&object, dependents, cascades)?;
         // In a subquery, the name may be another table's column, so `CASCADE` must not guess.
         blockers.extend(self.remove_policies(|table, condition| {
@@ -219,9 +224,11 @@ impl DefinitionReader {
         }
         self.model.enums.remove(key);
         self.model.domains.remove(key);
+        self.model.composite_types.remove(key);
         (self.is_stale, self.revalidates_all) = (true, true);
-        let functions = self.remove_broken_functions(&key.1)?;
-        self.report_dependents(&object, functions, cascades)
+        let mut dependents = self.remove_broken_views(&key.1)?;
+        dependents.extend(self.remove_broken_functions(&key.1)?);
+        self.report_dependents(&object, dependents, cascades)
     }
 
     fn drop_schema(&mut self, name: &str, is_optional: bool, cascades: bool) -> SqlResult<()> {
@@ -239,13 +246,16 @@ impl DefinitionReader {
         };
         let tables = select(model.tables.keys().collect());
         let sequences = select(model.sequences.keys().collect());
-        let types = select(model.domains.keys().chain(model.enums.keys()).collect());
-        let objects = tables.iter().chain(&sequences).chain(&types).map(describe_key);
+        let types = model.composite_types.keys().chain(model.domains.keys());
+        let types = select(types.chain(model.enums.keys()).collect());
+        let views = select(model.views.keys().collect());
+        let objects = tables.iter().chain(&views).chain(&sequences).chain(&types).map(describe_key);
         let dependents = objects.chain(functions.iter().cloned()).collect();
         self.report_dependents(&format!("schema {name}"), dependents, cascades)?;
         for signature in functions {
-            self.drop_functions(&format!("drop function {signature} cascade"), true)?;
+            self.drop_functions(&format!("drop function if exists {signature} cascade"), true)?;
         }
+        self.drop_views(&views, true, true)?;
         self.drop_tables(&tables, false, true)?;
         for key in &sequences {
             if self.model.sequences.contains_key(key) {

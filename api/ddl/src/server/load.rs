@@ -27,6 +27,37 @@ pub(super) fn order_statements<'s>(
     Ok(statements)
 }
 
+/// Applies the result of [`order_statements`]. Views and functions can need each other, so one that
+/// lacks something is tried again after the others.
+pub(super) fn apply_files(
+    reader: &mut DefinitionReader,
+    statements: &[FileStatement<'_>],
+) -> Result<(), DefinitionError> {
+    let numbered: Vec<_> = statements.iter().map(|(_, statement)| statement).enumerate().collect();
+    for group in numbered.chunk_by(|a, b| rank_statement(a.1) == rank_statement(b.1)) {
+        let mut pending = group.to_vec();
+        while !pending.is_empty() {
+            let (count, mut first_failure) = (pending.len(), None);
+            for (index, statement) in std::mem::take(&mut pending) {
+                reader.origin = Some(index);
+                let Err(error) = reader.apply(statement.text) else { continue };
+                let can_wait = matches!(&*statement.command, "CREATE VIEW" | "CREATE FUNCTION")
+                    && matches!(&*error.code, "42P01" | "42704" | "42883");
+                let failure = DefinitionError { error, statement: Some(index), file: None };
+                if !can_wait {
+                    return Err(failure);
+                }
+                first_failure.get_or_insert(failure);
+                pending.push((index, statement));
+            }
+            if let Some(failure) = first_failure.filter(|_| pending.len() == count) {
+                return Err(failure);
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Refuses a `REVOKE` on all objects of a schema. It would run before every `GRANT` on one object,
 /// and so leave that object open although the file says otherwise.
 pub(super) fn check_order_independent(
@@ -58,7 +89,7 @@ fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
         ("CREATE" | "DROP", "SEQUENCE") => 5,
         (_, "TABLE" | "INDEX") => 6,
         (_, "SEQUENCE") => 7,
-        ("CREATE" | "DROP", "FUNCTION") => 8,
+        ("CREATE" | "DROP", "FUNCTION" | "VIEW") => 8,
         ("GRANT" | "REVOKE", _) if is_schema_wide(statement) => 9,
         _ => 10,
     }
@@ -94,6 +125,8 @@ pub(super) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, Def
         }
         model.triggers.insert(collection.name.clone(), table.triggers.clone());
     }
+    let views = stored.definitions.views.iter();
+    model.views = views.map(|it| ((it.schema.clone(), it.name.clone()), it.clone())).collect();
     model.functions.clone_from(&stored.definitions.functions);
     model.service_triggers.clone_from(&stored.definitions.service_triggers);
     let mut model = read_sources(model, &files)?;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_proto::SqlFunctionSource;
+use aerodb_proto::{SqlFunctionSource, SqlViewSource};
 use aerodb_sql::{SqlError, SqlResult};
 
 use crate::definitions::tokens::tokenize;
@@ -29,8 +29,11 @@ pub(super) struct DefinitionModel {
     pub(super) default_privileges: BTreeSet<DefaultPrivilege>,
     pub(super) enums: BTreeMap<ObjectKey, Vec<String>>,
     pub(super) domains: BTreeMap<ObjectKey, ModelDomain>,
+    /// The names and types of their fields.
+    pub(super) composite_types: BTreeMap<ObjectKey, Vec<(String, ColumnType)>>,
     pub(super) sequences: BTreeMap<ObjectKey, ModelSequence>,
     pub(super) tables: BTreeMap<ObjectKey, ModelTable>,
+    pub(super) views: BTreeMap<ObjectKey, SqlViewSource>,
     /// The collections that SQL did not create, and whether their IDs are integers.
     pub(super) native_collections: BTreeMap<String, bool>,
     /// The policies of `storage.objects`.
@@ -83,6 +86,7 @@ pub(super) struct ModelTable {
     pub(super) policies: Vec<PolicyStatement>,
     /// Pairs of a role and an operation.
     pub(super) grants: BTreeSet<(String, &'static str)>,
+    pub(super) column_grants: super::column_grants::ColumnGrants,
     pub(super) origin: StatementOrigin,
     /// One of the current statements created it.
     pub(super) is_new: bool,
@@ -138,6 +142,8 @@ pub(super) struct IndexKey {
     pub(super) source: String,
     pub(super) is_expression: bool,
     pub(super) is_descending: bool,
+    /// Without its schema. It gives the distance of a vector index.
+    pub(super) operator_class: String,
 }
 
 impl DefinitionModel {
@@ -169,16 +175,19 @@ impl DefinitionModel {
         key.0 == "public" && self.native_collections.contains_key(&key.1)
     }
 
-    /// Whether a table, sequence or index has this name.
+    /// Whether a table, view, sequence or index has this name.
     pub(super) fn has_relation(&self, key: &ObjectKey) -> bool {
         self.tables.contains_key(key)
+            || self.views.contains_key(key)
             || self.sequences.contains_key(key)
             || self.is_native(key)
             || self.tables.iter().any(|(table, it)| table.0 == key.0 && it.has_index(&key.1))
     }
 
     pub(super) fn has_type(&self, key: &ObjectKey) -> bool {
-        self.enums.contains_key(key) || self.domains.contains_key(key)
+        self.enums.contains_key(key)
+            || self.domains.contains_key(key)
+            || self.composite_types.contains_key(key)
     }
 
     pub(super) fn find_domain(&self, column_type: &ColumnType) -> Option<&ModelDomain> {

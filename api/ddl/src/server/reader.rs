@@ -33,14 +33,13 @@ const INERT_SETTINGS: [&str; 11] = [
     "transaction_timeout",
     "xmloption",
 ];
-const BUILT_IN_EXTENSIONS: [&str; 6] =
-    ["moddatetime", "pg_net", "pgcrypto", "plpgsql", "uuid-ossp", "vector"];
+const BUILT_IN_EXTENSIONS: [&str; 7] =
+    ["citext", "moddatetime", "pg_net", "pgcrypto", "plpgsql", "uuid-ossp", "vector"];
 /// Dumps and migrations create these whether or not the app uses them. They do nothing until SQL
 /// names their functions or types, which fails.
-const INERT_EXTENSIONS: [&str; 12] = [
+const INERT_EXTENSIONS: [&str; 11] = [
     "btree_gin",
     "btree_gist",
-    "citext",
     "http",
     "pg_cron",
     "pg_graphql",
@@ -78,6 +77,8 @@ pub(super) struct DefinitionReader {
     pub(super) revalidates_all: bool,
     /// The stored sequences that were dropped.
     pub(super) dropped_sequences: Vec<ObjectKey>,
+    /// The former collections of renamed tables.
+    pub(super) renamed_collections: Vec<String>,
     steps: usize,
 }
 
@@ -92,6 +93,7 @@ impl DefinitionReader {
             notices: Vec::new(),
             revalidates_all: false,
             dropped_sequences: Vec::new(),
+            renamed_collections: Vec::new(),
             steps: 0,
         }
     }
@@ -174,6 +176,9 @@ impl DefinitionReader {
         if cursor.eat("function") {
             return self.create_function(cursor);
         }
+        if cursor.eat("view") {
+            return self.create_view(cursor, replaces);
+        }
         if cursor.is_at("trigger") {
             return self.define_routine(cursor);
         }
@@ -192,7 +197,7 @@ impl DefinitionReader {
         match if replaces { None } else { cursor.eat_any(&kinds) } {
             Some("table" | "unlogged table") => self.create_table(cursor),
             Some("policy") => self.create_policy(cursor),
-            Some("type") => self.create_enum(cursor),
+            Some("type") => self.create_type(cursor),
             Some("domain") => self.create_domain(cursor),
             Some("sequence") => self.create_sequence(cursor),
             Some("schema") => self.create_schema(cursor),
@@ -213,9 +218,11 @@ impl DefinitionReader {
             "schema",
             "default privileges",
             "publication",
+            "view",
         ];
         match cursor.eat_any(&kinds) {
             Some("table") => self.alter_table(cursor),
+            Some("view") => self.alter_view(cursor),
             Some("policy") => self.alter_policy(cursor),
             Some("type" | "domain") => self.alter_type(cursor),
             Some("sequence") => self.alter_sequence(cursor),
@@ -360,11 +367,11 @@ pub(super) fn report_duplicate_relation(key: &ObjectKey) -> SqlError {
 /// Refuses a kind of object.
 pub(super) fn refuse_object(cursor: &StatementCursor<'_>) -> SqlError {
     let is_any = |kinds: &[&str]| kinds.iter().any(|kind| cursor.is_at(kind));
-    if is_any(&["view", "materialized", "recursive"]) {
-        let alternative = "Use a function that returns a table, or a stored query.";
-        return cursor.locate(refuse("a view", alternative));
-    }
-    cursor.refuse_next(if is_any(&["role", "user", "group"]) {
+    cursor.refuse_next(if is_any(&["materialized"]) {
+        "Use a view, or a table that triggers maintain."
+    } else if is_any(&["recursive"]) {
+        "Use a view with WITH RECURSIVE."
+    } else if is_any(&["role", "user", "group"]) {
         "Roles need no definition: set a user's role, and name it in policies and grants."
     } else if is_any(&["procedure", "aggregate", "operator", "cast"]) {
         "Use a function."
@@ -375,7 +382,7 @@ pub(super) fn refuse_object(cursor: &StatementCursor<'_>) -> SqlError {
     } else if is_any(&["index", "trigger"]) {
         "Drop it and create it again."
     } else {
-        "Define tables, indexes, policies, enums, domains, sequences, functions or triggers."
+        "Define tables, views, indexes, policies, types, sequences, functions or triggers."
     })
 }
 

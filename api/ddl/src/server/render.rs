@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_proto::{SqlDefinitions, SqlTableSchema};
+use aerodb_proto::{SqlDefinitions, SqlTableSchema, SqlViewSource};
 
 use super::model::{
     API_ROLES, ColumnType, DefinitionModel, ElementType, IndexKey, ModelCheck, ModelColumn,
@@ -82,9 +82,27 @@ pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
         }
         sections.push(join_statements(&statements));
     }
+    sections.extend(definitions.views.iter().map(render_view));
     sections.push(join_statements(&definitions.service_triggers));
     sections.retain(|section| !section.is_empty());
     sections.join("\n")
+}
+
+fn render_view(view: &SqlViewSource) -> String {
+    let name = quote_key(&(view.schema.clone(), view.name.clone()));
+    let mut head = format!("create view {name}");
+    if !view.columns.is_empty() {
+        head += &format!(" ({})", list_names(&view.columns));
+    }
+    head.extend(view.is_invoker.then_some(" with (security_invoker = on)"));
+    let mut statements = vec![
+        format!("{head} as\n{}", view.query),
+        format!("revoke all on table {name} from public, anon, authenticated"),
+    ];
+    if !view.grantees.is_empty() {
+        statements.push(format!("grant select on table {name} to {}", list_names(&view.grantees)));
+    }
+    join_statements(&statements)
 }
 
 /// The start of the statement that creates a table.
@@ -118,6 +136,7 @@ pub(super) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
     let grants = group_grants(table.grants.iter().map(|(role, it)| (role, *it)));
     statements
         .extend(grants.map(|(what, roles)| format!("grant {what} on table {name} to {roles}")));
+    statements.extend(table.column_grants.render(key));
     if table.has_row_security {
         statements.push(format!("alter table {name} enable row level security"));
     }
@@ -185,6 +204,9 @@ fn render_constraints(table: &ModelTable) -> Vec<String> {
         if key.on_delete != "no action" {
             definition += &format!(" on delete {}", key.on_delete);
         }
+        if key.on_update != "no action" {
+            definition += &format!(" on update {}", key.on_update);
+        }
         add(&key.name, definition);
     }
     constraints.extend(table.checks.iter().map(render_check));
@@ -201,6 +223,8 @@ fn render_keys(keys: &[IndexKey]) -> String {
         let order = if key.is_descending { " desc" } else { "" };
         if key.is_expression {
             format!("({}){order}", key.source)
+        } else if key.operator_class.starts_with("vector_") {
+            format!("{} {}{order}", quote_name(&key.source), quote_name(&key.operator_class))
         } else {
             quote_name(&key.source) + order
         }
@@ -240,6 +264,12 @@ pub(super) fn render_definitions(model: &DefinitionModel) -> String {
     for (key, labels) in &model.enums {
         let labels = labels.iter().map(|label| quote_string(label)).collect::<Vec<_>>().join(", ");
         statements.push(format!("create type {} as enum ({labels})", quote_key(key)));
+    }
+    for (key, fields) in &model.composite_types {
+        let render =
+            |(name, it): &(String, ColumnType)| format!("{} {}", quote_name(name), render_type(it));
+        let fields = fields.iter().map(render).collect::<Vec<_>>().join(", ");
+        statements.push(format!("create type {} as ({fields})", quote_key(key)));
     }
     for (key, domain) in &model.domains {
         let base = render_type(&domain.base);

@@ -1,0 +1,265 @@
+//! `CREATE`, `ALTER` and `DROP VIEW`, the privileges on views, and what they depend on.
+
+use aerodb_proto::SqlViewSource;
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::cursor::{StatementCursor, advise, exceed, refuse};
+use super::model::{ObjectKey, describe_key, mentions};
+use super::reader::{
+    DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
+};
+use super::script::{START, advance_position, shift_error};
+
+/// The views of a cluster.
+const VIEWS_MAX: usize = 1_000;
+/// The endings of a view's statement that concern only writes, which views refuse.
+const CHECK_OPTIONS: [&str; 3] =
+    ["with check option", "with local check option", "with cascaded check option"];
+
+/// Reads a list of options. Returns the value of `security_invoker`, if it is among them.
+fn read_options(cursor: &mut StatementCursor<'_>) -> SqlResult<Option<bool>> {
+    let options = cursor.read_group(|cursor| {
+        let (start, name) = (*cursor, cursor.read_name()?);
+        let value = if cursor.eat("=") { cursor.take_until(&[","]) } else { "true" };
+        let value = value.trim_matches(['\'', '"']).to_ascii_lowercase();
+        match (name.as_str(), value.as_str()) {
+            ("security_invoker", "true" | "t" | "on" | "yes" | "y" | "1") => Ok(Some(true)),
+            ("security_invoker", "false" | "f" | "off" | "no" | "n" | "0") => Ok(Some(false)),
+            // Every definer view is a barrier.
+            ("security_barrier" | "check_option", _) => Ok(None),
+            _ => {
+                let message = format!("invalid view option {name} = {value}");
+                let error = SqlError::new("22023", message);
+                Err(start.locate(advise(error, "Set security_invoker to on or off.")))
+            }
+        }
+    })?;
+    Ok(options.into_iter().flatten().next_back())
+}
+
+fn report_other_kind(key: &ObjectKey) -> SqlError {
+    SqlError::new("42809", format!("\"{}\" is not a view", describe_key(key)))
+}
+
+impl DefinitionReader {
+    /// Reads what follows `CREATE [OR REPLACE] VIEW`.
+    pub(super) fn create_view(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        replaces: bool,
+    ) -> SqlResult<()> {
+        let key = cursor.read_key()?;
+        self.require_own_schema(&key.0)?;
+        let columns = cursor.is_at("(").then(|| cursor.read_group(StatementCursor::read_name));
+        let columns = columns.transpose()?.unwrap_or_default();
+        let is_invoker = cursor.eat("with") && read_options(cursor)? == Some(true);
+        cursor.expect("as")?;
+        let position = advance_position(START, &cursor.text[..cursor.offset()]);
+        let written = cursor.take_until(&CHECK_OPTIONS);
+        cursor.eat_any(&CHECK_OPTIONS);
+        cursor.expect_end()?;
+
+        let existing = self.model.views.get(&key).filter(|_| replaces).cloned();
+        if existing.is_none() && self.model.has_relation(&key) {
+            return Err(if replaces {
+                report_other_kind(&key)
+            } else {
+                report_duplicate_relation(&key)
+            });
+        }
+        if existing.is_none() && self.model.views.len() >= VIEWS_MAX {
+            return Err(exceed("views_max", VIEWS_MAX));
+        }
+        self.spend(written.len() / 16)?;
+        let pinned = self.compile()?.catalog().pin_view_query(written);
+        let query = pinned.map_err(|error| shift_error(error, position))?;
+        let (schema, name) = key.clone();
+        let mut view =
+            SqlViewSource { schema, name, query, columns, is_invoker, grantees: Vec::new() };
+        if let Some(existing) = existing {
+            view.grantees = existing.grantees;
+            return self.replace_view(&key, view);
+        }
+        let defaults = self.model.list_defaults(&key.0).into_iter();
+        view.grantees = defaults.filter(|it| it.1 == "select").map(|(role, _)| role).collect();
+        view.grantees.sort();
+        view.grantees.dedup();
+        self.compile()?.add_view(&view).map_err(|mut error| {
+            error.position = None;
+            error
+        })?;
+        if !is_invoker && key.0 == "public" {
+            let message = format!(
+                "view {} has no security_invoker, so the roles that can read it bypass the \
+                 row-level security of its tables",
+                key.1
+            );
+            self.notify("warning", message);
+        }
+        self.model.views.insert(key, view);
+        Ok(())
+    }
+
+    /// As in PostgreSQL, a replacement can only add columns at the end.
+    fn replace_view(&mut self, key: &ObjectKey, view: SqlViewSource) -> SqlResult<()> {
+        let before = self.compile()?.catalog().view(&key.0, &key.1).cloned();
+        self.model.views.insert(key.clone(), view);
+        self.is_stale = true;
+        let compiled = self.compile()?;
+        let Some(after) = compiled.catalog().view(&key.0, &key.1) else {
+            // The query was valid before, so a missing relation means that it reads itself.
+            let problem = compiled.find_view_problem(&key.0, &key.1);
+            let mut error = problem.filter(|it| it.code != "42P01").cloned().unwrap_or_else(|| {
+                SqlError::new("42P17", format!("view \"{}\" would read itself", key.1))
+            });
+            error.position = None;
+            return Err(error);
+        };
+        if before.is_some_and(|it| !after.row_type.fields().starts_with(it.row_type.fields())) {
+            let message = format!("cannot drop, rename or retype the columns of view {}", key.1);
+            return Err(advise(SqlError::new("42P16", message), "Drop the view and create it."));
+        }
+        Ok(())
+    }
+
+    /// Reads what follows `ALTER VIEW`.
+    pub(super) fn alter_view(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (is_optional, key) = (cursor.eat("if exists"), cursor.read_key()?);
+        if self.model.views.contains_key(&key) {
+            return self.change_view(cursor, &key);
+        }
+        cursor.take_until(&[]);
+        self.skip_missing_view(&key, is_optional)
+    }
+
+    fn skip_missing_view(&mut self, key: &ObjectKey, is_optional: bool) -> SqlResult<()> {
+        if self.model.has_relation(key) {
+            return Err(report_other_kind(key));
+        }
+        self.fail_unless(is_optional, report_missing_relation(key))
+    }
+
+    /// Reads the action of `ALTER VIEW`, or of `ALTER TABLE` on a view.
+    pub(super) fn change_view(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        let mut view = self.model.views.get(key).ok_or_else(|| report_other_kind(key))?.clone();
+        if cursor.is_at("set (") || cursor.is_at("reset (") {
+            let is_set = cursor.read_name()? == "set";
+            if let Some(is_invoker) = read_options(cursor)? {
+                view.is_invoker = is_set && is_invoker;
+            }
+        } else if cursor.eat("rename to") {
+            view.name = cursor.read_name()?;
+            let renamed = (key.0.clone(), view.name.clone());
+            if self.model.has_relation(&renamed) {
+                return Err(report_duplicate_relation(&renamed));
+            }
+        } else if cursor.eat_any(&["rename column", "rename"]).is_some() {
+            let from = cursor.read_name()?;
+            cursor.expect("to")?;
+            let compiled = self.compile()?.catalog().view(&key.0, &key.1);
+            let fields = compiled.into_iter().flat_map(|it| it.row_type.fields());
+            view.columns = fields.map(|(name, _)| name.clone()).collect();
+            let missing = || SqlError::new("42703", format!("column \"{from}\" does not exist"));
+            let column = view.columns.iter_mut().find(|it| **it == from).ok_or_else(missing)?;
+            *column = cursor.read_name()?;
+        } else {
+            return read_owner(cursor);
+        }
+        self.model.views.remove(key);
+        self.model.views.insert((key.0.clone(), view.name.clone()), view);
+        self.is_stale = true;
+        Ok(())
+    }
+
+    pub(super) fn drop_views(
+        &mut self,
+        keys: &[ObjectKey],
+        is_optional: bool,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        let mut dropped = Vec::new();
+        for key in keys {
+            if self.model.views.remove(key).is_some() {
+                dropped.push(key);
+            } else {
+                self.skip_missing_view(key, is_optional)?;
+            }
+        }
+        for key in dropped {
+            self.is_stale = true;
+            let mut dependents = self.remove_broken_views(&key.1)?;
+            dependents.extend(self.remove_view_users(key)?);
+            self.report_dependents(&format!("view {}", describe_key(key)), dependents, cascades)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the policies and functions that need a dropped view, and describes them.
+    fn remove_view_users(&mut self, key: &ObjectKey) -> SqlResult<Vec<String>> {
+        let mut removed = self.remove_policies(|_, condition| {
+            condition.read_tables().any(|table| table.resolve() == *key)
+        })?;
+        removed.extend(self.remove_broken_functions(&key.1)?);
+        Ok(removed)
+    }
+
+    /// Removes the views that need the dropped object `name`, directly or through other views, and
+    /// describes them.
+    pub(super) fn remove_broken_views(&mut self, name: &str) -> SqlResult<Vec<String>> {
+        let (mut pending, mut removed) = (vec![name.to_owned()], Vec::new());
+        while let Some(name) = pending.pop() {
+            self.spend(self.model.views.values().map(|view| view.query.len() / 128).sum())?;
+            let users = self.model.views.iter().filter(|(_, view)| mentions(&view.query, &name));
+            let mut users: Vec<ObjectKey> = users.map(|(key, _)| key.clone()).collect();
+            if users.is_empty() {
+                continue;
+            }
+            self.is_stale = true;
+            let catalog = self.compile()?.catalog();
+            users.retain(|key| catalog.view(&key.0, &key.1).is_none());
+            for key in users {
+                self.model.views.remove(&key);
+                self.is_stale = true;
+                removed.push(format!("view {}", describe_key(&key)));
+                removed.extend(self.remove_view_users(&key)?);
+                pending.push(key.1);
+            }
+        }
+        Ok(removed)
+    }
+
+    /// The views in the schemas of `ALL TABLES IN SCHEMA`.
+    pub(super) fn list_views(&self, schemas: &[ObjectKey]) -> Vec<ObjectKey> {
+        let is_listed = |key: &&ObjectKey| schemas.iter().any(|(_, schema)| *schema == key.0);
+        self.model.views.keys().filter(is_listed).cloned().collect()
+    }
+
+    /// Grants or revokes reading of the views among `objects`, and removes them from that list.
+    /// `grants` are pairs of a role and an operation.
+    pub(super) fn change_view_privileges(
+        &mut self,
+        objects: &mut Vec<ObjectKey>,
+        grants: &[(String, &'static str)],
+        is_granted: bool,
+        names_columns: bool,
+    ) -> SqlResult<()> {
+        if names_columns && objects.iter().any(|key| self.model.views.contains_key(key)) {
+            let alternative = "Create a view that has only these columns.";
+            return Err(refuse("a privilege on the columns of a view", alternative));
+        }
+        objects.retain(|key| {
+            let Some(view) = self.model.views.get_mut(key) else { return true };
+            for (role, _) in grants.iter().filter(|(_, operation)| *operation == "select") {
+                view.grantees.retain(|known| known != role);
+                view.grantees.extend(is_granted.then(|| role.clone()));
+            }
+            view.grantees.sort();
+            false
+        });
+        Ok(())
+    }
+}

@@ -6,6 +6,7 @@
 
 mod aggregates;
 mod client;
+mod column_privileges;
 mod embed;
 mod embedded_lists;
 mod embedded_order;
@@ -27,6 +28,7 @@ mod rows;
 mod rpc;
 mod sql_calls;
 mod sql_errors;
+mod sql_views;
 mod stored_queries;
 mod table_description;
 mod transaction_rows;

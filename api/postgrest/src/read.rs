@@ -15,6 +15,7 @@ use super::relations::no_table;
 use super::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery, freshness};
 use super::row_formats::respond_with_rows;
 use super::rows::{DocumentRow, check_columns};
+use super::sql_views::involves_view;
 use super::stored_queries::StoredQuery;
 use aerodb_api_core::access::DocumentReader;
 use aerodb_api_core::caller::{Caller, RouteAccess};
@@ -85,13 +86,25 @@ async fn answer(
     as_of::resolve_header(state, &mut parts.headers).await?;
     let asked = UrlQuery::parse(&parts)?;
     let reader = RowReader::of(state, caller, &parts.headers)?;
+    let needs_sql = |asked: &UrlQuery| involves_view(&state.catalog(), &name, &asked.items);
+    if needs_sql(&asked) {
+        let answer = Box::pin(reader.read_with_sql(&name, asked, &parts)).await;
+        return answer.map_err(|failure| failure.for_caller(caller));
+    }
     // A collection goes before a stored query of its name.
     let is_collection = state.catalog().get(&name).is_some();
     let stored = if is_collection { None } else { StoredQuery::find(state, &name).await? };
-    let answer = match stored {
+    let mut answer = match stored {
         Some(stored) => reader.answer_view(&name, &stored, asked).await,
         None => reader.answer(&name, asked).await,
     };
+    if answer.is_err() {
+        // This node may have learned of a new view only while it read.
+        let asked = UrlQuery::parse(&parts)?;
+        if needs_sql(&asked) {
+            answer = Box::pin(reader.read_with_sql(&name, asked, &parts)).await;
+        }
+    }
     answer.map_err(|failure| failure.for_caller(caller))
 }
 
@@ -141,6 +154,7 @@ impl<'a> RowReader<'a> {
         let offset = asked.rows.offset;
         let mut embedder = Embedder::new(state, caller, revision, &asked);
         embedder.check_filters("", &asked.items, &types)?;
+        embedder.check_privileges(collection, &asked.items)?;
         if has_aggregates(&asked.items) {
             let groups = embedder.grouped(collection, offset, limit).await?;
             let count = match preferences.count {

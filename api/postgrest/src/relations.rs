@@ -31,17 +31,17 @@ impl CollectionRelation {
 
 /// A reference, as PostgreSQL knows it.
 #[derive(Clone, Debug)]
-struct ForeignKey {
+pub(super) struct ForeignKey {
     /// The collection that refers.
-    table: String,
+    pub(super) table: String,
     /// Its column that holds the other id.
-    column: String,
+    pub(super) column: String,
     /// What rows call this column.
-    name: String,
+    pub(super) name: String,
     /// The collection that it refers to.
-    target: String,
+    pub(super) target: String,
     /// No two rows refer to the same one.
-    is_unique: bool,
+    pub(super) is_unique: bool,
 }
 
 /// A relation that a selection may mean.
@@ -143,7 +143,7 @@ pub(super) fn tables(catalog: &Catalog) -> impl Iterator<Item = &proto::Collecti
 }
 
 /// Whether a unique index has both columns.
-fn has_key_over(collection: &proto::Collection, near: &str, far: &str) -> bool {
+pub(super) fn has_key_over(collection: &proto::Collection, near: &str, far: &str) -> bool {
     let has =
         |index: &proto::Index, column: &str| index.fields.iter().any(|field| field.path == column);
     let mut keys = collection.indexes.iter().filter(|index| index.unique && is_whole(index));
@@ -160,7 +160,7 @@ const CONSTRAINT_END: &str = "_fkey";
 
 impl ForeignKey {
     /// The references of a collection.
-    fn all(collection: &proto::Collection) -> Vec<Self> {
+    pub(super) fn all(collection: &proto::Collection) -> Vec<Self> {
         let keys = collection.indexes.iter().filter_map(|index| {
             let column = index.fields.first()?.path.clone();
             let target = index.reference.as_ref()?.collection.clone();
@@ -173,7 +173,7 @@ impl ForeignKey {
     }
 
     /// The name that the constraint has in PostgreSQL.
-    fn constraint(&self) -> String {
+    pub(super) fn constraint(&self) -> String {
         constraint_name(&self.table, &self.name)
     }
 
@@ -272,7 +272,7 @@ impl RelationCandidate {
     }
 }
 
-fn not_related(
+pub(super) fn not_related(
     catalog: &Catalog,
     collection: &str,
     wanted: &EmbeddedResource,

@@ -18,6 +18,7 @@ use http::request::Parts;
 
 use self::arguments::CallArguments;
 use self::results::ResultQuery;
+pub(super) use self::settings::describe_request;
 use crate::error::{RestError, RestFailure};
 use crate::function_rows::refuse_max_affected;
 use crate::request::{RequestPreferences, UrlQuery, freshness};
@@ -93,7 +94,7 @@ impl SqlCall<'_> {
         };
         planned.query.check_embedding(state, caller).await?;
         let (schema, name) = (EXPOSED_SCHEMA.to_owned(), name.to_owned());
-        let settings = settings::describe_request(parts, &name);
+        let settings = describe_request(parts, &format!("/rpc/{name}"));
         let sql = proto::RunSql {
             call: Some(proto::SqlCall { schema, name, arguments: planned.arguments }),
             settings: settings.into_iter().collect(),

@@ -97,7 +97,9 @@ impl ResultQuery {
         caller: &Caller,
     ) -> Result<(), RestFailure> {
         let Some(RowEmbedding { collection, asked, .. }) = &self.embedding else { return Ok(()) };
-        Embedder::new(state, caller, 0, asked).check(collection, &asked.items, "").await
+        let embedder = Embedder::new(state, caller, 0, asked);
+        embedder.check_embedded_privileges(collection, &asked.items)?;
+        embedder.check(collection, &asked.items, "").await
     }
 
     pub(super) async fn respond(
@@ -207,6 +209,7 @@ fn describe_fields(fields: &[(String, SqlType)]) -> TableSchema {
             SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => "integer",
             SqlType::Numeric(_) | SqlType::Float4 | SqlType::Float8 => "number",
             SqlType::Text | SqlType::Varchar(_) | SqlType::Uuid | SqlType::Enum(_) => "string",
+            SqlType::Citext => "string",
             _ => return (name.clone(), json!({})),
         };
         (name.clone(), json!({ "type": [json_type, "null"] }))

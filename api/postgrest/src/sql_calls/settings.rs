@@ -15,11 +15,11 @@ const CREDENTIAL_PREFIXES: [&str; 5] =
     ["aero_sk_", "aerodb_service_", "aerodb_scoped_", "aerodb_call_", "eyJ"];
 
 /// The names and values of the settings.
-pub(super) fn describe_request(parts: &Parts, function: &str) -> [(String, String); 3] {
+pub(crate) fn describe_request(parts: &Parts, path: &str) -> [(String, String); 3] {
     [
         ("request.headers", describe_headers(&parts.headers).to_string()),
         ("request.method", parts.method.to_string()),
-        ("request.path", format!("/rpc/{function}")),
+        ("request.path", path.to_owned()),
     ]
     .map(|(name, value)| (name.to_owned(), value))
 }

@@ -1,0 +1,261 @@
+//! Translates columns, conditions and sort orders into SQL, for requests that read views. Every
+//! name and value from a request is quoted.
+
+use std::collections::BTreeMap;
+
+use aerodb_engine::search::text::SearchSyntax;
+use aerodb_engine::sql::interpreter::{RowType, SqlType};
+
+use super::condition::ColumnOperator;
+use super::{QuerySyntaxError, RowCondition, path, scan};
+
+/// `name` as an SQL identifier.
+pub fn quote_name(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+fn quote_string(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+/// An array literal, which takes its type from the context.
+fn quote_array(items: impl Iterator<Item = impl AsRef<str>>) -> String {
+    let escape = |item: &str| item.replace('\\', "\\\\").replace('"', "\\\"");
+    let items: Vec<_> = items.map(|item| format!("\"{}\"", escape(item.as_ref()))).collect();
+    quote_string(&format!("{{{}}}", items.join(",")))
+}
+
+fn is_number(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte))
+        && text.parse::<serde_json::Number>().is_ok()
+}
+
+/// One key of a sort order.
+#[derive(Debug, PartialEq, Eq)]
+pub struct SortKey {
+    /// The embedded resource that has the column, if there is one.
+    pub resource: Option<String>,
+    /// The column, with its path.
+    pub path: String,
+    /// Whether the last step of the path is `->>`.
+    pub as_text: bool,
+    /// The SQL that follows the key, such as ` desc nulls last`.
+    pub direction: String,
+}
+
+/// Parses a sort order such as `due.desc.nullslast,owner(name)`.
+pub fn split_order(text: &str) -> Result<Vec<SortKey>, QuerySyntaxError> {
+    let parse = |key: &str| {
+        let (mut column, mut direction) = (key.trim(), String::new());
+        let nulls = [(".nullsfirst", " nulls first"), (".nullslast", " nulls last")];
+        for suffixes in [nulls, [(".asc", ""), (".desc", " desc")]] {
+            if let Some((suffix, sql)) = suffixes.into_iter().find(|it| column.ends_with(it.0)) {
+                column = &column[..column.len() - suffix.len()];
+                direction.insert_str(0, sql);
+            }
+        }
+        if column.contains('.') {
+            let expected = "a column, then `asc` or `desc`, then `nullsfirst` or `nullslast`";
+            return Err(QuerySyntaxError::new(key, expected));
+        }
+        let embedded = column.strip_suffix(')').and_then(|call| call.split_once('('));
+        let column = embedded.map_or(column, |(_, inner)| inner);
+        Ok(SortKey {
+            resource: embedded.map(|(resource, _)| scan::unquoted(resource).into_owned()),
+            path: path(column)?,
+            as_text: column.contains("->>"),
+            direction,
+        })
+    };
+    scan::names(text)?.into_iter().map(parse).collect()
+}
+
+/// A table or view in a `FROM` clause.
+#[derive(Clone, Copy, Debug)]
+pub struct SqlRelation<'r> {
+    /// Its alias, without quotes.
+    pub alias: &'r str,
+    /// Its columns.
+    pub row_type: &'r RowType,
+}
+
+impl SqlRelation<'_> {
+    /// The column or JSON value at `path`.
+    pub fn render_column(&self, path: &str, as_text: bool) -> String {
+        let (name, steps) = path.split_once('.').unwrap_or((path, ""));
+        let column = format!("{}.{}", quote_name(self.alias), quote_name(name));
+        if steps.is_empty() {
+            return if as_text { column + "::text" } else { column };
+        }
+        let operator = if as_text { "#>>" } else { "#>" };
+        format!("(to_jsonb({column}) {operator} {})", quote_array(steps.split('.')))
+    }
+
+    /// `condition` as SQL. `embedded` has, for each embedded resource, the condition that a row has
+    /// one.
+    pub fn render_condition(
+        &self,
+        condition: &RowCondition,
+        embedded: &BTreeMap<&str, String>,
+    ) -> Result<String, QuerySyntaxError> {
+        if let Some((name, is_null)) = condition.null_test()
+            && let Some(exists) = embedded.get(name)
+        {
+            return Ok(if is_null { format!("(not {exists})") } else { exists.clone() });
+        }
+        let join = |items: &[RowCondition], separator: &str| {
+            let items = items.iter().map(|item| self.render_condition(item, embedded));
+            items.collect::<Result<Vec<_>, _>>().map(|items| items.join(separator))
+        };
+        let sql = match condition {
+            RowCondition::All(items) if items.is_empty() => "true".to_owned(),
+            RowCondition::Any(items) if items.is_empty() => "false".to_owned(),
+            RowCondition::All(items) => join(items, " and ")?,
+            RowCondition::Any(items) => join(items, " or ")?,
+            RowCondition::Not(inner) => format!("not {}", self.render_condition(inner, embedded)?),
+            RowCondition::Compare { path, operator, operand } => {
+                self.render_comparison(path, *operator, operand)?
+            }
+            RowCondition::Unknown => "null::boolean".to_owned(),
+            RowCondition::Selected(_) => return Err(refuse("a document filter")),
+        };
+        Ok(format!("({sql})"))
+    }
+
+    fn render_comparison(
+        &self,
+        path: &str,
+        operator: ColumnOperator,
+        operand: &str,
+    ) -> Result<String, QuerySyntaxError> {
+        let is_nested = path.contains('.');
+        let (column, value) = (self.render_column(path, is_nested), quote_string(operand));
+        let declared = self.row_type.find(path).map(|at| &self.row_type.fields()[at].1);
+        let is_dynamic = !is_nested && declared.is_none_or(|it| *it == SqlType::Dynamic);
+        let container = if is_dynamic {
+            format!("to_jsonb({column})")
+        } else {
+            self.render_column(path, false)
+        };
+        Ok(match operator {
+            ColumnOperator::Equal if is_dynamic => render_dynamic_list(&column, &[operand]),
+            ColumnOperator::Equal => format!("{column} = {value}"),
+            ColumnOperator::Distinct if is_dynamic => {
+                format!("({}) is not true", render_dynamic_list(&column, &[operand]))
+            }
+            ColumnOperator::Distinct => format!("{column} is distinct from {value}"),
+            ColumnOperator::Range(name) => {
+                let symbol = match name {
+                    "$gt" => ">",
+                    "$gte" => ">=",
+                    "$lt" => "<",
+                    _ => "<=",
+                };
+                if (is_dynamic || is_nested) && is_number(operand) {
+                    let is_numeric = format!("jsonb_typeof({container}) = 'number'");
+                    format!("{is_numeric} and {container} {symbol} {value}")
+                } else {
+                    format!("{column} {symbol} {value}")
+                }
+            }
+            ColumnOperator::In => {
+                let items = scan::elements(scan::within(operand, '(', ')')?);
+                let items: Vec<_> = items.into_iter().map(scan::unquoted).collect();
+                if is_dynamic {
+                    render_dynamic_list(&column, &items)
+                } else {
+                    format!("{column} = any({})", quote_array(items.iter()))
+                }
+            }
+            ColumnOperator::Is => match operand.to_ascii_lowercase().as_str() {
+                "null" | "unknown" => format!("{column} is null"),
+                "not_null" => format!("{column} is not null"),
+                "true" | "false" => {
+                    let value = operand.to_ascii_lowercase();
+                    let value = if is_nested { quote_string(&value) } else { value };
+                    format!("{column} is not distinct from {value}")
+                }
+                _ => {
+                    let expected = "null, not_null, true, false or unknown after `is`";
+                    return Err(QuerySyntaxError::new(operand, expected));
+                }
+            },
+            ColumnOperator::Like { any_case } => {
+                let keyword = if any_case { "ilike" } else { "like" };
+                format!("{column} {keyword} {}", value.replace('*', "%"))
+            }
+            ColumnOperator::Match { any_case } => {
+                format!("{column} {} {value}", if any_case { "~*" } else { "~" })
+            }
+            ColumnOperator::Contains => format!("{container} @> {value}"),
+            ColumnOperator::ContainedBy => format!("{container} <@ {value}"),
+            ColumnOperator::Overlaps => format!("{container} && {value}"),
+            ColumnOperator::Text { is_forgiving: true, .. } => return Err(refuse("fuzzy search")),
+            ColumnOperator::Text { syntax, language, .. } => {
+                let function = match syntax {
+                    SearchSyntax::Expression => "to_tsquery",
+                    SearchSyntax::Plain => "plainto_tsquery",
+                    SearchSyntax::Phrase => "phraseto_tsquery",
+                    SearchSyntax::Web => "websearch_to_tsquery",
+                };
+                let language = language.map(|it| quote_string(it.name()) + ", ");
+                format!("{column} @@ {function}({}{value})", language.unwrap_or_default())
+            }
+            ColumnOperator::Around(_) => return Err(refuse("`near` or `within`")),
+        })
+    }
+}
+
+/// A field of a schemaless collection matches a value as a string, and as the number or boolean
+/// that the value spells.
+fn render_dynamic_list(column: &str, values: &[impl AsRef<str>]) -> String {
+    let mut items = Vec::new();
+    for value in values.iter().map(|value| value.as_ref()) {
+        items.push(quote_string(value));
+        if is_number(value) || matches!(value, "true" | "false") {
+            items.push(value.to_owned());
+        }
+    }
+    if items.is_empty() {
+        "false".to_owned()
+    } else {
+        format!("{column} in ({})", items.join(", "))
+    }
+}
+
+fn refuse(what: &str) -> QuerySyntaxError {
+    QuerySyntaxError {
+        code: "0A000",
+        at: what.to_owned(),
+        message: format!("{what} is not supported in a request that reads a view"),
+        hint: Some("query the table, or call a function".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_and_values_cannot_leave_their_quotes() {
+        let row_type = RowType::new(vec![("name".to_owned(), SqlType::Text)]).unwrap();
+        let relation = SqlRelation { alias: "v", row_type: &row_type };
+        for (name, value, expected) in [
+            ("name", "eq.o'clock", r#"("v"."name" = 'o''clock')"#),
+            ("name", "in.(a',b\\)", r#"("v"."name" = any('{"a''","b\\"}'))"#),
+            ("name", "not.ilike.*a*", r#"(not ("v"."name" ilike '%a%'))"#),
+            ("a\"b", "eq.5", r#"("v"."a""b" in ('5', 5))"#),
+        ] {
+            let condition = RowCondition::parameter(name, value).unwrap();
+            assert_eq!(relation.render_condition(&condition, &BTreeMap::new()).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn orders_are_split_into_keys() {
+        let keys = split_order("due.desc.nullslast,owner(name)").unwrap();
+        assert_eq!((&*keys[0].path, &*keys[0].direction), ("due", " desc nulls last"));
+        assert_eq!((keys[1].resource.as_deref(), &*keys[1].path), (Some("owner"), "name"));
+        assert!(split_order("due.up").is_err());
+    }
+}

@@ -3,11 +3,12 @@
 use proto::{SqlForeignKey, SqlKeyAction};
 
 use super::*;
-use crate::testing::{check, insert};
+use crate::testing::{create, insert};
 
 /// The rows of `uses` reference the columns `a` and `b` of `c`.
 fn prepare(action: SqlKeyAction) -> TestLeader {
-    let mut leader = check("create uses []\nappend\napply");
+    let mut leader = TestLeader::new();
+    accept(&mut leader, &create("uses"));
     let columns = [("id", "text"), ("a", "int"), ("b", "text")];
     let names = vec!["a".to_owned(), "b".to_owned()];
     let key = SqlForeignKey {

@@ -97,7 +97,8 @@ impl Catalog {
             Some(_) if is_system(&collection.name) => false,
             Some(table) => {
                 let has_columns = !table.columns.is_empty() || !table.checks.is_empty();
-                if has_columns && operation != RowOperation::Delete {
+                let is_referenced = !table.referenced_by.is_empty();
+                if has_columns && (is_referenced || operation != RowOperation::Delete) {
                     return true;
                 }
                 !table.triggers.is_empty()

@@ -17,6 +17,7 @@ mod engine;
 mod error;
 mod event_revisions;
 mod exact;
+pub mod field_access;
 pub mod file_fields;
 pub mod filter;
 #[doc(hidden)]

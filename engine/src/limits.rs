@@ -9,6 +9,9 @@ pub struct Limits {
     pub command_bytes_max: usize,
     /// Nesting of a JSON document, levels.
     pub json_depth_max: usize,
+    /// Whether names below the top level can contain `.` or start with `$`, as the keys in a JSON
+    /// column can. No path reaches such a member.
+    pub allows_any_nested_names: bool,
     /// Documents of one insert.
     pub insert_documents_max: usize,
     /// Operations of one transaction.
@@ -87,12 +90,21 @@ pub struct Limits {
     pub snapshot_pause_seconds: u64,
 }
 
+impl Limits {
+    /// These limits for the rows of SQL tables, and for documents that were stored before.
+    #[must_use]
+    pub fn with_any_nested_names(&self) -> Self {
+        Self { allows_any_nested_names: true, ..self.clone() }
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {
             document_bytes_max: 1 << 20,
             command_bytes_max: 8 << 20,
             json_depth_max: 64,
+            allows_any_nested_names: false,
             insert_documents_max: 1_000,
             transaction_operations_max: 1_000,
             transaction_bytes_max: 8 << 20,

@@ -154,6 +154,16 @@ impl DocumentUpdate {
         })
     }
 
+    /// The paths of the edits that depend on what is stored: all except `$set` and `$unset` of a
+    /// top-level field.
+    pub(crate) fn reads(&self) -> impl Iterator<Item = &FieldPath> {
+        let reading = self.edits.iter().filter(|edit| {
+            edit.path.segments().len() > 1
+                || !matches!(edit.operation, UpdateOperator::Set(_) | UpdateOperator::Unset)
+        });
+        reading.map(|edit| &edit.path)
+    }
+
     /// The most tests that a `$pull` evaluates for one element. Edits never share a path, so this
     /// bounds the passes over a document.
     pub(crate) fn pull_tests_max(&self) -> usize {

@@ -56,12 +56,15 @@ pub struct WorkMeter<'a> {
     checkpoint: Cell<u64>,
     expired: Option<&'a (dyn Fn() -> bool + Sync)>,
     memo: Option<&'a WorkMemo>,
+    /// An evaluation has failed, so the work must stop although time is left.
+    is_halted: Cell<bool>,
 }
 
 impl<'a> WorkMeter<'a> {
     /// A meter that allows `steps_max` steps.
     pub fn with_limit(steps_max: u64) -> Self {
-        Self { spent: Cell::new(0), checkpoint: Cell::new(steps_max), expired: None, memo: None }
+        let (spent, checkpoint) = (Cell::new(0), Cell::new(steps_max));
+        Self { spent, checkpoint, expired: None, memo: None, is_halted: Cell::new(false) }
     }
 
     /// This meter, with the memo for [`WorkMeter::memoize`].
@@ -114,7 +117,7 @@ impl<'a> WorkMeter<'a> {
 
     #[cold]
     fn pass_checkpoint(&self) -> Result<(), WorkExceeded> {
-        if self.expired.is_none_or(|expired| expired()) {
+        if self.is_halted.get() || self.expired.is_none_or(|expired| expired()) {
             return Err(WorkExceeded);
         }
         self.checkpoint.set(self.spent.get().saturating_add(DEADLINE_CHECK_STEPS));
@@ -147,12 +150,21 @@ impl<'a> WorkMeter<'a> {
 pub(crate) trait Metering: Copy {
     /// Counts `steps`; false when the evaluation must stop, which makes its result meaningless.
     fn allows(self, steps: usize) -> bool;
+
+    /// Stops the evaluation, because a part of it has failed.
+    fn halt(self) {}
 }
 
 impl Metering for &WorkMeter<'_> {
     #[inline]
     fn allows(self, steps: usize) -> bool {
         self.spend(steps).is_ok()
+    }
+
+    fn halt(self) {
+        self.is_halted.set(true);
+        self.checkpoint.set(0);
+        self.spent.set(self.spent.get().max(1));
     }
 }
 

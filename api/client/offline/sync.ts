@@ -30,6 +30,8 @@ const FETCH_DOCUMENTS = 500;
 const ROUNDS_MAX = 20;
 /** In place of a digest of what the user may see: it has the server ask for a comparison. */
 const UNKNOWN_ACCESS = '';
+/** The part of an access digest that stands for the readable fields. */
+const fieldsOf = (access = UNKNOWN_ACCESS) => access.split('.')[1];
 /** How often policies may change while the copy is compared, until the next exchange goes on. */
 const COMPARISONS_MAX = 3;
 
@@ -237,7 +239,8 @@ export class Exchange {
         if (comparisons === COMPARISONS_MAX) return false;
         comparisons += 1;
         // Another tab goes on with it.
-        if (!(await this.compare(isRestored ? answer.revision : undefined))) return false;
+        if (!(await this.compare(answer.access, isRestored ? answer.revision : undefined)))
+          return false;
         continue;
       }
       const isTaken = await store.takeFrom(copy, async () => {
@@ -253,8 +256,9 @@ export class Exchange {
    * Finds what differs by checksums, and takes only that. `restoredAt` is the current revision of a
    * cluster that was restored. False: another tab was faster, or a restore interrupted it.
    */
-  private async compare(restoredAt?: number): Promise<boolean> {
+  private async compare(current: string, restoredAt?: number): Promise<boolean> {
     const { store, server } = this;
+    const hasOtherFields = fieldsOf((await store.copy()).access) !== fieldsOf(current);
     const isRestored = restoredAt !== undefined;
     await store.all(async () => {
       await store.advance({ comparison: drawnName() });
@@ -272,7 +276,9 @@ export class Exchange {
         await store.receive(documents, removed, revision, this.decide, true);
       });
     };
-    const known = await store.serverVersions();
+    const versions = await store.serverVersions();
+    // Field permissions change documents without changing their revisions.
+    const known = hasOtherFields ? versions.map(([id]): Version => [id, 0]) : versions;
     let begun: { since: number; access: string } | undefined;
     for (let after: string | null = null, isDone = false; !isDone; ) {
       const behind: string | null = after;

@@ -26,6 +26,7 @@ pub use server::{
     MigrationBucket, MigrationStep, MigrationSteps, PlanReviewer, RowSelection, StepAction,
     TemporaryColumn, plan_migration,
 };
+pub use tables::SourceView;
 pub use tables::{
     AccessRestriction, DatabaseSchema, DomainType, ForeignKey, PolicyStatement, ROW_OPERATIONS,
     Routine, SchemaGrant, SqlStatement, TableCheck, TableColumn, TableGrant, TableIndex,

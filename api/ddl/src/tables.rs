@@ -25,12 +25,16 @@ pub struct DatabaseSchema {
     pub enums: Vec<(String, Vec<String>)>,
     /// Types made with `CREATE DOMAIN`.
     pub domains: Vec<DomainType>,
+    /// The statement that creates each composite type, by a name such as `public.pair`.
+    pub composite_types: BTreeMap<String, String>,
     /// What roles may do with tables, in the order of the statements.
     pub grants: Vec<TableGrant>,
     /// Who may use schemas, in the order of the statements.
     pub schema_grants: Vec<SchemaGrant>,
     /// Pairs of a role and one of its members.
     pub memberships: BTreeSet<(String, String)>,
+    /// The views that exist after the last statement.
+    pub views: Vec<SourceView>,
     /// Functions and procedures.
     pub routines: Vec<Routine>,
     /// Schemas besides `public` whose tables may be opened to callers.
@@ -50,6 +54,11 @@ pub struct DatabaseSchema {
     /// The server runs these definitions, including their functions and triggers. They are not a
     /// migration's source.
     pub runs_in_server: bool,
+    /// The server's compiled definitions, against which the predicates of policies are checked.
+    pub interpreter: Option<aerodb_sql::SqlCatalog>,
+    /// Set if a migration installs SQL. Policies can then have predicates, except those listed
+    /// here by schema, table and name, with the reason.
+    pub policy_problems: Option<BTreeMap<(String, String, String), String>>,
     /// The statements that create and alter each sequence, by schema and name.
     pub sequences: BTreeMap<(String, String), Vec<SqlStatement>>,
     /// The arguments of the last `setval` of each sequence: a value, and whether it has been used.
@@ -82,6 +91,19 @@ pub struct DomainType {
     pub source: String,
 }
 
+/// A view.
+#[derive(Clone, Debug)]
+pub struct SourceView {
+    /// The schema and the name.
+    pub key: (String, String),
+    /// The statement that creates it, followed by those that alter it.
+    pub statements: Vec<String>,
+    /// Where it is created.
+    pub place: String,
+    /// Why these statements may not describe it as it is in the source.
+    pub doubt: Option<&'static str>,
+}
+
 /// A `CHECK` constraint.
 #[derive(Clone, Debug, Default)]
 pub struct TableCheck {
@@ -95,6 +117,9 @@ pub struct TableCheck {
     pub place: String,
 }
 
+/// The operations that can be granted on single columns.
+pub(crate) const COLUMN_OPERATIONS: [&str; 3] = ["select", "insert", "update"];
+
 /// A statement `GRANT` or `REVOKE` on tables.
 #[derive(Clone, Debug, Default)]
 pub struct TableGrant {
@@ -106,8 +131,8 @@ pub struct TableGrant {
     pub roles: Vec<String>,
     /// Of `select`, `insert`, `update` and `delete`.
     pub operations: Vec<&'static str>,
-    /// The operations that it names for some columns only.
-    pub column_operations: Vec<&'static str>,
+    /// The operations that it names for single columns, each with its column.
+    pub columns: Vec<(&'static str, String)>,
     /// It takes them back.
     pub revoked: bool,
 }
@@ -130,6 +155,8 @@ pub struct Routine {
     pub name: (String, String),
     /// How many arguments it takes.
     pub arguments: usize,
+    /// The types of those arguments in a migration's source, in one spelling.
+    pub types: Vec<String>,
     /// Its source code.
     pub body: String,
     /// The language, such as `plpgsql`.
@@ -138,7 +165,7 @@ pub struct Routine {
     pub source: Option<SqlStatement>,
     /// The `ALTER FUNCTION` statements that apply to this version.
     pub alterations: Vec<String>,
-    /// Another function has the same name and number of arguments, and shares this entry.
+    /// Another function whose types cannot be told from these shares this entry.
     pub is_ambiguous: bool,
     /// A statement that was skipped may have replaced it.
     pub is_uncertain: bool,
@@ -259,6 +286,8 @@ pub struct ForeignKey {
     pub referred: Vec<String>,
     /// What a deletion there does, in lower case: `cascade`, `set null`, `restrict`, `no action`.
     pub on_delete: String,
+    /// What a change of the referenced key does, in the same form.
+    pub on_update: String,
 }
 
 /// A unique constraint or an index.
@@ -276,6 +305,8 @@ pub struct TableIndex {
     pub condition: Option<String>,
     /// Null counts as equal to null: `NULLS NOT DISTINCT`.
     pub nulls_equal: bool,
+    /// The operator class of its only column, such as `vector_cosine_ops`, or empty.
+    pub operator_class: String,
     /// Where it is created.
     pub place: String,
 }

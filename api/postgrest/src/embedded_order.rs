@@ -3,6 +3,7 @@
 use aerodb_engine::InCollection;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::order::{Error as OrderError, SortOrder};
+use aerodb_proto::SqlColumn;
 
 use super::embed::Embedder;
 use super::error::{RestError, RestFailure};
@@ -42,6 +43,7 @@ pub(super) async fn sorted_by_embedded(
     // The values of the embedded columns, for each row.
     let mut added: Vec<Vec<(String, Value)>> = vec![Vec::new(); rows.len()];
     let mut date_times = date_time_fields(embedder.state, collection);
+    let mut sql_columns = list_sql_columns(embedder.state, collection);
     for column in &order.columns {
         // The documents that were read for another column have been freed, and do not count.
         let Embedder { state, caller, revision, query, .. } = *embedder;
@@ -61,6 +63,9 @@ pub(super) async fn sorted_by_embedded(
         if date_time_fields(state, &target).contains(&column.path) {
             date_times.push(column.name.clone());
         }
+        let declared = list_sql_columns(state, &target).into_iter();
+        let declared = declared.filter(|declared| declared.name == column.path);
+        sql_columns.extend(declared.map(|it| SqlColumn { field: column.name.clone(), ..it }));
         let mut items = conditions_within(&wanted.items);
         items.push(SelectItem::Column(only));
         let wanted = EmbeddedResource { items, spread: false, ..wanted.clone() };
@@ -78,7 +83,7 @@ pub(super) async fn sorted_by_embedded(
             row.embedded.clear();
         }
     }
-    let sort_order = sort_order.comparing_date_times(&date_times);
+    let sort_order = sort_order.comparing_date_times(&date_times).with_column_types(&sql_columns);
     let mut sorted = Vec::with_capacity(rows.len());
     for (row, added) in rows.into_iter().zip(added) {
         // One at a time: a parsed document takes up to sixteen times the memory of its text.
@@ -130,6 +135,13 @@ pub(super) fn date_time_fields(state: &ApiState, collection: &str) -> Vec<String
     let catalog = state.catalog();
     let found = catalog.get(collection);
     found.map(|found| found.date_time_fields().to_vec()).unwrap_or_default()
+}
+
+/// The columns of a table that SQL created, whose types decide how strings sort.
+pub(super) fn list_sql_columns(state: &ApiState, collection: &str) -> Vec<SqlColumn> {
+    let catalog = state.catalog();
+    let found = catalog.get(collection);
+    found.map(|found| aerodb_engine::order::list_sql_columns(found).to_vec()).unwrap_or_default()
 }
 
 /// Refuses an order by a list, in the words of PostgREST.

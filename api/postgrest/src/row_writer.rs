@@ -44,7 +44,7 @@ impl<'a> RowWriter<'a> {
     pub(super) fn new(items: &'a [SelectItem], types: &'a TableSchema) -> Self {
         let copied = match items.split_first() {
             // The names of the documents are not those of the rows.
-            _ if types.id_name() != "id" => None,
+            _ if !types.shows_plain_id() => None,
             Some((SelectItem::Everything, others)) => all(others, types),
             _ => columns(items),
         };
@@ -81,7 +81,7 @@ impl<'a> RowWriter<'a> {
         let head = row.head()?;
         out.extend_from_slice(b"{\"id\":");
         out.extend_from_slice(&self.types.member_to_row("id", head.id));
-        if columns.is_empty() && embedded.is_empty() && !self.types.has_integer_ids() {
+        if columns.is_empty() && embedded.is_empty() && !self.types.converts_values() {
             out.extend_from_slice(&row.document[head.end..]);
             return Some(());
         }
@@ -92,7 +92,7 @@ impl<'a> RowWriter<'a> {
                 written[at] = true;
                 write_name(embedded[at], &mut out.buffer);
                 out.append(&row.embedded_as(embedded[at]));
-            } else if !self.types.has_integer_ids() {
+            } else if !self.types.converts_values() {
                 out.extend_from_slice(member.text);
             } else {
                 out.extend_from_slice(&member.text[..member.text.len() - member.value.len()]);
@@ -164,7 +164,7 @@ impl<'a> RowWriter<'a> {
             write_name(column.name, &mut out.buffer);
             match column.member {
                 None => out.append(&row.embedded_as(column.name)),
-                Some(_) if !self.types.has_integer_ids() => out.extend_from_slice(value),
+                Some(_) if !self.types.converts_values() => out.extend_from_slice(value),
                 Some(name) => out.extend_from_slice(&self.types.member_to_row(name, value)),
             }
         }

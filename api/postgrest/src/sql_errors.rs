@@ -67,8 +67,15 @@ pub(super) fn with_rest_status(problem: Problem, is_anonymous: bool) -> Problem 
     let failure = problem.sql().filter(|_| problem.code() == Code::SqlError);
     match failure.map(|failure| choose_status(failure, is_anonymous)) {
         Some(status) => problem.with_status(status),
+        None if is_anonymous && is_field_denied(&problem) => problem.with_status(401),
         None => problem,
     }
+}
+
+/// Whether a field policy refused the request, which PostgreSQL reports as a missing privilege.
+pub(super) fn is_field_denied(problem: &Problem) -> bool {
+    problem.code() == Code::Forbidden
+        && problem.detail().starts_with(aerodb_engine::field_access::DENIAL_PREFIX)
 }
 
 fn choose_status(failure: &SqlFailure, is_anonymous: bool) -> u16 {

@@ -261,7 +261,7 @@ fn project_row(
     };
     row.retain(|(name, _)| match columns {
         None => !name.starts_with('_'),
-        Some(columns) => name == "id" || columns.contains(name),
+        Some(columns) => name == "id" || name == types.stored_path("id") || columns.contains(name),
     });
     let mut add = |name: &str| {
         if !row.iter().any(|(known, _)| known == name) {

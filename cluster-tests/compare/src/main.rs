@@ -36,6 +36,7 @@ mod services;
 mod sql;
 mod table;
 mod throughput;
+mod views;
 mod words;
 
 use std::io::Write;
@@ -71,6 +72,8 @@ enum CompareCommand {
     Services(services::ServiceComparisonArgs),
     /// Measure the cost of a SQL trigger, and compare a function on one hot row with PostgreSQL
     Sql(sql::SqlBenchmarkArgs),
+    /// Compare a view that joins three tables, filtered to one user, with PostgreSQL
+    Views(views::ViewBenchmarkArgs),
     /// Compare the cost of message fan-out with plain socket writes
     Messages(messages::MessageCostArgs),
     /// Measure small-request latency while another user runs expensive requests
@@ -118,6 +121,7 @@ fn main() -> Result<()> {
         CompareCommand::Files(args) => runtime.block_on(files::run(&args, &mut report)),
         CompareCommand::Services(args) => runtime.block_on(services::run(&args, &mut report)),
         CompareCommand::Sql(args) => runtime.block_on(sql::run(&args, &mut report)),
+        CompareCommand::Views(args) => runtime.block_on(views::run(&args, &mut report)),
         CompareCommand::Messages(args) => runtime.block_on(messages::run(&args, &mut report)),
         CompareCommand::Neighbours(args) => runtime.block_on(neighbours::run(&args, &mut report)),
         CompareCommand::Abuse(args) => runtime.block_on(abuse::run(&args, &mut report)),

@@ -67,7 +67,7 @@ fn condition_holds(condition: &FilterCondition, document: &Value) -> bool {
         }
         FilterCondition::Not(filter) => !matches(filter, document),
         // Of no collection, it has no fields to search.
-        FilterCondition::Text(_) => false,
+        FilterCondition::Text(_) | FilterCondition::Predicate(_) => false,
         FilterCondition::Field { path, tests } => {
             let reached = reached(path, document);
             let mut all = reached.clone();

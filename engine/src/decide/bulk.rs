@@ -90,6 +90,8 @@ pub(super) fn write(
             .into());
         }
     };
+    // Also if no document matches.
+    change.iter().try_for_each(|change| writer.check_patched_fields(&to, change))?;
     let ids: Vec<&str> = matching.iter().map(String::as_str).collect();
     let (mut bytes, mut matched, mut own) = (0, 0, 0);
     for ids in ids.chunks(FETCHED_MAX) {

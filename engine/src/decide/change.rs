@@ -47,6 +47,12 @@ impl DocumentPatch {
         self.json.len() * PATCH_BYTE_STEPS + document_bytes * passes
     }
 
+    /// Whether it assigns the primary key of a SQL table.
+    pub(super) fn assigns_id(&self) -> bool {
+        let PatchKind::Update(update) = &self.kind else { return false };
+        update.writes().any(|(path, _)| path.segments().first().is_some_and(|it| it.name() == "id"))
+    }
+
     /// The top-level fields that the change names.
     pub(super) fn list_fields(&self) -> Vec<&str> {
         match &self.kind {
@@ -57,6 +63,16 @@ impl DocumentPatch {
                 .writes()
                 .filter_map(|(path, _)| Some(path.segments().first()?.name()))
                 .collect(),
+        }
+    }
+
+    /// The top-level fields whose values decide whether the change can be applied.
+    pub(super) fn list_read_fields(&self) -> Vec<&str> {
+        match &self.kind {
+            PatchKind::Merge(_) => Vec::new(),
+            PatchKind::Update(update) => {
+                update.reads().filter_map(|path| Some(path.segments().first()?.name())).collect()
+            }
         }
     }
 

@@ -180,6 +180,7 @@ impl OverlayWriter<'_> {
         is_there: bool,
         options: InsertOptions<'_>,
     ) -> Result<WrittenDocument, DecideError> {
+        self.check_inserted_fields(to, document, options)?;
         let completed = self.with_defaults(to, document)?;
         if let Some(table) = self.find_sql_table(to, &document.id, None, Some(&document.fields))? {
             let unchecked = completed.as_ref().map(|_| to.unchecked());
@@ -246,6 +247,9 @@ impl OverlayWriter<'_> {
             let body = body::render(document, time_ms, time_ms, revision);
             return self.insert_new(to, document, body, false, InsertOptions::default());
         };
+        if let Some(completed) = self.complete_replacement(to, document, &existing)? {
+            return self.update(&to.unchecked(), &completed, existing, WriteOrigin::Replace);
+        }
         self.update(to, document, existing, WriteOrigin::Replace)
     }
 
@@ -260,6 +264,9 @@ impl OverlayWriter<'_> {
             self.find_sql_table(to, &document.id, Some(&existing), Some(&document.fields))?
         {
             return self.write_sql_row((to, &table), document, Some(existing), origin);
+        }
+        if matches!(origin, WriteOrigin::Patch(patch) if patch.assigns_id()) {
+            return Err(refusal("id_mismatch", "a document's ID cannot be changed").into());
         }
         let body =
             body::render(document, existing.created_ms, self.stamp.time_ms, self.stamp.revision);
@@ -310,15 +317,17 @@ impl OverlayWriter<'_> {
         existing: Option<DocumentRecord>,
     ) -> Result<WrittenDocument, DecideError> {
         let Some(existing) = existing else { return Err(no_document(&to.name, id).into()) };
+        self.check_patched_fields(to, change)?;
         let input = || body::remove_stamps(&existing.body);
         let fields = self.meter.memoize(input, &change.json, || self.apply(change, &existing))?;
         let fields = fields.map_err(|refusal| DecideError::from(refusal).of_document(id))?;
         // As in PostgreSQL, triggers and `check` also apply to an update that changes nothing.
         let fields = match fields {
             Some(fields) => fields,
-            None if self
-                .find_sql_table(to, id, Some(&existing), Some(&existing.body))?
-                .is_some() =>
+            None if self.writes_hidden_field(to, change)
+                || self
+                    .find_sql_table(to, id, Some(&existing), Some(&existing.body))?
+                    .is_some() =>
             {
                 fields_of(parse_stored(&existing)?).to_bytes()
             }
@@ -433,7 +442,8 @@ impl OverlayWriter<'_> {
             // budget applies to each of its documents.
             self.meter.reset();
         }
-        schema::check(self.overlay, to, document, self.meter)?;
+        schema::check(self.overlay, to, document, self.meter)
+            .map_err(|stop| self.redact_violations(to, stop))?;
         if body.len() > self.limits.document_bytes_max {
             let (bytes, max) = (body.len(), self.limits.document_bytes_max);
             let detail = format!(
@@ -515,6 +525,7 @@ impl OverlayWriter<'_> {
         let value = value.map_err(|error| refusal(error.code(), error.to_string()))?;
         let filter = Filter::parse_metered(&value, self.meter)?;
         let filter = filter.map_err(|error| refusal(error.code(), error.to_string()))?;
+        self.check_filtered_fields(to, &filter)?;
         Ok(match self.overlay.catalog().by_id(to.id) {
             Some(collection) => filter.in_collection(collection),
             None => filter,

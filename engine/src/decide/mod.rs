@@ -19,6 +19,7 @@ pub(crate) mod date_times;
 mod defaults;
 mod documents;
 mod expire;
+mod field_checks;
 mod file_names;
 mod guard;
 mod idempotency;
@@ -29,6 +30,7 @@ mod numbers;
 mod overlay;
 mod policies;
 mod policy_lookups;
+mod policy_predicates;
 mod preview;
 mod quota;
 mod recent_changes;
@@ -363,6 +365,7 @@ impl Decider {
                 // Writes that a command took back are not part of the entry.
                 self.overlay.discard();
                 return self.read(Outcome {
+                    may_hide_fields: field_checks::may_hide_fields(self.overlay.catalog(), &result),
                     revision,
                     time_ms,
                     changed: false,
@@ -371,7 +374,8 @@ impl Decider {
             }
         };
         self.building.opens_session |= matches!(result, proto::outcome::Result::Session(_));
-        let outcome = Outcome { revision, time_ms, changed, result: Some(result) };
+        let may_hide_fields = field_checks::may_hide_fields(self.overlay.catalog(), &result);
+        let outcome = Outcome { revision, time_ms, changed, may_hide_fields, result: Some(result) };
         let record = without_bodies(&outcome);
         let seq = self.next_seq();
         let idempotency = remember.map(|key| key.record(time_ms, &record));
@@ -406,6 +410,7 @@ impl Decider {
             revision: self.revision,
             time_ms: self.times.clock_ms,
             changed: false,
+            may_hide_fields: false,
             result,
         })
     }

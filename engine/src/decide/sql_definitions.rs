@@ -105,6 +105,10 @@ fn change_table(
     change: &ChangeSqlTable,
 ) -> Result<Option<Effect>, DecideError> {
     let name = &change.collection;
+    if change.requires_empty && change.table.is_none() && overlay.catalog().get(name).is_none() {
+        // The command has dropped the collection of a renamed table.
+        return Ok(None);
+    }
     let Some(collection) = overlay.catalog().get(name).filter(|_| !is_system(name)).cloned() else {
         return Err(documents::no_collection(name, "no SQL definition was changed").into());
     };

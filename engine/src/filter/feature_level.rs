@@ -72,7 +72,7 @@ fn has_level_8_search(filter: &Filter) -> bool {
         FilterCondition::Not(filter) => has_level_8_search(filter),
         FilterCondition::Field { tests, .. } => tests.iter().any(is_level_8_search),
         // This form always searches an index, which stores its tokenizer version.
-        FilterCondition::Text(_) => false,
+        FilterCondition::Text(_) | FilterCondition::Predicate(_) => false,
     })
 }
 

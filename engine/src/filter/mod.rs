@@ -6,12 +6,14 @@
 //! that it uses. To add an operator: a variant of [`FieldTest`], a line in the parser's table, one
 //! in the printer's, and what it means in the evaluator.
 
+mod column_types;
 mod date_times;
 mod eval;
 mod feature_level;
 mod near;
 mod parse;
 mod pattern;
+mod predicate;
 mod print;
 mod text;
 mod times;
@@ -28,6 +30,8 @@ pub use parse::{
 pub(crate) use parse::{MembershipQuery, ResolvedFilter, VariableScope};
 pub(crate) use pattern::simulate_nfa;
 pub use pattern::{FilterRegex, REGEX_PATTERN_BYTES_MAX, REGEXES_PER_FILTER_MAX};
+pub use predicate::{PREDICATE_BYTES_MAX, RowPredicate};
+pub(crate) use predicate::{PredicateEvaluator, PredicateOutcome, RowTest};
 pub(crate) use text::read_language;
 pub use text::{TextCondition, TextTest};
 
@@ -54,7 +58,7 @@ impl Filter {
             | FilterCondition::Nor(filters) => filters.iter().any(Filter::has_pattern),
             FilterCondition::Not(filter) => filter.has_pattern(),
             FilterCondition::Field { tests, .. } => tests.iter().any(FieldTest::has_pattern),
-            FilterCondition::Text(_) => true,
+            FilterCondition::Text(_) | FilterCondition::Predicate(_) => true,
         })
     }
 
@@ -69,7 +73,7 @@ impl Filter {
             FilterCondition::Field { tests, .. } => {
                 tests.iter().map(FieldTest::tests).sum::<usize>()
             }
-            FilterCondition::Text(_) => 1,
+            FilterCondition::Text(_) | FilterCondition::Predicate(_) => 1,
         };
         self.conditions.iter().map(tests).sum()
     }
@@ -104,6 +108,7 @@ impl Filter {
                 FilterCondition::Not(filter) => filter.each_path(visit),
                 FilterCondition::Field { path, .. } => visit(path),
                 FilterCondition::Text(condition) => condition.fields.iter().for_each(&mut *visit),
+                FilterCondition::Predicate(it) => it.paths().iter().for_each(&mut *visit),
             }
         }
     }
@@ -130,6 +135,8 @@ pub enum FilterCondition {
     },
     /// `$text` at the top of a filter: these words, in the fields of the text index.
     Text(TextCondition),
+    /// `$sql` in a policy: this SQL expression is true.
+    Predicate(RowPredicate),
 }
 
 /// One test of a field.

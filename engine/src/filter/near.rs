@@ -131,7 +131,7 @@ pub(crate) fn add_vectors<'f>(
             }
             FilterCondition::Not(filter) => add_vectors(&filter.conditions, found),
             FilterCondition::Field { path, tests } => add_vectors_of(path, tests, found),
-            FilterCondition::Text(_) => {}
+            FilterCondition::Text(_) | FilterCondition::Predicate(_) => {}
         }
     }
 }

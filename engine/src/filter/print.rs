@@ -26,6 +26,7 @@ impl FilterCondition {
                 return (path.to_string(), tests_to_value(tests));
             }
             FilterCondition::Text(condition) => ("$text", condition.test.to_value()),
+            FilterCondition::Predicate(predicate) => ("$sql", Value::from(&*predicate.source)),
         };
         (key.to_owned(), value)
     }

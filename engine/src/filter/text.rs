@@ -155,6 +155,7 @@ impl Filter {
             FilterCondition::Not(filter) => filter.has_search(),
             FilterCondition::Field { tests, .. } => tests.iter().any(FieldTest::has_search),
             FilterCondition::Text(_) => true,
+            FilterCondition::Predicate(_) => false,
         })
     }
 
@@ -169,6 +170,7 @@ impl Filter {
                 tests.iter().any(|test| matches!(test, FieldTest::Text(test) if test.is_forgiving))
             }
             FilterCondition::Text(condition) => condition.test.is_forgiving,
+            FilterCondition::Predicate(_) => false,
         })
     }
 
@@ -188,6 +190,7 @@ impl Filter {
                 })
             }
             FilterCondition::Text(condition) => visit(&condition.fields, &mut condition.test),
+            FilterCondition::Predicate(_) => Ok(()),
         })
     }
 
@@ -213,7 +216,7 @@ impl Filter {
             | FilterCondition::Or(filters)
             | FilterCondition::Nor(filters) => filters.iter().any(Filter::lacks_text_index),
             FilterCondition::Not(filter) => filter.lacks_text_index(),
-            FilterCondition::Field { .. } => false,
+            FilterCondition::Field { .. } | FilterCondition::Predicate(_) => false,
             FilterCondition::Text(condition) => condition.fields.is_empty(),
         })
     }
@@ -282,7 +285,7 @@ fn follow(filter: &mut Filter, indexes: &[(&str, &TextIndex)]) {
                 let fitting = indexes.iter().find(|(_, index)| condition.test.takes(index));
                 fitting.into_iter().for_each(|(_, index)| condition.follow(index));
             }
-            FilterCondition::Text(_) => {}
+            FilterCondition::Text(_) | FilterCondition::Predicate(_) => {}
         }
     }
 }
@@ -307,7 +310,7 @@ fn compare_as(filter: &mut Filter, indexes: &[&VectorIndex]) {
                     }
                 }
             }
-            FilterCondition::Text(_) => {}
+            FilterCondition::Text(_) | FilterCondition::Predicate(_) => {}
         }
     }
 }

@@ -50,6 +50,8 @@ pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
                 policy.set_operation(operation);
             }
             "roles" => roles = Some(read_roles(value)?),
+            "fields" if value.is_null() => {}
+            "fields" => policy.fields = super::field_policy::read_fields(value)?,
             "using" if value.is_null() => {}
             "using" => {
                 check_filter(&path, value)?;
@@ -77,7 +79,7 @@ pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
             }
             _ => {
                 let message = "unknown field: a policy requires `name`, `operation` and `using`, and \
-                     accepts `roles`, `check`, `kind` and `enabled`";
+                     accepts `roles`, `check`, `fields`, `kind` and `enabled`";
                 return Err(Error::new(
                     InputErrorKind::Malformed,
                     "unknown_parameter",
@@ -89,6 +91,10 @@ pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
     }
     if policy.name.is_empty() {
         return Err(invalid("/name", "`name` is required"));
+    }
+    if !policy.fields.is_empty() {
+        super::field_policy::complete_policy(&mut policy, &members)?;
+        using = Some(b"{}".to_vec());
     }
     let is_for_new = policy.operation() == PolicyOperation::Insert;
     policy.using = match (using, policy.operation()) {
@@ -235,6 +241,10 @@ fn check_filter(path: &str, value: &Value) -> Result<(), Error> {
         let message =
             format!("a policy can have at most {DECIDED_TESTS_MAX} comparisons and list values");
         return Err(Error::new(InputErrorKind::Malformed, "filter_too_large", path, message));
+    }
+    for source in crate::policy::list_predicates(value) {
+        aerodb_sql::RowCondition::check_syntax(source)
+            .map_err(|error| invalid(path, format!("`$sql`: {}", error.message)))?;
     }
     for membership in checked.memberships.into_inner() {
         // The app decides which of its collections hold memberships; system collections hold none.

@@ -97,6 +97,7 @@ pub fn execute(
     };
     let result = match &run.call {
         Some(call) => execution.run_call(call, run.expects_one_row).map(|result| vec![result]),
+        None if run.is_generated => execution.run_generated(&run.statements),
         None if who.is_developer() => execution.run_statements(&run.statements),
         None => Err(SqlError::new("42501", "only owners and developers can run SQL statements")),
     };
@@ -140,6 +141,19 @@ impl RequestExecution<'_> {
             self.writer.write_value(&value)?;
         }
         Ok(SqlResultSet { columns: Vec::new(), json: self.writer.take_json()?.into(), row_count })
+    }
+
+    fn run_generated(&mut self, queries: &[String]) -> SqlResult<Vec<SqlResultSet>> {
+        let mut results = Vec::with_capacity(queries.len());
+        for query in queries {
+            self.parsed_bytes += query.len() as u64;
+            let result = self.session.execute(&SqlStatement::parse(query)?, &[])?;
+            let rows = result.rows.into_iter().map(|row| SqlValue::row(&result.row_type, row));
+            self.writer.write_value(&SqlValue::array(rows.collect()))?;
+            let json = self.writer.take_json()?.into();
+            results.push(SqlResultSet { columns: Vec::new(), json, row_count: result.row_count });
+        }
+        Ok(results)
     }
 
     fn run_statements(&mut self, sources: &[String]) -> SqlResult<Vec<SqlResultSet>> {

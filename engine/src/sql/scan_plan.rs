@@ -197,7 +197,8 @@ impl ScanPlanner<'_> {
             } else {
                 ScanDirection::Backward
             };
-            if !stored.preserves_order()
+            let sorts_by_bytes = stored.is_plain_text() && order.encoded_columns.contains(at);
+            if !(stored.preserves_order() || sorts_by_bytes)
                 || !has_null_order
                 || *found.get_or_insert(direction) != direction
             {

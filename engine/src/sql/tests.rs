@@ -1,6 +1,8 @@
 //! SQL over collections, on a leader with real storage.
 
 mod definitions;
+mod foreign_keys;
+mod predicates;
 mod reading;
 mod rows;
 mod scans;

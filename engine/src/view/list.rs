@@ -120,14 +120,19 @@ impl ListQuery {
     /// moments, and its texts are read as its text indexes do.
     pub(super) fn of_collection(&self, collection: &Collection) -> Cow<'_, Self> {
         let fields = collection.date_time_fields();
-        if fields.is_empty() && !self.filter.as_ref().is_some_and(Filter::has_search) {
+        let columns = crate::order::list_sql_columns(collection);
+        let is_untyped = fields.is_empty() && columns.is_empty();
+        if is_untyped && !self.filter.as_ref().is_some_and(Filter::has_search) {
             return Cow::Borrowed(self);
         }
         let mut query = self.clone();
         query.filter = query.filter.in_collection(collection);
         match &mut query.grouping {
-            None => query.order = query.order.comparing_date_times(fields),
-            Some(grouping) => grouping.compare_date_times(fields, &mut query.order),
+            None => query.order = query.order.in_collection(collection),
+            Some(grouping) => {
+                grouping.compare_date_times(fields, &mut query.order);
+                grouping.apply_column_types(columns, &mut query.order);
+            }
         }
         Cow::Owned(query)
     }
@@ -211,7 +216,7 @@ pub(super) fn asks(conditions: &[FilterCondition], rank: &str) -> bool {
         }
         FilterCondition::Field { tests, .. } => tests.iter().any(is_search),
         FilterCondition::Text(_) => rank == RELEVANCE,
-        FilterCondition::Nor(_) | FilterCondition::Not(_) => false,
+        FilterCondition::Nor(_) | FilterCondition::Not(_) | FilterCondition::Predicate(_) => false,
     })
 }
 

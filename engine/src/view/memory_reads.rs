@@ -26,24 +26,27 @@ const TESTS_MAX: usize = 16;
 impl StateView {
     /// This view, restricted to data in memory.
     fn in_memory(&self) -> &Arc<Self> {
-        self.in_memory.get_or_init(|| {
-            Arc::new(Self {
-                snapshot: self.snapshot.in_memory(),
-                meta: self.meta,
-                catalog: self.catalog.clone(),
-                limits: self.limits.clone(),
-                document_cache: self.document_cache.clone(),
-                uses: self.uses.clone(),
-                event_revisions: self.event_revisions.clone(),
-                helpers: self.helpers.clone(),
-                statistics: self.statistics.clone(),
-                retained: self.retained.clone(),
-                snapshot_index: self.snapshot_index.clone(),
-                pins: self.pins.clone(),
-                in_memory: Default::default(),
-                _generation: self._generation.clone(),
-            })
-        })
+        self.in_memory.get_or_init(|| Arc::new(self.with_snapshot(self.snapshot.in_memory())))
+    }
+
+    /// A view of the same state that reads through `snapshot`.
+    pub(super) fn with_snapshot(&self, snapshot: Arc<dyn crate::kv::KvSnapshot>) -> Self {
+        Self {
+            snapshot,
+            meta: self.meta,
+            catalog: self.catalog.clone(),
+            limits: self.limits.clone(),
+            document_cache: self.document_cache.clone(),
+            uses: self.uses.clone(),
+            event_revisions: self.event_revisions.clone(),
+            helpers: self.helpers.clone(),
+            statistics: self.statistics.clone(),
+            retained: self.retained.clone(),
+            snapshot_index: self.snapshot_index.clone(),
+            pins: self.pins.clone(),
+            in_memory: Default::default(),
+            _generation: self._generation.clone(),
+        }
     }
 
     /// The document at `revision`, by default the latest version; `None` if it has to be read from

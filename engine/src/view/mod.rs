@@ -12,10 +12,12 @@ mod maintenance;
 mod memory_reads;
 mod plan;
 mod policies;
+mod predicates;
 mod scan;
 mod shape;
 mod snapshots;
 mod sql;
+mod sql_search;
 mod statistics;
 #[cfg(test)]
 mod tests;
@@ -171,6 +173,9 @@ pub enum QueryError {
         /// The length of the filter's vector.
         found: usize,
     },
+    /// A SQL predicate of a policy failed.
+    #[error("{}", .0.detail)]
+    Policy(Box<proto::Refusal>),
     /// The storage failed: the node cannot vouch for its data.
     #[error(transparent)]
     Storage(#[from] Error),

@@ -1,5 +1,7 @@
 //! Policies evaluated in a view.
 
+use std::sync::Arc;
+
 use aerodb_proto::Collection;
 use parking_lot::Mutex;
 
@@ -9,7 +11,7 @@ use super::{QueryError, StateView};
 use crate::catalog::is_system;
 use crate::credential::{AccessOperation, Principal};
 use crate::date_time::InCollection;
-use crate::filter::{FILTER_LIST_LEN_MAX, MembershipQuery};
+use crate::filter::{FILTER_LIST_LEN_MAX, MembershipQuery, PredicateOutcome};
 use crate::json::Value;
 use crate::policy::{
     CollectionPolicies, DocumentAccess, MembershipLookup, PolicyResult, PolicySide,
@@ -68,7 +70,7 @@ impl StateView {
             false => self.last_version(collection.id, id.as_bytes())?,
         };
         match latest {
-            Some(latest) => Ok(access.admits(&latest.body)?),
+            Some(latest) => access.admits(&latest.body),
             None => Ok(false),
         }
     }
@@ -124,5 +126,14 @@ impl MembershipLookup for StateView {
         })?;
         crate::policy::check_values(of, &values).map_err(QueryError::TooExpensive)?;
         Ok(Some(values))
+    }
+
+    fn prepare_predicate(
+        &self,
+        policies: &CollectionPolicies,
+        caller: (&Principal, u64),
+        source: Arc<str>,
+    ) -> Result<PredicateOutcome, QueryError> {
+        self.bind_predicate(policies, caller, source)
     }
 }

@@ -168,7 +168,7 @@ fn hash_filter(filter: &Filter, hasher: &mut DefaultHasher) {
                 path.hash(hasher);
                 hash_tests(tests, hasher);
             }
-            FilterCondition::Text(_) => {}
+            FilterCondition::Text(_) | FilterCondition::Predicate(_) => {}
         }
     }
 }

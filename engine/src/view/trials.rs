@@ -1,12 +1,15 @@
 //! Trials of policies against the documents of a view.
 
+use std::cell::RefCell;
+use std::sync::Arc;
+
 use super::{QueryError, StateView};
 use crate::credential::{AccessOperation, Principal};
-use crate::filter::MembershipQuery;
+use crate::filter::{MembershipQuery, PredicateOutcome, RowPredicate};
 use crate::json::Value;
 use crate::policy::{
-    CollectionPolicies, DocumentAccess, MembershipLookup, PolicySide, PolicyTrial, TrialDocuments,
-    TrialVerdict, values_given,
+    CollectionPolicies, DocumentAccess, MembershipLookup, PolicySide, PolicyTrial, PredicateInputs,
+    TrialDocuments, TrialVerdict, values_given,
 };
 
 impl StateView {
@@ -21,7 +24,10 @@ impl StateView {
         trial: &PolicyTrial<'_>,
         given: &TrialDocuments,
     ) -> Result<TrialVerdict, QueryError> {
-        policies.verdict_in(trial, &TrialViewLookup { view: self, given })
+        let lookup = TrialViewLookup { view: self, given, predicates: RefCell::default() };
+        let verdict = policies.verdict_in(trial, &lookup)?;
+        let predicates = lookup.predicates.into_inner();
+        predicates.iter().find_map(RowPredicate::find_failure).map_or(Ok(verdict), Err)
     }
 
     /// Documents that `who` may read under `policies`, which need not be stored. It may read
@@ -46,6 +52,8 @@ impl StateView {
 struct TrialViewLookup<'a> {
     view: &'a StateView,
     given: &'a TrialDocuments,
+    /// The predicates that were prepared, whose failures fail the trial.
+    predicates: RefCell<Vec<RowPredicate>>,
 }
 
 impl MembershipLookup for TrialViewLookup<'_> {
@@ -56,5 +64,31 @@ impl MembershipLookup for TrialViewLookup<'_> {
             Some(values) => Ok(Some(values)),
             None => self.view.values(of),
         }
+    }
+
+    fn prepare_predicate(
+        &self,
+        policies: &CollectionPolicies,
+        caller: (&Principal, u64),
+        source: Arc<str>,
+    ) -> Result<PredicateOutcome, QueryError> {
+        if !self.given.is_empty() {
+            let read = PredicateInputs::of(&self.view.catalog, &source).collections;
+            let mut given = self.given.keys().filter_map(|name| self.view.collection(name));
+            if let Some(collection) = given.find(|collection| read.contains(&collection.id)) {
+                let message = format!(
+                    "a `$sql` predicate reads the stored documents of {:?}: remove this \
+                     collection from `others`",
+                    collection.name
+                );
+                let error = aerodb_sql::SqlError::new("0A000", message);
+                return Err(QueryError::Policy(Box::new(crate::sql::to_refusal(&error))));
+            }
+        }
+        let outcome = self.view.bind_predicate(policies, caller, source)?;
+        if let PredicateOutcome::PerRow(predicate) = &outcome {
+            self.predicates.borrow_mut().push(predicate.clone());
+        }
+        Ok(outcome)
     }
 }

@@ -317,6 +317,11 @@ impl Caller {
         self.clone().with_meter(self.meter.split_off())
     }
 
+    /// Whether the request has the [`SKIP_TRIGGERS`] header, as those of a migration do.
+    pub fn skips_triggers(&self) -> bool {
+        self.skips_triggers
+    }
+
     /// Applies the request's [`SKIP_TRIGGERS`] header to this caller's writes.
     pub fn with_trigger_header(self, headers: &HeaderMap) -> Result<Self, Problem> {
         let skips_triggers = match headers.get(SKIP_TRIGGERS).map(|value| value.as_bytes()) {

@@ -18,6 +18,7 @@ mod tail;
 use std::sync::Arc;
 
 use aerodb_engine::credential::AccessOperation;
+use aerodb_engine::field_access::FieldAccess;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::policy::{DocumentAccess, PolicySide};
 use aerodb_engine::view::{EventImages, QueryError, StateView};
@@ -104,6 +105,15 @@ impl SubscriptionRequest {
             PolicySide::Before,
             self.caller.now_ms(),
         )
+    }
+
+    /// The fields that the caller can currently read. Fails if its filter reads another.
+    fn readable_fields(&self, view: &StateView) -> Result<FieldAccess, Problem> {
+        let fields = crate::access::find_readable(view, &self.caller, &self.collection)?;
+        if let Some(filter) = &self.filter {
+            fields.check_filter(&self.collection, filter).map_err(crate::access::refuse_field)?;
+        }
+        Ok(fields)
     }
 
     fn place(&self) -> CollectionEpoch {

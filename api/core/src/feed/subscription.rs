@@ -209,6 +209,7 @@ impl Subscription {
             return Ok(None);
         }
         let access = self.wanted.access(&view)?;
+        let fields = self.wanted.readable_fields(&view)?;
         feed.metrics.from_memory.inc();
         let changes = found.batch.as_ref().map_or(&[][..], |batch| batch.changes.as_slice());
         let new = changes.iter().filter(|change| change.revision > self.since).cloned();
@@ -228,6 +229,7 @@ impl Subscription {
             (_, false) => SubscriptionState::Waiting,
         };
         let more = self.doing != SubscriptionState::Waiting;
-        Ok(Some(ChangeBatch { changes, revision: found.to, more, last: false, resume_at: None }))
+        let batch = ChangeBatch { changes, revision: found.to, more, last: false, resume_at: None };
+        Ok(Some(batch.mask(&fields)))
     }
 }

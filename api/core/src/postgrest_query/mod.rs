@@ -13,6 +13,7 @@ mod parsed_schema;
 mod scan;
 mod select;
 mod similar;
+mod sql;
 
 pub use arguments::{MissingArgument, QueryArguments, bind_text, parameters};
 pub use condition::RowCondition;
@@ -23,6 +24,7 @@ pub use select::{
     SelectedColumn, has_aggregates, items, with_own_count,
 };
 pub use similar::find_similar_name;
+pub use sql::{SortKey, SqlRelation, quote_name, split_order};
 
 /// An error in PostgREST query syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]

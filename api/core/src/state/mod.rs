@@ -542,6 +542,19 @@ impl ApiState {
         caller: &Caller,
         command: proto::Command,
     ) -> Result<proto::Outcome, Problem> {
+        let mut outcome = self.submit_unmasked(caller, command).await?;
+        if outcome.may_hide_fields && caller.is_bound_by_policies() {
+            Box::pin(crate::access::mask_outcome(self, caller, &mut outcome)).await;
+        }
+        Ok(outcome)
+    }
+
+    /// Like [`Self::submit`], but the outcome still has the fields that `caller` cannot read.
+    pub(crate) async fn submit_unmasked(
+        &self,
+        caller: &Caller,
+        command: proto::Command,
+    ) -> Result<proto::Outcome, Problem> {
         caller.meter().count_command(command.op.as_ref())?;
         let skips_triggers = command.skips_triggers || caller.skips_triggers;
         let command = proto::Command { skips_triggers, ..command };

@@ -47,6 +47,7 @@ export function PolicyEditor(props: {
   const known = useQuery(collectionFields(collection)).data;
   const [check, setCheck] = useState(policy.check ? stringify(policy.check, 2) : '');
   const [restrictive, setRestrictive] = useState(policy.kind === 'restrictive');
+  const [fields, setFields] = useState(policy.fields ?? []);
   const [enabled, setEnabled] = useState(policy.enabled ?? true);
   const writes = operation !== 'select' && operation !== 'delete';
 
@@ -64,7 +65,8 @@ export function PolicyEditor(props: {
       roles,
       ...(found ? { using: found } : {}),
       ...(written && writes ? { check: written } : {}),
-      kind: restrictive ? 'restrictive' : 'permissive',
+      ...(fields.length > 0 ? { fields } : {}),
+      kind: restrictive || fields.length > 0 ? 'restrictive' : 'permissive',
       enabled,
     };
     const warnings = await savePolicy(collection, body, exists ? policy.name : undefined);
@@ -86,6 +88,7 @@ export function PolicyEditor(props: {
         Roles: choice(roles, setRoles),
         Scope: choice(scope, setScope),
         Field: choice(field, setField),
+        Fields: choice(fields, setFields),
       }}
     >
       <TextInput
@@ -141,6 +144,15 @@ export function PolicyEditor(props: {
         <Filters
           {...{ operation, writes, using, setUsing, check, setCheck }}
           example={exampleFilter(known)}
+        />
+      )}
+      {scope.kind === 'all' && (
+        <TagsInput
+          label="Allowed fields"
+          description="Makes this a field policy, which limits fields but allows no documents. * is all."
+          data={known?.names ?? []}
+          value={fields}
+          onChange={setFields}
         />
       )}
       <SegmentedControl

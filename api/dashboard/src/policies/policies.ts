@@ -12,6 +12,8 @@ export interface Policy {
   roles: string[];
   using?: JsonObject;
   check?: JsonObject;
+  /** Makes it a field policy, which limits fields instead of documents. */
+  fields?: string[];
   kind: 'permissive' | 'restrictive';
   enabled: boolean;
 }

@@ -148,7 +148,9 @@ function which(filter: JsonObject | undefined): string {
 }
 
 /** What a policy says, as a sentence. */
-export function sentence({ operation, roles, using, check, kind }: Omit<Policy, 'name'>): string {
+export function sentence(policy: Omit<Policy, 'name'>): string {
+  const { operation, roles, using, check, kind, fields } = policy;
+  if (fields) return `Fields for ${roles.join(', ')} (${operation}): ${fields.join(', ')}`;
   const about = which(using ?? check);
   return kind === 'restrictive'
     ? `${who(roles)} can ${VERBS[operation]} only ${about}, regardless of other policies.`

@@ -43,7 +43,7 @@ pub(super) fn collection(
     notes.extend(more);
     let (access, more) = restricted_access(facts, table);
     notes.extend(more);
-    let policies = if table.row_security {
+    let mut policies = if table.row_security {
         let (bodies, more) = policies(facts, table, &access);
         notes.extend(more);
         bodies
@@ -53,6 +53,7 @@ pub(super) fn collection(
         notes.extend((!facts.schema.lacks_grants).then_some(note));
         bodies
     };
+    super::policies::add_field_policies(table, &access, &mut policies);
     let own = facts.references.iter().filter(|reference| std::ptr::eq(reference.table, table));
     CollectionPlan {
         name: name.to_owned(),

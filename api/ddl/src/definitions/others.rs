@@ -262,6 +262,7 @@ fn described(statement: Statement, schema: &DatabaseSchema) -> Option<Descriptio
                     "scheduled jobs are not migrated",
                     "create a scheduled trigger that calls a function",
                 ),
+                "vector" if schema.installed_functions.is_some() => return None,
                 "vector" => (
                     "the extension's functions are not available",
                     "use `$near` with a vector index",
@@ -283,7 +284,7 @@ fn described(statement: Statement, schema: &DatabaseSchema) -> Option<Descriptio
         }
         Statement::CreateType { name, .. } => (
             format!("type {}", own(&name)?),
-            "only enum types are migrated",
+            "this type is not migrated",
             "columns of this type are stored as strings",
         ),
         Statement::CreateIndex(index) => {

@@ -75,7 +75,7 @@ fn tables_of_a_dump_become_collections() {
                     "title": { "type": "string" },
                     "state": { "type": "string", "enum": ["draft", "open", "done"] },
                     "price": { "type": ["number", "null"], "minimum": 0, "exclusiveMaximum": 1000 },
-                    "tags": { "type": ["array", "null"], "items": { "type": ["string", "null"] } },
+                    "tags": { "type": ["array", "null"], "items": { "type": ["string", "null", "array"] } },
                     "is_public": { "type": ["boolean", "null"] },
                     "due": { "type": ["string", "null"], "format": "date" },
                     "seats": { "type": ["integer", "null"], "exclusiveMinimum": 0 },
@@ -84,7 +84,7 @@ fn tables_of_a_dump_become_collections() {
                     "deleted_at": { "type": ["string", "null"], "format": "date-time" },
                     "score": { "type": ["integer", "null"], "minimum": 1, "maximum": 5 },
                     "total": { "type": ["number", "null"] },
-                    "editors": { "type": ["array", "null"], "items": { "type": ["string", "null"], "format": "uuid" } },
+                    "editors": { "type": ["array", "null"], "items": { "type": ["string", "null", "array"], "format": "uuid" } },
                 },
                 "required": ["title", "state", "inserted_at"],
             },
@@ -108,6 +108,7 @@ fn tables_of_a_dump_become_collections() {
                 "name": "todos_live", "fields": [field("team_id", "asc"), field("title", "asc")], "unique": true,
                 "filter": { "deleted_at": null },
             }),
+            json!({ "name": "todos_title", "fields": [field("title.$lower", "asc")], "unique": true }),
             json!({ "name": "todos_state", "fields": [field("state", "asc"), field("inserted_at", "desc")] }),
             json!({ "name": "todos_tags", "fields": [field("tags", "asc")] }),
         ]
@@ -116,7 +117,7 @@ fn tables_of_a_dump_become_collections() {
     assert_eq!(members.indexes[0]["name"], "members_pkey");
     assert_eq!(collection(&plan, "codes").definition["id_name"], "Code");
     let notes: Vec<_> = todos.notes.iter().map(|note| note.subject.as_str()).collect();
-    assert_eq!(notes, ["column total", "unique index todos_title"]);
+    assert_eq!(notes, ["column total"]);
     assert!(
         collection(&plan, "logs").notes.iter().any(|note| note.text.contains("SECURITY IS OFF"))
     );

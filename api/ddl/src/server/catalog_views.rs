@@ -175,6 +175,9 @@ impl DefinitionReader {
                 rows.add("pg_enum", &[&describe_key(key), label]);
             }
         }
+        for key in model.composite_types.keys() {
+            rows.add("pg_type", &[&describe_key(key), &key.1, &key.0, "c"]);
+        }
         for key in model.domains.keys() {
             rows.add("pg_type", &[&describe_key(key), &key.1, &key.0, "d"]);
         }

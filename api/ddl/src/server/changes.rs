@@ -7,6 +7,7 @@ use aerodb_proto::{SqlDefinitions, SqlTableSchema};
 use aerodb_sql::SqlError;
 
 use super::cursor::{advise, exceed, refuse};
+use super::foreign_keys::check_key_targets;
 use super::load::{load_native, load_stored, read_sources};
 use super::model::{
     DefinitionModel, ModelTable, ObjectKey, StatementOrigin, describe_key, name_collection,
@@ -97,7 +98,7 @@ pub(super) fn plan_changes(
             change.requires_empty = Some(format!("collection {} must be empty", after.name));
         }
         let known = old_table.filter(|_| !change.is_recreated);
-        for (level, message) in list_table_notices(&reader.model, key, known, table) {
+        for (level, message) in list_table_notices(key, known, table) {
             reader.notify(level, message);
         }
         collections.push(change);
@@ -113,6 +114,14 @@ pub(super) fn plan_changes(
     collections.extend(
         dropped.rev().map(|it| CollectionChange { before: Some(strip(it)), ..unchanged(&it.name) }),
     );
+    for change in collections.iter_mut().filter(|it| it.before.is_some()) {
+        if reader.renamed_collections.contains(&change.name) {
+            change.requires_empty = Some(format!(
+                "renaming table {} requires it to be empty; create a new table and copy the rows",
+                change.name
+            ));
+        }
+    }
     add_routine_notices(old, &wanted, &mut reader);
     Ok(DefinitionPlan {
         collections,
@@ -143,6 +152,10 @@ fn describe_wanted(
         |revalidates_all: bool, table: &ModelTable| revalidates_all || table.origin.is_some();
     for table in reader.model.tables.values().filter(|it| is_affected(reader.revalidates_all, it)) {
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
+    }
+    // A statement about one table can remove what the key of another needs.
+    for (key, table) in &reader.model.tables {
+        check_key_targets(&reader.model, key, table).map_err(attribute(table.origin))?;
     }
     reader.is_stale = true;
     let compiled = reader.compile()?.clone();
@@ -223,7 +236,7 @@ fn review_notes(
                     .notify("warning", format!("{subject} is not built: {text}; {}", note.advice));
             }
         } else {
-            let mut error = refuse(&subject, "Use conditions on columns, claims and one lookup.");
+            let mut error = refuse(&subject, "Use the SQL that functions support.");
             error.message = format!("{}: {text}", error.message);
             let error = if note.advice.is_empty() { error } else { advise(error, &note.advice) };
             return Err(attribute(note.place.parse().ok())(error));
@@ -234,7 +247,6 @@ fn review_notes(
 
 /// What is newly true of a table, and may surprise its author.
 fn list_table_notices(
-    model: &DefinitionModel,
     key: &ObjectKey,
     old: Option<&ModelTable>,
     new: &ModelTable,
@@ -242,7 +254,8 @@ fn list_table_notices(
     let name = describe_key(key);
     let list = |table: &ModelTable| {
         let mut notices = Vec::new();
-        let roles: BTreeSet<_> = table.grants.iter().map(|(role, _)| role.as_str()).collect();
+        let holders = table.grants.iter().chain(table.column_grants.list_holders());
+        let roles: BTreeSet<_> = holders.map(|(role, _)| role.as_str()).collect();
         let roles = roles.into_iter().collect::<Vec<_>>().join(" and ");
         if key.0 != "public" {
             let message = format!(
@@ -256,13 +269,6 @@ fn list_table_notices(
                 "row-level security is disabled on table {name}, so all its rows are open to {roles}"
             );
             notices.push(("warning", message));
-        }
-        if model.find_integer_id(table).is_some_and(|id| id.source.sequence().is_none()) {
-            let message = format!(
-                "the keys of table {name} are sequential IDs; only the service key can set one \
-                 that has not been assigned yet"
-            );
-            notices.push(("notice", message));
         }
         notices
     };

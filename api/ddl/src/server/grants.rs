@@ -166,7 +166,10 @@ impl DefinitionReader {
         }
         match kind {
             "schema" => return self.change_schema_usage(&objects, &change),
-            "all tables in schema" => objects = self.list_tables(&objects, &change)?,
+            "all tables in schema" => {
+                objects =
+                    [self.list_tables(&objects, &change)?, self.list_views(&objects)].concat();
+            }
             // The statement names only Supabase's internal roles, and often its internal tables.
             "table" if change.roles.is_empty() => return Ok(()),
             "table" => {
@@ -189,6 +192,7 @@ impl DefinitionReader {
         let grants = change.list_table_grants();
         let entries = grants.len() + change.columns.len() * (1 + change.roles.len());
         self.spend(objects.len() * (1 + entries) / 8)?;
+        self.change_view_privileges(&mut objects, &grants, is_granted, !change.columns.is_empty())?;
         // Callers already have every privilege on files, subject to policies.
         for key in objects.iter().filter(|key| !is_granted || !is_key(key, "storage", "objects")) {
             let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;

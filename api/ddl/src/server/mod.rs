@@ -7,9 +7,11 @@
 mod blocks;
 mod catalog_views;
 mod changes;
+mod column_grants;
 mod constraints;
 mod cursor;
 mod drops;
+mod foreign_keys;
 mod grants;
 mod load;
 mod migration;
@@ -23,13 +25,16 @@ mod restrictions;
 mod rewrites;
 mod routines;
 mod script;
+mod search_indexes;
 mod sequences;
+mod table_renames;
 mod tables;
 #[cfg(test)]
 mod tests;
 mod translate;
 mod types;
 mod validate;
+mod views;
 
 use std::collections::BTreeMap;
 
@@ -168,7 +173,7 @@ pub fn plan_files(
             .retain(|(_, it)| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
         let mut reader = DefinitionReader::new(load::load_native(stored));
         (reader.compiled, reader.is_stale) = (Some(old.compiled.clone()), true);
-        apply_statements(&mut reader, statements.iter().map(|(_, statement)| statement))
+        load::apply_files(&mut reader, &statements)
             .and_then(|()| plan_changes(&old, reader, false))
             .map(|mut plan| {
                 // A rendered function resets all its privileges, whatever its author revoked.

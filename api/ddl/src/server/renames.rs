@@ -36,6 +36,7 @@ impl DefinitionReader {
         }
         table.require_column(&from)?.name.clone_from(&to);
         table.rewritten_columns.extend([from.clone(), to.clone()]);
+        table.column_grants.rename_column(&from, Some(&to));
         let rename = |name: &mut String| {
             if *name == from {
                 name.clone_from(&to);

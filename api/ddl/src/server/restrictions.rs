@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_proto::SqlFunctionSource;
+use aerodb_proto::{SqlFunctionSource, SqlViewSource};
 use aerodb_sql::SqlResult;
 
 use super::load::load_stored;
@@ -20,6 +20,9 @@ use crate::ROW_OPERATIONS;
 #[derive(Debug)]
 pub struct CreatedObjects {
     tables: Vec<ObjectKey>,
+    views: Vec<SqlViewSource>,
+    /// The statements that grant privileges on their columns.
+    column_grants: Vec<String>,
     /// Signatures, with the roles that can execute them.
     functions: Vec<(String, Vec<String>)>,
 }
@@ -28,6 +31,9 @@ impl CreatedObjects {
     /// What `plan` adds to `stored`.
     pub fn find(stored: &StoredCatalog, plan: &DefinitionPlan) -> Self {
         let created = plan.collections.iter().filter(|it| it.before.is_none() || it.is_recreated);
+        let sources = created.clone().filter(|it| it.after.is_some()).flat_map(|it| &it.table);
+        let column_grants =
+            sources.flat_map(|it| super::column_grants::find_column_grants(&it.source)).collect();
         let tables = created.filter(|it| it.after.is_some()).filter_map(|change| {
             let table = change.table.as_ref()?;
             Some(if table.schema.is_empty() {
@@ -40,7 +46,10 @@ impl CreatedObjects {
         let functions = plan.definitions.iter().flat_map(|it| &it.functions);
         let functions = functions.filter(|function| !known.contains(&function.source));
         let describe = |it: &SqlFunctionSource| (find_signature(&it.source), it.grantees.clone());
-        Self { tables: tables.collect(), functions: functions.map(describe).collect() }
+        let functions = functions.map(describe).collect();
+        let views = plan.definitions.iter().flat_map(|it| &it.views);
+        let views = views.filter(|it| !stored.definitions.views.contains(it)).cloned().collect();
+        Self { tables: tables.collect(), views, column_grants, functions }
     }
 }
 
@@ -57,6 +66,9 @@ pub fn list_early_restrictions(
         let restrict = |created: &CreatedObjects| -> Vec<String> {
             let tables = created.tables.iter().flat_map(|key| restrict_table(&model, key));
             let mut statements: Vec<_> = tables.collect();
+            // Revoking a privilege on a table has also revoked it on the columns.
+            statements.extend(created.column_grants.iter().cloned());
+            statements.extend(created.views.iter().flat_map(|view| restrict_view(&model, view)));
             for (signature, grantees) in &created.functions {
                 let Some(kept) = kept.get(signature) else { continue };
                 statements.extend(grantees.iter().filter(|role| !kept.contains(role)).map(
@@ -70,6 +82,21 @@ pub fn list_early_restrictions(
         Ok(transactions.iter().map(restrict).collect())
     })
     .map_err(|failure| failure.error)
+}
+
+/// A view that the script drops again loses all privileges.
+fn restrict_view(model: &DefinitionModel, view: &SqlViewSource) -> Vec<String> {
+    let key = (view.schema.clone(), view.name.clone());
+    let (name, last) = (quote_key(&key), model.views.get(&key));
+    let lost =
+        view.grantees.iter().filter(|role| last.is_none_or(|it| !it.grantees.contains(role)));
+    let mut statements: Vec<_> = lost
+        .map(|role| format!("revoke select on table {name} from {}", quote_name(role)))
+        .collect();
+    if last.is_some_and(|it| it.is_invoker) && !view.is_invoker {
+        statements.push(format!("alter view {name} set (security_invoker = on)"));
+    }
+    statements
 }
 
 /// A table that the script drops again loses all privileges.

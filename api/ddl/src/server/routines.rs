@@ -24,6 +24,7 @@ impl DefinitionReader {
         sources.map(|source| 1 + source.len() / 1024).sum::<usize>()
             + tables.map(|table| 1 + table.columns.len()).sum::<usize>()
             + model.enums.values().map(|labels| 1 + labels.len() / 16).sum::<usize>()
+            + model.views.values().map(|view| 4 + view.query.len() / 64).sum::<usize>()
             + model.native_collections.len()
     }
 
@@ -90,7 +91,8 @@ impl DefinitionReader {
             let is_dependent = |_: &ObjectKey, condition: TokenCursor<'_>| {
                 condition.calls().any(|called| called.resolve() == *key)
             };
-            let dependents = self.remove_policies(is_dependent)?;
+            let mut dependents = self.remove_policies(is_dependent)?;
+            dependents.extend(self.remove_broken_views(&key.1)?);
             self.report_dependents(&format!("function {}", key.1), dependents, cascades)?;
         }
         Ok(())

@@ -4,6 +4,8 @@ use serde_json::json;
 
 use super::*;
 
+mod views;
+
 const NOTES: &str = "
     create type mood as enum ('calm', 'busy');
     create domain handle as text not null check (length(value) > 2);
@@ -245,6 +247,8 @@ fn only_changes_to_existing_rows_require_an_empty_table() {
         ("drop column tags", true),
         ("drop column tags, add column tags text[]", true),
         ("add foreign key (position) references boards", true),
+        ("add foreign key (body) references boards (name)", true),
+        ("add column label text references boards (name)", false),
     ] {
         let plan = try_plan(&stored, &format!("alter table notes {action}")).unwrap();
         assert_eq!(
@@ -258,6 +262,41 @@ fn only_changes_to_existing_rows_require_an_empty_table() {
     let plan = try_plan(&stored, "drop table notes; create table notes (a int)").unwrap();
     let change = find_change(&plan, "notes");
     assert!(change.is_recreated && change.table.as_ref().unwrap().triggers.is_empty());
+}
+
+#[test]
+fn column_grants_become_field_policies_and_follow_their_columns() {
+    let mut stored = StoredCatalog::default();
+    let mut list_fields = |script: &str| {
+        let plan = apply(&mut stored, script);
+        let policies = &find_change(&plan, "cards").after.as_ref().unwrap().policies;
+        let lists = policies.iter().filter(|policy| policy["fields"].is_array());
+        lists.map(|it| json!([it["operation"], it["roles"], it["fields"]])).collect::<Vec<_>>()
+    };
+    let create = "create table cards (code uuid primary key, bio text, rank int);
+        revoke all on cards from anon, authenticated;
+        grant select (code, bio) on cards to anon;
+        grant select, update (bio, rank) on cards to authenticated;";
+    let select = |field: &str| json!(["select", ["anon"], ["id", field]]);
+    let all = json!(["select", ["authenticated"], ["*"]]);
+    let update = |fields: &[&str]| json!(["update", ["authenticated"], fields]);
+    assert_eq!(list_fields(create), [select("bio"), all.clone(), update(&["bio", "rank"])]);
+    let change = "alter table cards rename bio to motto; alter table cards drop rank";
+    assert_eq!(list_fields(change), [select("motto"), all.clone(), update(&["motto"])]);
+    assert_eq!(list_fields("revoke update on cards from authenticated"), [select("motto"), all]);
+}
+
+#[test]
+fn a_renamed_table_keeps_its_definitions_and_must_be_empty() {
+    let (stored, _) = create_catalog();
+    for script in ["", "; create table notes (a int)"] {
+        let plan = try_plan(&stored, &format!("alter table notes rename to memos{script}"));
+        let plan = plan.unwrap();
+        assert!(find_change(&plan, "notes").requires_empty.is_some());
+        let memos = find_change(&plan, "memos").table.as_ref().unwrap();
+        assert!(memos.triggers[0].contains("on public.memos for each row"), "{memos:?}");
+        assert!(list_policies(&plan, "memos").contains("author"));
+    }
 }
 
 #[test]
@@ -276,19 +315,22 @@ fn what_cannot_be_exact_is_refused() {
         ("create table t (a int default nothing())", "42883"),
         ("create table t (a int references nothing)", "42P01"),
         ("create table t (a uuid references boards)", "42804"),
-        ("create table t (a text references boards (name))", "0A000"),
-        ("create table t (id int, a int primary key)", "0A000"),
+        ("create table t (a text references notes (body))", "42830"),
+        ("create table t (a int references boards (name))", "42804"),
+        ("create table t (a text references events (kind))", "0A000"),
+        ("create table t (id int, id_ int)", "0A000"),
         ("create table t (a int) partition by range (a)", "0A000"),
         ("create table nowhere.t (a int)", "3F000"),
         ("create table auth.t (a int)", "42501"),
-        ("create view v as select 1", "0A000"),
+        ("create materialized view v as select 1", "0A000"),
         ("create extension postgis", "0A000"),
-        ("create unique index on notes (lower(body))", "0A000"),
+        ("create unique index on notes (md5(body))", "0A000"),
         ("create index on events (kind)", "0A000"),
         ("create policy p on events using (true)", "0A000"),
         ("create policy authors on notes using (true)", "42710"),
-        ("create policy p on notes using (md5(body) = 'x')", "0A000"),
-        ("grant update (body) on notes to anon", "0A000"),
+        ("create policy p on notes using (no_such_helper(body))", "0A000"),
+        ("grant update (missing) on notes to anon", "42703"),
+        ("grant delete (body) on notes to anon", "0LP01"),
         ("grant select on boards to editor", "0A000"),
         ("do $$ begin if not exists (select from t) then create schema s; end if; end $$", "0A000"),
         (
@@ -296,7 +338,7 @@ fn what_cannot_be_exact_is_refused() {
              create type mood as enum ('a'); else drop type mood; end if; end $$",
             "2BP01",
         ),
-        ("alter table notes rename to memos", "0A000"),
+        ("alter table notes rename to boards", "42P07"),
         ("alter table notes drop column body", "2BP01"),
         ("alter table notes drop column author", "2BP01"),
         ("drop table boards", "2BP01"),
@@ -352,7 +394,6 @@ fn inlining_functions_is_bounded() {
 fn what_is_accepted_without_its_effect_gets_a_warning() {
     let (stored, _) = create_catalog();
     for (script, expected) in [
-        ("create table t (a bigint references boards on update cascade)", "CASCADE on t(a) acts"),
         ("create extension pgsodium", "pgsodium is not installed"),
         ("revoke all on notes_position_seq from anon", "sequences and types is not enforced"),
         ("revoke all on notes from service_role", "service_role is not enforced"),

@@ -26,6 +26,7 @@ const INLINED_SOURCE_BYTES_MAX: usize = 16 << 10;
 pub(super) fn translate_model(model: &DefinitionModel, compiled: &SqlSchema) -> ProjectPlan {
     let mut plan = plan_project(&describe_database(model, compiled), String::new());
     plan.collections.retain(|it| !model.native_collections.contains_key(&it.name));
+    super::search_indexes::add_search_indexes(model, &mut plan);
     for collection in &mut plan.collections {
         // The interpreter checks `NOT NULL`, after BEFORE triggers and with its SQLSTATE.
         if let Some(Value::Object(schema)) = collection.definition.get_mut("schema") {
@@ -49,6 +50,7 @@ fn allow_null(property: &mut Value) {
 fn describe_database(model: &DefinitionModel, compiled: &SqlSchema) -> DatabaseSchema {
     let mut schema =
         DatabaseSchema { has_all_grants: true, runs_in_server: true, ..Default::default() };
+    schema.interpreter = Some(compiled.catalog().clone());
     for (name, has_integer_ids) in &model.native_collections {
         let sql_type = if *has_integer_ids { "bigint" } else { "text" }.to_owned();
         let id = TableColumn { name: "id".into(), sql_type, not_null: true, ..Default::default() };
@@ -63,6 +65,7 @@ fn describe_database(model: &DefinitionModel, compiled: &SqlSchema) -> DatabaseS
     }
     for (key, table) in &model.tables {
         schema.tables.push(describe_table(model, key, table));
+        schema.grants.extend(table.column_grants.describe(key));
         schema.grants.extend(table.grants.iter().map(|(role, operation)| TableGrant {
             schema: key.0.clone(),
             table: Some(key.1.clone()),
@@ -173,6 +176,7 @@ fn describe_index(index: &ModelIndex) -> TableIndex {
         method: index.method.clone(),
         condition: index.condition.clone(),
         nulls_equal: false,
+        operator_class: String::new(),
         place: format_origin(index.origin),
     }
 }

@@ -12,7 +12,7 @@ use super::model::{
     API_ROLES, DefinitionModel, ModelTable, ObjectKey, ValueSource, describe_key, is_key,
 };
 use super::reader::report_missing_relation;
-use super::records::{has_integer_ids, is_id_counter};
+use super::records::{ID_COLUMN_FIELD, has_integer_ids};
 use super::render::quote_key;
 
 /// The work of one query on a database without rows.
@@ -29,25 +29,24 @@ pub(super) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
         let (name, is_id) = (column.name.as_str(), table.primary_key == [column.name.as_str()]);
         let is_word = name.starts_with(|first: char| first.is_ascii_alphabetic())
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        if name == "id" && !is_id {
-            let what = "a column named id that is not the whole primary key";
-            return Err(refuse(what, "Make it the primary key in the same script, or rename it."));
+        if name == "id" && !is_id && table.find_column(ID_COLUMN_FIELD).is_some() {
+            let what = "a column id_ beside a column id that is not the whole primary key";
+            return Err(refuse(what, "Rename one of them."));
         }
         if name.starts_with(['_', '$', '(']) || name.contains('.') || (is_id && !is_word) {
             return Err(refuse(&format!("the column name \"{name}\""), NAME_RULE));
+        }
+        let base = super::render::render_type(model.resolve_type(&column.column_type));
+        if base == "citext" && table.primary_key.contains(&column.name) {
+            return Err(refuse("a primary key of type citext", "Use a unique constraint."));
         }
         let Some(sequence) = column.source.sequence() else { continue };
         if !model.sequences.contains_key(sequence) {
             return Err(report_missing_relation(sequence));
         }
-        let is_integer_id = is_id && model.find_integer_id(table).is_some();
-        if is_integer_id != is_id_counter(model, sequence) {
-            let what = "an integer primary key with a shared sequence, or one that does not count \
-                        1, 2, 3,";
-            return Err(refuse(what, "Use serial or an identity column without options."));
-        }
     }
-    let own_role = table.grants.iter().find(|(role, _)| !API_ROLES.contains(&role.as_str()));
+    let mut holders = table.grants.iter().chain(table.column_grants.list_holders());
+    let own_role = holders.find(|(role, _)| !API_ROLES.contains(&role.as_str()));
     if let Some((role, _)) = own_role.filter(|_| !table.has_row_security) {
         let what = format!("a grant to the role {role} on a table without row-level security");
         return Err(refuse(&what, "Enable row-level security, and create a policy for the role."));
@@ -77,9 +76,8 @@ fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<
             let message = format!("there is no primary key for referenced table {}", key.table.1);
             return Err(SqlError::new("42830", message));
         }
-        // The translation refuses keys that do not reference an ID.
-        let is_to_id = key.referred.is_empty()
-            || target.is_none_or(|target| target.primary_key == key.referred);
+        // `check_key_targets` checks the keys that do not reference an ID.
+        let is_to_id = super::foreign_keys::has_reference(model, key);
         let ([name], true) = (&key.columns[..], is_to_id) else { continue };
         let Some(column) = table.find_column(name) else { continue };
         let column_type = model.resolve_type(&column.column_type);
@@ -170,6 +168,10 @@ impl SqlHost for EmptyHost {
 
     fn caller(&self) -> &SqlCaller {
         &self.0
+    }
+
+    fn authorize_fields(&self, _uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
+        Ok(())
     }
 
     fn authorize_definer(&self) -> SqlResult<()> {

@@ -91,6 +91,7 @@ impl From<view::QueryError> for Problem {
             OutOfTime { page_items } => {
                 Problem::new(Code::QueryTooExpensive, detail).with("page_items", page_items)
             }
+            view::QueryError::Policy(refusal) => refusal_problem(*refusal, 0),
             Storage(error) => {
                 Problem::new(Code::StorageError, "storage error: retry on another node")
                     .with_cause(error)

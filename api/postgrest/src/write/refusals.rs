@@ -36,6 +36,11 @@ impl RowWrite<'_> {
             Code::AlreadyExists | Code::UniqueViolation => self.duplicate(problem),
             Code::ReferenceViolation => self.broken_reference(problem),
             Code::SchemaViolation => self.unfit(problem),
+            Code::Forbidden if crate::sql_errors::is_field_denied(problem) => {
+                let status = if self.caller.is_anonymous() { 401 } else { 403 };
+                let message = format!("permission denied for table {}", self.collection);
+                Some(RestError::new(status, "42501", message).details(problem.detail()))
+            }
             Code::Forbidden => Some(self.denied(403, problem)),
             Code::Unauthorized if self.caller.is_anonymous() => Some(self.denied(401, problem)),
             _ => None,

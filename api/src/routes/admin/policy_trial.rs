@@ -230,7 +230,8 @@ fn tried(
     }
     let policies =
         CollectionPolicies::of(given.as_ref().unwrap_or(&stored)).map_err(Problem::internal)?;
-    let policies = match view.collection(&wanted.collection) {
+    let name = &wanted.collection;
+    let policies = match view.collection(name).or_else(|| view.system_collection(name)) {
         Some(collection) => policies.in_collection(&collection),
         None => policies,
     };

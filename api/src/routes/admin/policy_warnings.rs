@@ -174,7 +174,7 @@ fn own_warnings(
         PolicyOperation::Update => "update",
         _ => "delete",
     };
-    if opens && writes && has_role("anon") && !has_variable(decides) {
+    if opens && writes && has_role("anon") && !has_variable(decides) && !mentions(decides, "$sql") {
         let which = if is_empty(decides) { "documents" } else { "matching documents" };
         warn("everybody_writes", format!("anyone can {what} {which} without signing in"));
     } else if opens && writes && has_role("authenticated") && is_empty(decides) {
@@ -183,7 +183,11 @@ fn own_warnings(
             format!("any signed-in user can {what} all documents, including those of other users"),
         );
     }
-    if mentions(using, OWN_METADATA) || mentions(check, OWN_METADATA) {
+    let trusts_metadata = |filter: &Value| {
+        let reads_claim = |text: &str| text.contains("jwt") && text.contains("user_metadata");
+        mentions(filter, OWN_METADATA) || texts(filter).into_iter().any(reads_claim)
+    };
+    if trusts_metadata(using) || trusts_metadata(check) {
         let message = "the policy trusts `user_metadata`, which users can edit; use \
                        `app_metadata`, which only admins can edit";
         warn("own_metadata", message.to_owned());

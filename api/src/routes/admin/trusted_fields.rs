@@ -158,6 +158,7 @@ fn requires_right(conditions: &[Condition<'_>]) -> bool {
             && test.get("$nin").or(test.get("$ne")).is_none();
         let listed = test.get("$in");
         tests_caller
+            || *key == "$sql"
             || listed.and_then(Value::as_array).is_some_and(<[_]>::is_empty)
             || (listed.is_some_and(|it| it.get("$from").is_some()) && !is_own_document(conditions))
     })

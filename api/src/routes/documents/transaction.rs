@@ -127,7 +127,10 @@ pub(super) async fn transact(
     state.acquire_write()?;
     let body =
         body::read_body(&state, &parts.headers, body, state.limits().command_bytes_max).await?;
-    let transaction = prepare::transaction(&body.bytes, &mut new_id, state.limits())?;
+    // A migration loads the rows of a table before the table has its JSON columns.
+    let migrating = caller.skips_triggers().then(|| state.limits().with_any_nested_names());
+    let limits = migrating.as_ref().unwrap_or(state.limits());
+    let transaction = prepare::transaction(&body.bytes, &mut new_id, limits)?;
     let asked: Vec<_> = transaction.operations.iter().map(OperationTarget::of).collect();
     let transacted = writer(&state, &caller, &parts, &body)?.transact(transaction).await;
     let (revision, operations) = transacted.map_err(|problem| problem.under_path("/operations"))?;

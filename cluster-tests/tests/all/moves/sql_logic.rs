@@ -7,9 +7,10 @@ use tempfile::TempDir;
 use super::target::MoveTarget;
 
 const WORKSHOP: &str = include_str!("workshop.sql");
-/// A guard that reads a view, and a definer that could write without it.
+/// A guard that reads a materialized view, and a definer that could write without it.
 const UNMIGRATED_GUARD: &str = "
-    create view public.busy as select j.id from public.jobs j join public.job_log l using (item);
+    create materialized view public.busy as
+      select j.id from public.jobs j join public.job_log l using (item);
     create function public.limit_jobs() returns trigger language plpgsql as $$
     begin
       if (select count(*) from public.busy) > 9 then raise exception 'busy'; end if;
@@ -83,6 +84,50 @@ async fn database_logic_runs_after_a_move() {
     query_rows(&service, "alter table jobs add column note text; drop policy own_jobs on jobs")
         .await;
     assert_eq!(user.get("/rest/v1/jobs").await.unwrap().body[0], Value::Null);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn views_keep_their_rights_after_a_move() {
+    let dump = "
+        create table public.cards (id text primary key, phone text);
+        alter table public.cards enable row level security;
+        create view public.card_ids as select a.id from public.cards a join public.cards b using (id);
+        alter table public.card_ids owner to postgres;
+        create view public.own_cards as select id from public.cards;
+        alter table public.own_cards set (security_invoker = true);
+        create view public.phones as select phone from public.cards;
+        revoke all on table public.phones from anon;";
+    let (target, _directory) = start_target(dump).await;
+    target.run().await;
+    let service = target.cluster.client(1);
+    post(&service, "/rest/v1/cards", json!({ "id": "a", "phone": "555" })).await;
+    let anonymous = service.with_token(None);
+    assert_eq!(anonymous.get("/rest/v1/card_ids").await.unwrap().body, json!([{ "id": "a" }]));
+    assert_eq!(anonymous.get("/rest/v1/own_cards").await.unwrap().body, json!([]));
+    assert_eq!(anonymous.get("/rest/v1/phones").await.unwrap().code(), Some("42501"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn column_grants_apply_after_a_move() {
+    let dump = "
+        create table public.cards (id text primary key, bio text, phone text, stars int default 0);
+        alter table public.cards enable row level security;
+        create policy everyone on public.cards using (true);
+        revoke all on table public.cards from anon, authenticated;
+        grant select(id), insert(id) on table public.cards to authenticated;
+        grant select(bio), insert(bio), update(bio) on table public.cards to authenticated;
+        grant select(stars) on table public.cards to authenticated;
+        grant insert(phone) on table public.cards to authenticated;";
+    let (target, _directory) = start_target(dump).await;
+    target.run().await;
+    let user = sign_up(&target.cluster.client(1)).await;
+    post(&user, "/rest/v1/cards", json!({ "id": "a", "phone": "555" })).await;
+    check_refused(&user, "/rest/v1/cards", json!({ "id": "b", "stars": 5 }), "42501").await;
+    user.patch("/rest/v1/cards?id=eq.a", &json!({ "bio": "hi" })).await.unwrap().ok().unwrap();
+    let rows = user.get("/rest/v1/cards?select=bio,stars").await.unwrap();
+    assert_eq!(rows.body, json!([{ "bio": "hi", "stars": 0 }]), "{rows}");
+    let hidden = user.get("/rest/v1/cards?select=phone").await.unwrap();
+    assert_eq!(hidden.body["code"], "42501", "{hidden}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,11 +1,15 @@
 //! SQL functions and triggers, observed through HTTP. Related checks share a cluster.
 
 mod api_writes;
+mod column_grants;
 mod execution;
 mod outbound;
 mod persistence;
+mod predicates;
 mod privileges;
 mod seats;
+mod typed_columns;
+mod views;
 
 use std::time::Duration;
 

@@ -30,7 +30,6 @@ pub struct RowCondition {
     /// The names that can be undeclared fields, if the table is schemaless.
     names: Option<BTreeSet<String>>,
     tables: Vec<u32>,
-    views: Vec<crate::plan::ViewUse>,
 }
 
 impl RowCondition {
@@ -195,7 +194,6 @@ impl SqlSession<'_> {
         self.enter(|session| {
             session.meter.spend(16 + condition.query.slot_count / 4)?;
             session.is_in_stored_expression = true;
-            session.authorize_views(&condition.views)?;
             let variables = vec![SqlValue::Null; condition.variable_count];
             let mut frame = QueryFrame {
                 variables: &variables,

@@ -93,10 +93,10 @@ fn meets(row: &[SqlValue], ScanCondition { field, operator, value }: &ScanCondit
     !field.is_null()
         && match operator {
             ScanOperator::Equal => field == *value,
-            ScanOperator::Less => field < *value,
-            ScanOperator::LessOrEqual => field <= *value,
-            ScanOperator::Greater => field > *value,
-            ScanOperator::GreaterOrEqual => field >= *value,
+            ScanOperator::Less => field.collate(value).is_lt(),
+            ScanOperator::LessOrEqual => field.collate(value).is_le(),
+            ScanOperator::Greater => field.collate(value).is_gt(),
+            ScanOperator::GreaterOrEqual => field.collate(value).is_ge(),
             ScanOperator::In => value.items().contains(&field),
         }
 }
@@ -188,6 +188,10 @@ impl SqlHost for MemoryHost {
         &self.caller
     }
 
+    fn authorize_fields(&self, _uses: &[crate::FieldUse]) -> SqlResult<()> {
+        Ok(())
+    }
+
     fn authorize_definer(&self) -> SqlResult<()> {
         if self.allows_definers {
             Ok(())
@@ -201,6 +205,9 @@ impl SqlHost for MemoryHost {
     }
 
     fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool {
+        if !order.encoded_columns.is_empty() {
+            return false;
+        }
         table.definition.indexes.iter().any(|index| {
             let is_fixed = |field: &&TableField| matches!(field, TableField::Column(at) if order.fixed_columns.contains(at));
             let mut fields = index.fields.iter().skip_while(is_fixed);
@@ -211,7 +218,8 @@ impl SqlHost for MemoryHost {
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         let table = request.table;
         let is_indexed = |it: &&ScanCondition<'_>| {
-            table.definition.indexes.iter().any(|index| index.fields.contains(it.field))
+            !matches!(it.value, SqlValue::Bytes(_))
+                && table.definition.indexes.iter().any(|index| index.fields.contains(it.field))
         };
         let mut rows: Vec<_> = self
             .list_rows(table.definition.id)

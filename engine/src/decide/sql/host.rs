@@ -71,6 +71,7 @@ pub(super) struct RunningStatement {
     /// The row being written is returned, so the caller must be allowed to read it.
     pub(super) is_row_returned: bool,
     pub(super) writes: StatementWrites,
+    pub(super) keys: super::foreign_keys::KeyWrites,
 }
 
 /// The host of one run of SQL.
@@ -206,6 +207,11 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
     }
 
+    fn authorize_fields(&self, uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
+        let Some(who) = self.writer.who.filter(|_| !self.is_definer) else { return Ok(()) };
+        sql::authorize_fields(self.writer.overlay.catalog(), self.schema, who, uses)
+    }
+
     fn authorize_definer(&self) -> SqlResult<()> {
         self.writer.who.map_or(Ok(()), sql::authorize_definer)
     }
@@ -287,17 +293,20 @@ impl SqlHost for OverlayHost<'_, '_> {
         &mut self,
         table: &SqlTable,
         old: Option<&StoredRow>,
-        new: Option<&mut [SqlValue]>,
+        mut new: Option<&mut [SqlValue]>,
         meter: &mut SqlMeter,
     ) -> SqlResult<()> {
         let table = self.schema.mapped(table)?;
-        self.attempt(|host| host.stage_row(table, old, new, meter))
+        self.attempt(|host| host.stage_row(table, old, new.as_deref_mut(), meter))?;
+        self.record_key_change(table, old, new.as_deref());
+        Ok(())
     }
 
     fn begin_statement(&mut self) {
         let outer_start = self.writer.overlay.begin_statement();
         let statement = RunningStatement { outer_start, ..RunningStatement::default() };
         self.outer_statements.push(std::mem::replace(&mut self.statement, statement));
+        self.adopt_native_changes();
     }
 
     fn end_statement(&mut self) {
@@ -307,11 +316,14 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     // Each statement keeps its own writes, so marks are not needed.
     fn next_cascade(&mut self, _: usize, meter: &mut SqlMeter) -> SqlResult<Option<CascadeAction>> {
-        self.attempt(|host| host.find_cascade(meter))
+        self.attempt(|host| match host.find_key_action(meter)? {
+            None => host.find_cascade(meter),
+            action => Ok(action),
+        })
     }
 
     fn check_constraints(&mut self, _: usize, meter: &mut SqlMeter) -> SqlResult<()> {
-        self.attempt(|host| host.check_statement(meter))
+        self.attempt(|host| host.check_statement(meter).and_then(|()| host.check_keys(meter)))
     }
 
     fn open_savepoint(&mut self) {

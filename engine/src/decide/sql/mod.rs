@@ -5,6 +5,7 @@
 //! other writes. Both use an [`OverlayHost`], and all SQL of one command has one budget.
 
 mod constraints;
+mod foreign_keys;
 mod host;
 pub(super) mod native;
 mod outbox;

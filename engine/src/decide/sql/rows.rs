@@ -13,7 +13,6 @@ use crate::credential::{AccessOperation, Principal};
 use crate::decide::documents::{DecideError, TargetCollection};
 use crate::decide::numbers::number_text;
 use crate::decide::refusal;
-use crate::matcher::FilterMatcher;
 use crate::policy::{DocumentAccess, PolicySide};
 use crate::sql::{self, MappedTable, TableKind};
 use crate::state::record::DocumentRecord;
@@ -81,17 +80,19 @@ impl OverlayHost<'_, '_> {
         body: &[u8],
     ) -> Result<(), HostError> {
         for (operation, side) in operations {
-            let is_allowed = match &*self.find_access(table, *operation, *side)? {
-                DocumentAccess::Open => true,
-                DocumentAccess::Closed => false,
-                DocumentAccess::Where(filter) => FilterMatcher::new(filter)
-                    .matches_within::<DecideError>(body, self.writer.meter)?,
-            };
-            if !is_allowed {
+            let access = self.find_access(table, *operation, *side)?;
+            if !self.test_access(&access, body)? {
                 return Err(violate_policy(table));
             }
         }
         Ok(())
+    }
+
+    fn test_access(&self, access: &DocumentAccess, body: &[u8]) -> Result<bool, DecideError> {
+        match self.writer.guard {
+            Some(guard) => guard.test_access(self.writer.overlay, access, body),
+            None => Ok(*access == DocumentAccess::Open),
+        }
     }
 
     /// The policies that a new row must meet.
@@ -112,7 +113,19 @@ impl OverlayHost<'_, '_> {
             let writable = self.find_access(table, to_access(purpose), PolicySide::Before)?;
             access = Rc::new(Rc::unwrap_or_clone(access).and(Rc::unwrap_or_clone(writable)));
         }
-        let page = sql::scan_page(&self.source(), table, request, &access, meter)?;
+        // The scan cannot evaluate predicates, which read the state before the statement.
+        let widened = access.with_predicates().map(|_| DocumentAccess::clone(&access).widen());
+        let scanned = widened.as_ref().unwrap_or(&*access);
+        let mut page = sql::scan_page(&self.source(), table, request, scanned, meter)?;
+        if widened.is_some() {
+            for row in std::mem::take(&mut page.rows) {
+                if let Some(document) = self.writer.overlay.document(table.id(), &row.key)?
+                    && self.test_access(&access, &document.body)?
+                {
+                    page.rows.push(row);
+                }
+            }
+        }
         self.record_reads(table, &page.rows);
         Ok(page)
     }
@@ -249,7 +262,7 @@ impl OverlayHost<'_, '_> {
             && let crate::json::Value::Object(members) = &mut fields
         {
             // A migration rewrites rows to remove the values of dropped columns.
-            members.retain(|(name, _)| definition.columns.iter().any(|it| it.name == *name));
+            members.retain(|(name, _)| table.find_column(name).is_some());
         }
         if table.kind != TableKind::Collection
             && fields.depth() <= self.writer.limits.json_depth_max
@@ -257,7 +270,8 @@ impl OverlayHost<'_, '_> {
             // The metadata of users can have field names that collections do not accept.
             return Ok(NewDocument { id, fields: fields.to_bytes().into() });
         }
-        prepare::put(&id, &fields.to_bytes(), self.writer.limits).map_err(|error| {
+        let limits = table.adjust_limits(self.writer.limits);
+        prepare::put(&id, &fields.to_bytes(), &limits).map_err(|error| {
             let message = format!("the row cannot be stored in {:?}: {error}", to.name);
             SqlError::new("22023", message).into()
         })

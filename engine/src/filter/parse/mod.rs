@@ -174,6 +174,7 @@ impl FilterParser<'_> {
                 let test = self.text(value)?;
                 Ok(FilterCondition::Text(TextCondition { test, fields: Vec::new() }))
             }
+            "$sql" if self.scope.is_some() => self.parse_predicate(value),
             _ if key.starts_with("$auth.") && self.scope.is_some() => {
                 self.caller_condition(key, value)
             }

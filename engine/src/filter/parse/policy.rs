@@ -3,7 +3,9 @@
 use super::{
     FILTER_LIST_LEN_MAX, FILTER_OPERAND_DEPTH_MAX, FilterErrorKind, FilterParser, FilterResult,
 };
-use crate::filter::{FieldTest, Filter, FilterCondition, ValueSet};
+use crate::filter::{
+    FieldTest, Filter, FilterCondition, PREDICATE_BYTES_MAX, RowPredicate, ValueSet,
+};
 use crate::json::{FieldPath, Value};
 
 /// How `$in` and `$nin` of a policy list values of another collection.
@@ -60,6 +62,26 @@ pub(crate) enum ResolvedFilter {
 }
 
 impl FilterParser<'_> {
+    /// `{"$sql":"…"}` in a policy. A predicate that cannot be evaluated counts as false, so it must
+    /// not be negated.
+    pub(super) fn parse_predicate(&mut self, value: &Value) -> FilterResult<FilterCondition> {
+        self.count()?;
+        let is_positive = |step: &String| {
+            matches!(step.as_str(), "$and" | "$or" | "$sql") || step.parse::<usize>().is_ok()
+        };
+        if !self.at.iter().all(is_positive) {
+            return Err(self.invalid(
+                "`$sql` is only allowed at the top level of a policy, and inside $and and $or",
+            ));
+        }
+        match value.as_str().filter(|source| source.len() <= PREDICATE_BYTES_MAX) {
+            Some(source) => Ok(FilterCondition::Predicate(RowPredicate::unbound(source.into()))),
+            None => Err(self.invalid(format!(
+                "`$sql` expects a SQL expression as a string of at most {PREDICATE_BYTES_MAX} bytes"
+            ))),
+        }
+    }
+
     /// `{"$auth.aal":"aal2"}` in a policy: tests of a variable, which hold for all documents or for
     /// none.
     pub(super) fn caller_condition(

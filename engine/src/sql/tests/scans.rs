@@ -98,6 +98,8 @@ fn indexed_conditions_and_limits_avoid_full_scans() {
         ("select n from c where id = 'r002'", "[[14]]"),
         ("select id from c where price = 0.5", r#"[["r002"]]"#),
         ("select n from c order by n desc limit 2", "[[299],[298]]"),
+        ("select n from c where convert_to(id, 'UTF8') < convert_to('r001', 'UTF8')", "[[0]]"),
+        ("select id from c order by convert_to(id, 'UTF8') desc limit 1", r#"[["r299"]]"#),
         ("select n from c where kind = 1 order by n limit 2", "[[1],[4]]"),
         ("select count(*) from c where ts > '2027-01-01'", "[[0]]"),
         ("select count(*) from c", "54000"),

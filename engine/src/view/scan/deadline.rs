@@ -25,7 +25,8 @@ pub(super) fn matches_in_time(
     meter: &WorkMeter<'_>,
 ) -> Result<bool, QueryError> {
     let Some(filter) = filter else { return Ok(true) };
-    filter.matches_within(document, meter).map_err(|_| QueryError::OutOfTime { page_items: 0 })
+    let explain = |_| filter.find_failure().unwrap_or(QueryError::OutOfTime { page_items: 0 });
+    filter.matches_within(document, meter).map_err(explain)
 }
 
 /// The error message; a page of `page_items` would have been in time.

@@ -274,10 +274,9 @@ fn what_differs_in_rows_is_noted() {
                   COPY t FROM stdin;\na\t{\"a.b\": 1}\t0.12345678901234567890\n\\.\n\
                   INSERT INTO t (id) SELECT 'b';\n";
     let (documents, notes) = moved(script, "t");
-    let json = r#"{"id":"a","j":{"a_b":1},"n":0.12345678901234567890}"#;
+    let json = r#"{"id":"a","j":{"a.b":1},"n":0.12345678901234567890}"#;
     assert_eq!(documents.into_iter().map(Result::unwrap).collect::<Vec<_>>(), [json]);
     for wanted in [
-        "dump.sql:4 field `a.b`: has an invalid name",
         "dump.sql:4 column n: exceeds 64-bit precision",
         "column g: dumps do not include",
         "dump.sql:6 an INSERT: the statement's rows",
@@ -304,16 +303,16 @@ fn large_numbers_are_ids_as_texts() {
 }
 
 #[test]
-fn ids_below_1_are_counted_before_the_move() {
+fn negative_ids_are_counted_before_the_move() {
     let table = "CREATE TABLE t (n integer, id integer PRIMARY KEY);\n";
     for (rows, wanted) in [
-        ("COPY t (id, n) FROM stdin;\n-1\t5\n0\t5\n7\t-5\n\\.\n", Some("(2, such as -1)")),
+        ("COPY t (id, n) FROM stdin;\n-1\t5\n0\t5\n7\t-5\n\\.\n", Some("(1, such as -1)")),
         ("COPY t (id, n) FROM stdin;\n1\t0\n10\t-5\n\\.\n", None),
-        ("COPY t (n, id) FROM stdin;\n1\t0\n\\.\n", Some("(1, such as 0)")),
+        ("COPY t (n, id) FROM stdin;\n1\t-2\n\\.\n", Some("(1, such as -2)")),
         ("INSERT INTO t VALUES (0, 4), (0, -4);\n", Some("(1, such as -4)")),
     ] {
         let (_, notes) = moved(&format!("{table}{rows}"), "t");
-        let note = notes.iter().find(|note| note.contains("IDs start at 1"));
+        let note = notes.iter().find(|note| note.contains("IDs start at 0"));
         assert_eq!(note.is_some(), wanted.is_some(), "{rows}: {notes:#?}");
         assert!(wanted.is_none_or(|wanted| note.unwrap().contains(wanted)), "{note:?}");
     }

@@ -7,7 +7,7 @@ mod names;
 
 use std::fmt::Display;
 
-pub(crate) use json::{is_kept, members_of, plain_json, quoted};
+pub(crate) use json::{column_json, is_kept, members_of, plain_json, quoted};
 pub(crate) use log::ConversionLog;
 pub(crate) use names::{collection_name, field_name, field_path, new_name, object_name};
 

@@ -62,11 +62,14 @@ pub(crate) struct PolicyCreateCommand {
     #[arg(long = "role", value_name = "NAME")]
     roles: Vec<String>,
     /// Filter that existing documents must match, such as '{"owner": "$auth.uid"}'
-    #[arg(long, value_name = "JSON", required_unless_present_any = ["template", "file", "check"])]
+    #[arg(long, value_name = "JSON", required_unless_present_any = ["template", "file", "check", "fields"])]
     using: Option<String>,
     /// Filter that inserted or updated documents must match [default: same as --using]
     #[arg(long, value_name = "JSON")]
     check: Option<String>,
+    /// Create a field policy: the only fields that the roles can use, such as name,avatar, or '*'
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with_all = ["template", "file", "using", "check"])]
+    fields: Vec<String>,
     /// Create a restrictive policy, which must pass in addition to the other policies
     #[arg(long)]
     restrictive: bool,
@@ -181,6 +184,9 @@ fn described(command: &PolicyCreateCommand) -> anyhow::Result<Value> {
     }
     if !command.roles.is_empty() {
         policy["roles"] = json!(command.roles);
+    }
+    if !command.fields.is_empty() {
+        policy["fields"] = json!(command.fields);
     }
     if command.restrictive {
         policy["kind"] = "restrictive".into();
@@ -323,7 +329,9 @@ fn listed(policies: &[Value]) -> TextTable {
             roles.join(","),
             cell(policy.get("kind")),
             cell(policy.get("enabled")),
-            cell(policy.get("using")),
+            policy
+                .get("fields")
+                .map_or_else(|| cell(policy.get("using")), |it| format!("fields {it}")),
             cell(policy.get("check")),
         ]);
     }

@@ -1,6 +1,7 @@
 //! `aerodb types typescript`: collections and SQL definitions as supabase-js's `Database` type.
 
 mod sql_definitions;
+mod sql_views;
 mod typescript;
 
 use clap::Subcommand;

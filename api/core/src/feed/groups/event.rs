@@ -97,7 +97,7 @@ impl<'c> LazyChange<'c> {
             Some(GroupEvent {
                 collection,
                 types,
-                change: self.change.clone(),
+                change: crate::access::mask_change(&sight.fields, self.change),
                 kind,
                 text: OnceLock::new(),
             })
@@ -195,6 +195,7 @@ mod tests {
                 visible: visible.clone(),
                 wanted,
                 tells_exits: false,
+                fields: Default::default(),
             };
             let seen =
                 LazyChange::new(&change).seen(&sight, &WorkMeter::with_limit(1_000)).unwrap();
@@ -231,6 +232,7 @@ mod tests {
                 visible: filter(r#"{"owner":"me"}"#),
                 wanted: filter(r#"{"done":false}"#),
                 tells_exits,
+                fields: Default::default(),
             };
             let seen =
                 LazyChange::new(&change).seen(&sight, &WorkMeter::with_limit(1_000)).unwrap();

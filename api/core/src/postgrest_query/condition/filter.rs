@@ -6,6 +6,17 @@ use super::reader::array_elements;
 use super::{ColumnOperator, RowCondition};
 use crate::postgrest_query::{QuerySyntaxError, TableSchema, scan};
 
+/// A pattern that matches exactly these strings, in any case.
+fn match_any_case(strings: &[String]) -> Value {
+    let escape = |character: char| {
+        let is_special = r"\.+*?()|[]{}^$".contains(character);
+        is_special.then_some('\\').into_iter().chain([character])
+    };
+    let escaped: Vec<String> =
+        strings.iter().map(|it| it.chars().flat_map(escape).collect()).collect();
+    Value::String(format!("(?i)^(?:{})$", escaped.join("|")))
+}
+
 impl RowCondition {
     /// Returns the equivalent filter or, with `negated`, the filter for documents where the
     /// condition is false. Neither matches if the condition is unknown because a field is missing
@@ -58,6 +69,14 @@ fn compare(
             let operator = if negated { "$in" } else { "$nin" };
             return Ok(test(operator, list(types.values(path, operand)?)));
         }
+        ColumnOperator::Equal if types.ignores_case(path) => {
+            test("$regex", match_any_case(&[operand.to_owned()]))
+        }
+        ColumnOperator::In if types.ignores_case(path) && operand != "()" => {
+            let items = scan::elements(scan::within(operand, '(', ')')?);
+            let items: Vec<_> = items.iter().map(|item| scan::unquoted(item).to_string()).collect();
+            test("$regex", match_any_case(&items))
+        }
         ColumnOperator::Equal => test("$in", list(types.values(path, operand)?)),
         ColumnOperator::In => {
             let items = scan::elements(scan::within(operand, '(', ')')?);
@@ -88,11 +107,12 @@ fn compare(
                 .collect())
         }
         ColumnOperator::Like { any_case } => {
+            let any_case = any_case || types.ignores_case(path);
             test("$regex", Value::String(translate_like(operand, any_case)))
         }
         ColumnOperator::Match { any_case } => {
             // As in PostgreSQL, a dot also matches line breaks.
-            let flags = if any_case { "(?is)" } else { "(?s)" };
+            let flags = if any_case || types.ignores_case(path) { "(?is)" } else { "(?s)" };
             test("$regex", Value::String(format!("{flags}{operand}")))
         }
         ColumnOperator::Contains => match serde_json::from_str(operand) {

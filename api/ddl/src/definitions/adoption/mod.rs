@@ -7,9 +7,11 @@
 //! The native translation alone decides who can access a table. Policies become SQL policies only
 //! if the server translates them to exactly the same native ones.
 
+mod policies;
 mod report;
 mod routines;
 mod script;
+mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +20,7 @@ use serde_json::Value;
 use super::names::collections;
 use super::policies::{list_guarded_operations, restricted_access, user_roles};
 use super::project::{collect_facts, plan_project};
-use super::references::references;
+use super::references::{is_sql_key, references};
 use crate::{
     CollectionPlan, DatabaseSchema, DefinitionPlan, NoteKind, ProjectPlan, StoredCatalog,
     StoredCollection, TableSchema, TableTrigger, classify_script, plan_statements,
@@ -57,8 +59,8 @@ pub struct AdoptionPlan {
 /// What a table allows without the guards that are left out.
 #[derive(Default)]
 struct TableRights {
-    /// Pairs of a role and an operation.
-    grants: Vec<(&'static str, &'static str)>,
+    /// Pairs of a role and an operation, which can have a list of columns.
+    grants: Vec<(&'static str, String)>,
     /// The operations whose guards are left out.
     guarded: Vec<&'static str>,
 }
@@ -107,6 +109,15 @@ fn name_part(table: &TableSchema, subject: impl Into<String>) -> SourcePart {
 
 fn name_trigger(table: &ObjectKey, trigger: &TableTrigger) -> SourcePart {
     (table.clone(), format!("trigger {}", trigger.name))
+}
+
+/// Whether `subject` is an index of `key` that the server may build as a text or vector index.
+fn is_search_index(schema: &DatabaseSchema, key: &ObjectKey, subject: &str) -> bool {
+    let tables = schema.tables.iter().filter(|table| key_of(table) == *key);
+    tables.flat_map(|table| &table.indexes).any(|index| {
+        subject.strip_prefix("index ") == Some(index.name.as_str())
+            && matches!(index.method.as_str(), "gin" | "gist" | "hnsw" | "ivfflat")
+    })
 }
 
 fn is_objects(table: &TableSchema) -> bool {
@@ -163,17 +174,33 @@ impl<'s> PartSelection<'s> {
         plans.map(|plan| (plan.name.clone(), plan.definition.contains_key("ids"))).collect()
     }
 
-    /// Leaves out the policies, keys and indexes that have no native form, which the server needs.
+    /// The foreign keys that only SQL can enforce, if their targets become SQL tables.
+    fn list_sql_keys(&self) -> BTreeSet<SourcePart> {
+        let mut parts = BTreeSet::new();
+        for (table, _) in &self.tables {
+            for key in &table.foreign_keys {
+                if is_sql_key(self.schema, key) && self.has_table(&key.table) {
+                    parts.insert(name_part(table, format!("foreign key {}", key.name)));
+                }
+            }
+        }
+        parts
+    }
+
+    /// Leaves out the keys and indexes that have no native form, which the server needs.
     fn reject_untranslated(&mut self) {
+        let sql_keys = self.list_sql_keys();
         let tables = self.tables.iter().filter_map(|(table, name)| {
             Some((key_of(table), &find_collection(&self.native, name)?.notes))
         });
         let objects = (("storage".to_owned(), "objects".to_owned()), &self.native.file_notes);
-        let kinds = ["policy ", "foreign key ", "index ", "unique index "];
+        let kinds = ["foreign key ", "index ", "unique index "];
         for (key, notes) in tables.chain([objects]) {
             for note in notes.iter().filter(|note| note.kind == NoteKind::Missing) {
                 if kinds.iter().any(|kind| note.subject.starts_with(kind))
                     && !report::closes_access(note)
+                    && !is_search_index(self.schema, &key, &note.subject)
+                    && !sql_keys.contains(&(key.clone(), note.subject.clone()))
                 {
                     self.rejected.insert((key.clone(), note.subject.clone()), note.text.clone());
                 }
@@ -201,6 +228,12 @@ impl<'s> PartSelection<'s> {
     /// The source without the triggers and checks that the server runs.
     fn remove_adopted(&self) -> DatabaseSchema {
         let mut rest = self.schema.clone();
+        for (qualified, source) in &self.schema.composite_types {
+            let (schema, name) = qualified.split_once('.').unwrap_or_default();
+            if self.has(&((schema.to_owned(), name.to_owned()), "type".to_owned())) {
+                rest.others.retain(|statement| statement.text != *source);
+            }
+        }
         for table in &mut rest.tables {
             let key = key_of(table);
             if self.has_table(&key) {
@@ -208,7 +241,9 @@ impl<'s> PartSelection<'s> {
                 table.checks.retain(|it| !self.has(&(key.clone(), format!("check {}", it.name))));
             }
         }
+        rest.others.retain(|statement| !self.creates_installed_view(statement));
         let functions = self.list_functions().into_iter().filter(|it| it.name.0 == "public");
+        rest.policy_problems = Some(self.list_policy_problems());
         rest.installed_functions = Some(functions.map(|it| it.name.1.clone()).collect());
         rest
     }
@@ -216,8 +251,10 @@ impl<'s> PartSelection<'s> {
     /// Plans the current selection. `None` means that more parts had to be left out.
     fn try_script(&mut self, base: &ProjectPlan) -> Result<Option<AdoptionPlan>, String> {
         self.reject_weakened_tables();
+        self.reject_incomplete_views();
         self.reject_incomplete_routines();
         let known = self.rejected.len();
+        self.reject_unsupported_policies();
         let rest = self.remove_adopted();
         let rights = list_rights(&rest);
         self.reject_unguarded_writers(&rights);
@@ -317,9 +354,11 @@ impl<'s> PartSelection<'s> {
         let schema = self.schema;
         let types = schema.enums.iter().map(|(name, _)| name);
         let types = types.chain(schema.domains.iter().map(|domain| &domain.name));
+        let types = types.chain(schema.composite_types.keys());
         let names = types.filter_map(|name| Some(name.split_once('.')?.0));
         let names = names.chain(schema.tables.iter().map(|table| table.schema.as_str()));
         let names = names.chain(schema.routines.iter().map(|routine| routine.name.0.as_str()));
+        let names = names.chain(schema.views.iter().map(|view| view.key.0.as_str()));
         names.chain(schema.sequences.keys().map(|key| key.0.as_str())).collect()
     }
 }

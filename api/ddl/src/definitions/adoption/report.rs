@@ -60,6 +60,7 @@ impl PartSelection<'_> {
         plan.notes = wanted.notes;
         plan.notes.extend(self.describe_triggers());
         plan.notes.extend(self.describe_functions());
+        self.describe_views(&mut plan.notes);
         for key in self.list_sequences() {
             if let Some(reason) = self.rejected.get(&(key.clone(), "sequence".to_owned())) {
                 let note = PlanNote::new(NoteKind::Missing, format!("sequence {}", key.1), reason);
@@ -91,12 +92,25 @@ impl PartSelection<'_> {
             defined.indexes.iter().all(|it| it["name"] != own["name"] && !is_same_index(it, own))
         });
         collection.indexes.extend(defined.indexes.iter().cloned());
+        let sql_keys = self.list_sql_keys();
         collection.notes.retain(|note| {
             let is_expression = note.kind == NoteKind::Missing
                 && (note.subject.starts_with("column ") || note.subject.starts_with("check "))
                 && !closes_access(note);
-            let is_installed = is_expression && self.has(&(key_of(table), note.subject.clone()));
-            !is_installed && !note.text.starts_with("new documents without an ID")
+            let part = (key_of(table), note.subject.clone());
+            let is_installed = (is_expression || sql_keys.contains(&part)) && self.has(&part);
+            // These notes describe a collection that SQL does not define.
+            let outdated = [
+                "new documents without an ID",
+                "the field is renamed to id_",
+                "comparisons become case-sensitive",
+            ];
+            let is_outdated = outdated.iter().any(|start| note.text.starts_with(start))
+                || note.text.starts_with("new documents get sequential IDs");
+            let is_searchable = note.subject.strip_prefix("index ").is_some_and(|name| {
+                defined.indexes.iter().any(|it| it["name"] == name && it.get("fields").is_none())
+            });
+            !is_installed && !is_outdated && !is_searchable
         });
         if !self.has(&name_part(table, ACCESS)) {
             let text = "the policies are created as native policies, which SQL statements cannot \

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::Collection;
 
+use super::policies::name_policy;
 use super::{
     ObjectKey, PartSelection, SourcePart, TableRights, find_collection, is_objects, key_of,
     name_trigger,
@@ -21,7 +22,7 @@ const CLIENT_ROLES: [&str; 2] = ["anon", "authenticated"];
 const SKIPPED: &str = "a statement that was skipped, or the search path, decides how it is defined";
 
 pub(super) fn name_function(function: &Routine) -> SourcePart {
-    (function.name.clone(), format!("function/{}", function.arguments))
+    (function.name.clone(), format!("function/{}", function.types.join(",")))
 }
 
 /// The name and the parameters in a `CREATE FUNCTION` statement.
@@ -56,7 +57,7 @@ pub(super) fn list_alterations(function: &Routine) -> Vec<String> {
 }
 
 /// The names that stand where a statement expects a table.
-fn list_relations(body: &[SqlToken]) -> Vec<WrittenName> {
+pub(super) fn list_relations(body: &[SqlToken]) -> Vec<WrittenName> {
     let body = TokenCursor(body);
     let openers = ["from", "join", "insert into", "update", "using", "truncate"];
     let mut names = Vec::new();
@@ -79,7 +80,7 @@ fn list_relations(body: &[SqlToken]) -> Vec<WrittenName> {
     names
 }
 
-fn is_named(written: &WrittenName, key: &ObjectKey) -> bool {
+pub(super) fn is_named(written: &WrittenName, key: &ObjectKey) -> bool {
     written.name == key.1 && written.schema.as_ref().is_none_or(|schema| *schema == key.0)
 }
 
@@ -113,7 +114,7 @@ impl<'s> PartSelection<'s> {
                 && self.schema.exposed_schemas.iter().all(|name| name != "public"))
     }
 
-    /// The roles that can execute a function. The server does not check `USAGE` on its schema.
+    /// The roles that can execute a function. Except in policies, they need `USAGE` on its schema.
     pub(super) fn list_executors(&self, function: &Routine) -> BTreeSet<String> {
         let schema = self.schema;
         let mut roles = function.executors.clone();
@@ -122,8 +123,10 @@ impl<'s> PartSelection<'s> {
             roles.insert("service_role".to_owned());
         }
         let is_public = roles.contains("public");
+        let is_private_helper = function.name.0 != "public" && self.is_policy_helper(function);
         let may_reach = |role: &str| {
-            !self.has_uncertain_grants() && may_use_schema(schema, &function.name.0, role)
+            !self.has_uncertain_grants()
+                && (is_private_helper || may_use_schema(schema, &function.name.0, role))
         };
         roles.retain(|role| match role.as_str() {
             "service_role" => true,
@@ -150,7 +153,7 @@ impl<'s> PartSelection<'s> {
         for function in self.list_functions() {
             let source = function.source.as_ref().filter(|_| !function.is_uncertain);
             let problem = if function.is_ambiguous {
-                Some("it has overloads with the same number of arguments".to_owned())
+                Some("it has overloads whose argument types cannot be told apart".to_owned())
             } else {
                 find_problem(source.map(|source| &source.text))
             };
@@ -166,7 +169,7 @@ impl<'s> PartSelection<'s> {
     }
 
     /// The tables and views of the source that SQL cannot read.
-    fn list_missing_relations(&self) -> Vec<ObjectKey> {
+    pub(super) fn list_missing_relations(&self) -> Vec<ObjectKey> {
         let views = self.schema.others.iter().filter_map(|statement| {
             let tokens = tokenize(&statement.text);
             let mut statement = TokenCursor(&tokens);
@@ -176,7 +179,16 @@ impl<'s> PartSelection<'s> {
             Some(statement.qualified_name()?.resolve())
         });
         let tables = self.schema.tables.iter().map(key_of).filter(|key| is_app_schema(&key.0));
-        tables.chain(views).filter(|key| !self.has_table(key)).collect()
+        tables.chain(views).filter(|key| !self.has_table(key) && !self.has_view(key)).collect()
+    }
+
+    /// A table that `query` reads, but that is not a SQL table.
+    pub(super) fn find_missing_table(&self, query: &str) -> Option<String> {
+        let read = list_relations(&tokenize(query));
+        let mut keys = self.schema.tables.iter().map(key_of).filter(|key| is_app_schema(&key.0));
+        let found =
+            keys.find(|key| !self.has_table(key) && read.iter().any(|it| is_named(it, key)));
+        found.map(|key| key.1)
     }
 
     /// Leaves out the functions and triggers that need a table, view or function that is missing.
@@ -224,7 +236,7 @@ impl<'s> PartSelection<'s> {
 
     /// A table that `function` reads with the caller's rights, although not all of those rights are
     /// migrated. A guard could then miss the row that should make it reject a write.
-    fn find_hidden_table(&self, function: &'s Routine) -> Option<String> {
+    pub(super) fn find_hidden_table(&self, function: &Routine) -> Option<String> {
         let (mut pending, mut seen) = (vec![function], BTreeSet::new());
         while let Some(function) = pending.pop() {
             if is_definer(function) || !seen.insert(name_function(function)) {
@@ -233,7 +245,12 @@ impl<'s> PartSelection<'s> {
             let body = tokenize(&function.body);
             pending
                 .extend(TokenCursor(&body).calls().flat_map(|it| find_routines(self.schema, &it)));
-            let read = list_relations(&body);
+            let mut read = list_relations(&body);
+            for view in self.list_views().into_iter().rev() {
+                if read.iter().any(|it| is_named(it, &view.key)) {
+                    read.extend(list_relations(&tokenize(&view.statements[0])));
+                }
+            }
             let objects = self.schema.tables.iter().filter(|table| is_objects(table));
             let tables = self.tables.iter().filter_map(|(table, name)| {
                 Some((*table, &find_collection(&self.native, name)?.notes))
@@ -251,7 +268,11 @@ impl<'s> PartSelection<'s> {
                     note.kind == NoteKind::Missing
                         && (is_skipped
                             || kinds.iter().any(|kind| note.subject.starts_with(kind))
-                            || reading.any(|it| note.subject == format!("policy {:?}", it.name)))
+                            || reading.any(|it| {
+                                let part = name_policy(table, it);
+                                note.subject == part.1
+                                    && (!self.has(&part) || super::report::closes_access(note))
+                            }))
                 };
                 let key = key_of(table);
                 if read.iter().any(|it| is_named(it, &key)) && notes.iter().any(hides_rows) {
@@ -300,12 +321,12 @@ impl<'s> PartSelection<'s> {
         let catalog = compiled.catalog();
         for function in self.list_functions() {
             let name = (function.name.0.as_str(), function.name.1.as_str());
-            let mut overloads = catalog.functions().filter(|it| it.name() == name);
-            let found = overloads.find(|it| it.inputs().count() == function.arguments);
-            let mut missing = match found {
-                Some(found) => catalog.list_missing_calls(found),
-                None => vec![function.name.1.clone()],
-            };
+            let overloads = catalog.functions().filter(|it| it.name() == name);
+            let found: Vec<_> =
+                overloads.filter(|it| it.inputs().count() == function.arguments).collect();
+            let mut missing: Vec<_> =
+                found.iter().flat_map(|it| catalog.list_missing_calls(it)).collect();
+            missing.extend(found.is_empty().then(|| function.name.1.clone()));
             let body = tokenize(&function.body);
             // The catalog resolves calls by name alone, so it misses an overload that is left out.
             let called = TokenCursor(&body).calls().flat_map(|it| find_routines(self.schema, &it));

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::routines::{find_signature, list_alterations, name_function};
+use super::views::name_view;
 use super::{
     ACCESS, ObjectKey, PartSelection, SourcePart, TABLE, TableRights, is_objects, key_of,
     name_part, name_trigger,
 };
 use crate::definitions::names::{RowKey, is_app_schema};
+use crate::definitions::references::is_sql_key;
 use crate::definitions::routines::may_use_schema;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::{DefinitionPlan, PolicyStatement, TableColumn, TableIndex, TableSchema};
@@ -109,7 +111,10 @@ fn render_index(table: &TableSchema, index: &TableIndex) -> String {
         Some(column) => quote_name(column) + " desc",
         None => quote_name(key),
     };
-    let keys = index.columns.iter().map(render_key).collect::<Vec<_>>().join(", ");
+    let mut keys = index.columns.iter().map(render_key).collect::<Vec<_>>().join(", ");
+    if index.operator_class.starts_with("vector_") {
+        keys = format!("{keys} {}", quote_name(&index.operator_class));
+    }
     let name = if index.name.is_empty() { String::new() } else { quote_name(&index.name) };
     let nulls = if index.nulls_equal { " nulls not distinct" } else { "" };
     let target = quote_key(&key_of(table));
@@ -223,7 +228,8 @@ impl ScriptWriter<'_> {
             (name, format!("create type {} as enum ({labels})", quote_key(&split_key(name))))
         });
         let domains = schema.domains.iter().map(|domain| (&domain.name, domain.source.clone()));
-        for (name, text) in enums.chain(domains) {
+        let composites = schema.composite_types.iter().map(|(name, text)| (name, text.clone()));
+        for (name, text) in enums.chain(domains).chain(composites) {
             let key = split_key(name);
             if is_app_schema(&key.0) {
                 self.add((key, "type".to_owned()), text);
@@ -264,10 +270,29 @@ impl ScriptWriter<'_> {
         self.add(name_part(table, TABLE), text);
     }
 
-    fn add_routines(&mut self) {
+    fn add_views(&mut self) {
+        let selection = self.selection;
+        for view in selection.list_views() {
+            let (name, mut texts) = (quote_key(&view.key), view.statements.clone());
+            texts.push(format!("revoke all on table {name} from public, anon, authenticated"));
+            let roles = list_names(&selection.list_readers(&view.key));
+            if !roles.is_empty() {
+                texts.push(format!("grant select on table {name} to {roles}"));
+            }
+            for text in texts {
+                self.add(name_view(&view.key), text);
+            }
+        }
+    }
+
+    /// Adds the functions that return the rows of a view, or the others.
+    fn add_functions(&mut self, follows_views: bool) {
         let selection = self.selection;
         for function in selection.list_functions() {
             let Some(source) = &function.source else { continue };
+            if selection.returns_view(&source.text) != follows_views {
+                continue;
+            }
             let (part, signature) = (name_function(function), find_signature(&source.text));
             let mut texts = vec![source.text.clone()];
             texts.extend(list_alterations(function));
@@ -281,6 +306,13 @@ impl ScriptWriter<'_> {
                 self.add(part.clone(), text);
             }
         }
+    }
+
+    fn add_routines(&mut self) {
+        let selection = self.selection;
+        self.add_functions(false);
+        self.add_views();
+        self.add_functions(true);
         for (table, trigger) in selection.list_triggers() {
             if let Some(source) = &trigger.source {
                 self.add(name_trigger(&table, trigger), source.clone());
@@ -328,12 +360,21 @@ impl ScriptWriter<'_> {
         for key in &table.foreign_keys {
             let is_native = key.table.0 == "public"
                 && self.selection.tables.iter().any(|(_, name)| *name == key.table.1);
-            if !is_native && !self.selection.has_table(&key.table) {
+            let needs_sql = is_sql_key(self.selection.schema, key);
+            if (needs_sql || !is_native) && !self.selection.has_table(&key.table) {
                 continue;
             }
             // A key that has a native form references the primary key.
+            let mut clauses = String::new();
+            if needs_sql && !key.referred.is_empty() {
+                clauses += &format!("({}) ", list_names(&key.referred));
+            }
+            if matches!(key.on_update.as_str(), "cascade" | "set null") {
+                clauses += &format!("on update {} ", key.on_update);
+            }
             let text = format!(
-                "alter table {} add constraint {} foreign key ({}) references {} on delete {}",
+                "alter table {} add constraint {} foreign key ({}) references {} {clauses}\
+                 on delete {}",
                 quote_key(&key_of(table)),
                 quote_name(&key.name),
                 list_names(&key.columns),

@@ -124,9 +124,18 @@ impl DenialSearch<'_> {
                 continue;
             };
             let access = TableAccess::of(table, schema);
-            if !access.has_privilege(role, "select")
-                && !access.column_grants.contains(&(role.to_owned(), "select"))
-            {
+            if let Some(granted) = access.find_column_limit(role, "select") {
+                // A name may be another table's column, in which case this denies too much.
+                let mut hidden = table.columns.iter().map(|it| it.name.as_str());
+                let is_named = |name: &str| tokens.iter().any(|token| token.name() == Some(name));
+                if let Some(column) = hidden.find(|it| !granted.contains(it) && is_named(it)) {
+                    return Some(format!(
+                        "the policy reads {}.{column}, which is not granted to `{role}`",
+                        table.name
+                    ));
+                }
+            }
+            if !access.has_privilege(role, "select") {
                 return Some(format!(
                     "the policy reads {}, which is not granted to `{role}`",
                     table.name

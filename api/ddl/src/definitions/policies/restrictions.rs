@@ -18,7 +18,7 @@ pub(in crate::definitions) fn restricted_access(
 ) -> (TableAccess, Vec<PlanNote>) {
     let schema = facts.schema;
     let mut access = TableAccess::of(table, schema);
-    let mut found = column_grants(table, &access);
+    let mut found = hidden_keys(table, &access);
     if let Some(restriction) = unexposed_schema(table, schema) {
         found.push(restriction);
     } else {
@@ -101,19 +101,22 @@ fn unexposed_schema(table: &TableSchema, schema: &DatabaseSchema) -> Option<Acce
     Some(of_schema(table, reason.to_owned(), &advice))
 }
 
-/// A policy opens whole documents, so it cannot express a grant on some columns.
-fn column_grants(table: &TableSchema, access: &TableAccess) -> Vec<AccessRestriction> {
-    let partial = access.column_grants.iter().filter(|(role, operation)| {
-        CALLERS.contains(&role.as_str()) && !access.has_privilege(role, operation)
-    });
-    partial
-        .map(|(role, operation)| AccessRestriction {
-            operations: vec![*operation],
-            role: Some(role.clone()),
+/// A document's ID is always readable, so a field policy cannot hide the primary key.
+fn hidden_keys(table: &TableSchema, access: &TableAccess) -> Vec<AccessRestriction> {
+    let hides_key = |role: &&str| {
+        access.find_column_limit(role, "select").is_some_and(|columns| {
+            table.primary_key.iter().any(|key| !columns.contains(&key.as_str()))
+        })
+    };
+    let own_roles = access.list_roles().into_iter().filter(|role| super::is_user_role(role));
+    let roles = CALLERS.into_iter().chain(own_roles).filter(hides_key);
+    roles
+        .map(|role| AccessRestriction {
+            operations: vec!["select"],
+            role: Some(role.to_owned()),
             subject: "column privileges".to_owned(),
-            reason: format!("`{role}` is granted {operation} on some columns only"),
-            advice: "move the protected fields to their own collection, then write a policy"
-                .to_owned(),
+            reason: format!("`{role}` can select some columns, but not the primary key"),
+            advice: "grant select on the primary key, or read the table through a view".to_owned(),
             place: table.place.clone(),
         })
         .collect()

@@ -83,6 +83,7 @@ impl SchemaReader {
                     table.foreign_keys.retain(|key| !has_it(&key.columns));
                     table.indexes.retain(|index| !has_it(&index.columns));
                     table.primary_key.retain(|column| *column != name);
+                    self.rename_granted_column(table, &name, None);
                 }
             }
             AlterTableOperation::DropConstraint { name, .. } => {
@@ -95,7 +96,9 @@ impl SchemaReader {
                 }
             }
             AlterTableOperation::RenameColumn { old_column_name, new_column_name } => {
-                rename_column(table, &name_of(&old_column_name), &name_of(&new_column_name));
+                let (from, to) = (name_of(&old_column_name), name_of(&new_column_name));
+                rename_column(table, &from, &to);
+                self.rename_granted_column(table, &from, Some(&to));
             }
             AlterTableOperation::RenameTable { table_name: to } => {
                 let (RenameTableNameKind::As(to) | RenameTableNameKind::To(to)) = to;

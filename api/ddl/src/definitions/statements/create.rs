@@ -151,6 +151,22 @@ impl SchemaReader {
                     column.not_null |= table.primary_key.contains(&column.name);
                 }
             }
+            TableConstraint::PrimaryKeyUsingIndex(key) if has_index(table, &key.index_name) => {
+                let name = name_of(&key.index_name);
+                let index = table.indexes.extract_if(.., |index| index.name == name).next();
+                table.primary_key = index.map(|index| index.columns).unwrap_or_default();
+                for column in &mut table.columns {
+                    column.not_null |= table.primary_key.contains(&column.name);
+                }
+            }
+            TableConstraint::UniqueUsingIndex(key) if has_index(table, &key.index_name) => {
+                let index_name = name_of(&key.index_name);
+                let name = key.name.as_ref().map_or(index_name.clone(), name_of);
+                for index in table.indexes.iter_mut().filter(|index| index.name == index_name) {
+                    index.name.clone_from(&name);
+                }
+                table.unique_constraints.insert(name);
+            }
             TableConstraint::Unique(key) => {
                 let columns: Vec<_> = key.columns.iter().map(index_column).collect();
                 let name = key.name.as_ref().map(name_of);
@@ -191,6 +207,10 @@ impl SchemaReader {
             method: method.trim_matches('"').to_lowercase(),
             condition: create.predicate.as_ref().map(ToString::to_string),
             nulls_equal: create.nulls_distinct == Some(false),
+            operator_class: match &create.columns[..] {
+                [IndexColumn { operator_class: Some(name), .. }] => table_name(name).1,
+                _ => String::new(),
+            },
             place: source.place.clone(),
         };
         match self.table(&create.table_name) {
@@ -215,6 +235,10 @@ impl SchemaReader {
             Some(UserDefinedTypeRepresentation::Enum { labels }) => {
                 let labels = labels.into_iter().map(|label| label.value).collect();
                 self.schema.enums.push((name, labels));
+            }
+            Some(UserDefinedTypeRepresentation::Composite { .. }) => {
+                self.schema.composite_types.insert(name, source.text.clone());
+                self.schema.others.push(source.clone());
             }
             _ => self.schema.others.push(source.clone()),
         }
@@ -309,13 +333,17 @@ fn table_check(name: String, expression: &Expr, source: &SqlStatement) -> TableC
     TableCheck { name, expression, place, is_unvalidated: false }
 }
 
+fn has_index(table: &TableSchema, name: &sqlparser::ast::Ident) -> bool {
+    table.indexes.iter().any(|index| index.name == name_of(name))
+}
+
 fn unique(name: String, columns: Vec<String>, source: &SqlStatement) -> TableIndex {
     let (method, place) = ("btree".to_owned(), source.place.clone());
     TableIndex { name, columns, unique: true, method, place, ..TableIndex::default() }
 }
 
 fn foreign_key(key: &ForeignKeyConstraint, name: String, columns: Vec<String>) -> ForeignKey {
-    let on_delete = match key.on_delete {
+    let name_action = |action: &Option<ReferentialAction>| match action {
         Some(ReferentialAction::Cascade) => "cascade",
         Some(ReferentialAction::SetNull) => "set null",
         Some(ReferentialAction::SetDefault) => "set default",
@@ -327,7 +355,8 @@ fn foreign_key(key: &ForeignKeyConstraint, name: String, columns: Vec<String>) -
         columns,
         table: table_name(&key.foreign_table),
         referred: key.referred_columns.iter().map(name_of).collect(),
-        on_delete: on_delete.to_owned(),
+        on_delete: name_action(&key.on_delete).to_owned(),
+        on_update: name_action(&key.on_update).to_owned(),
     }
 }
 

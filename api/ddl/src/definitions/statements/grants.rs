@@ -172,6 +172,8 @@ impl SchemaReader {
             let is_named = |schema: &String| schemas.iter().any(|it| it == schema || it == "%i");
             let known = self.schema.tables.iter().filter(|table| is_named(&table.schema));
             tables.extend(known.map(|table| (table.schema.clone(), table.name.clone())));
+            let views = self.schema.views.iter().filter(|view| is_named(&view.key.0));
+            tables.extend(views.map(|view| view.key.clone()));
             if change.revoked && schemas.iter().any(|schema| schema == "storage") {
                 tables.push(("storage".to_owned(), "objects".to_owned()));
             }

@@ -8,8 +8,10 @@ mod routines;
 mod salvage;
 mod sequences;
 mod settings;
+mod signatures;
 mod skipped;
 mod unread;
+mod views;
 
 use sqlparser::ast::{ObjectName, ObjectType, Statement};
 use sqlparser::dialect::PostgreSqlDialect;
@@ -71,6 +73,7 @@ impl SchemaReader {
         let statement = TokenCursor(&tokens);
         self.read_settings(statement, source);
         self.read_sequence(statement, text, source);
+        self.read_view(statement, text, source);
         if is_word("select") || is_word("call") {
             return self.assume_restrictions(text, source);
         }

@@ -2,6 +2,7 @@
 
 use super::SchemaReader;
 use super::settings::file_of;
+use super::signatures::{can_match, read_argument_types, select_overloads};
 use crate::definitions::names::is_app_schema;
 use crate::definitions::routines::called_bodies;
 use crate::definitions::tokens::{TokenCursor, WrittenName, tokenize};
@@ -27,9 +28,10 @@ impl SchemaReader {
             self.add_routine(routine);
         } else if statement.eat("alter function") {
             let name = statement.qualified_name()?.resolve();
-            let arguments = argument_count(&mut statement);
+            let types = read_argument_types(&mut statement);
+            let is_meant = select_overloads(&self.schema.routines, &name.1, types);
             for known in &mut self.schema.routines {
-                if known.name == name && arguments.is_none_or(|count| count == known.arguments) {
+                if known.name == name && is_meant(known) {
                     known.alterations.push(text.to_owned());
                 }
             }
@@ -85,20 +87,20 @@ impl SchemaReader {
         }
     }
 
-    /// The known function with the same name and number of arguments.
+    /// The known function with the same name and argument types.
     pub(super) fn routine_like(&mut self, other: &Routine) -> Option<&mut Routine> {
         let mut routines = self.schema.routines.iter_mut();
-        routines.find(|known| known.name == other.name && known.arguments == other.arguments)
+        routines.find(|known| known.name == other.name && can_match(&known.types, &other.types))
     }
 
     fn drop_routines(&mut self, list: TokenCursor<'_>) {
         for mut function in list.split(",") {
             let Some(name) = function.qualified_name().map(WrittenName::resolve) else { continue };
-            let arguments = argument_count(&mut function);
-            self.schema.routines.retain(|known| {
-                known.name != name || arguments.is_some_and(|count| count != known.arguments)
-            });
-            if list.contains("cascade") && arguments.is_none_or(|count| count == 0) {
+            let types = read_argument_types(&mut function);
+            let can_be_trigger = types.as_ref().is_none_or(Vec::is_empty);
+            let is_meant = select_overloads(&self.schema.routines, &name.1, types);
+            self.schema.routines.retain(|known| known.name != name || !is_meant(known));
+            if list.contains("cascade") && can_be_trigger {
                 let action = TriggerAction::Function(name);
                 self.schema.service_triggers.retain(|(_, trigger)| trigger.action != action);
                 for table in &mut self.schema.tables {
@@ -146,11 +148,6 @@ pub(super) fn altered_table(statement: &mut TokenCursor<'_>) -> Option<WrittenNa
     statement.qualified_name()
 }
 
-/// Consumes the argument list of a function, and counts the arguments that a caller passes.
-pub(super) fn argument_count(function: &mut TokenCursor<'_>) -> Option<usize> {
-    Some(function.parenthesized()?.iter().filter(|item| !item.starts_with("out")).count())
-}
-
 /// The tokens of the parameters in a `CREATE FUNCTION` statement, without their defaults.
 fn list_parameters(text: &str) -> Vec<String> {
     let tokens = tokenize(text);
@@ -169,13 +166,14 @@ pub(super) fn parse_routine(mut statement: TokenCursor<'_>, text: &str) -> Optio
         return None;
     }
     let name = statement.qualified_name()?.resolve();
-    let arguments = argument_count(&mut statement)?;
+    let types = read_argument_types(&mut statement)?;
     let quoted = statement.after_each("as").find_map(|body| body.literals().next());
     let inline = || statement.0.first().and_then(|token| text.get(token.offset..));
     let language = statement.after_each("language").find_map(|rest| rest.0.first());
     Some(Routine {
         name,
-        arguments,
+        arguments: types.len(),
+        types,
         body: quoted.or_else(inline).unwrap_or_default().to_owned(),
         language: language.map_or("sql".to_owned(), |token| token.text.to_lowercase()),
         ..Routine::default()

@@ -9,6 +9,7 @@ use super::super::ScriptStatement;
 use super::super::changes::StoredState;
 use super::super::cursor::{StatementCursor, refuse};
 use super::super::model::{DefinitionModel, name_collection};
+use super::super::records::describe_table;
 use super::super::render::{quote_always, quote_key};
 use super::super::validate::run_probe;
 use super::{MigrationPlanner, RowSelection, StepAction};
@@ -128,6 +129,7 @@ fn read_batched_write(model: &DefinitionModel, text: &str) -> Option<StepAction>
         table: quote_key(&key),
         alias: quote_always(&alias),
         key: Some(quote_always(column)),
+        is_key_text: super::rewrite::has_text_key(&describe_table(model, &key, table)),
         filter: filter.to_owned(),
     };
     Some(StepAction::Write { rows, head, fires_triggers: true })

@@ -79,6 +79,9 @@ pub struct RowSelection {
     pub alias: String,
     /// The quoted first column of the primary key. Without one, all rows are one batch.
     pub key: Option<String>,
+    /// Whether `key` is text, whose ranges an index serves only in the order of its bytes.
+    #[serde(default)]
+    pub is_key_text: bool,
     /// The condition.
     pub filter: String,
 }

@@ -5,10 +5,12 @@ use aerodb_sql::{SourcePosition, SqlError, SqlResult};
 
 use super::super::changes::StoredState;
 use super::super::cursor::StatementCursor;
+use super::super::foreign_keys::render_violation;
 use super::super::model::{DefinitionModel, ModelTable, ObjectKey, name_collection};
 use super::super::reader::DefinitionReader;
 use super::super::records::describe_table;
 use super::super::render::{quote_always, quote_key};
+use super::super::rewrites::{changes_id_counter, list_new_keys};
 use super::{
     MigrationPlanner, PlacedStatement, RowSelection, StepAction, TemporaryColumn, eat_table_head,
 };
@@ -50,7 +52,8 @@ impl TableState {
 
     fn select(&self, filter: String) -> RowSelection {
         let key = self.record.primary_key.first().map(|name| quote_always(name));
-        RowSelection { table: quote_key(&self.key), alias: quote_always(&self.key.1), key, filter }
+        let (table, alias) = (quote_key(&self.key), quote_always(&self.key.1));
+        RowSelection { table, alias, key, is_key_text: has_text_key(&self.record), filter }
     }
 
     fn update(&self, assignments: &str, filter: String) -> StepAction {
@@ -85,6 +88,13 @@ impl TableState {
                 actions.push(self.verify(filter, "23502", message));
             }
         }
+        for key in list_new_keys(known.map(|it| &it.record), &self.record) {
+            let declared = self.table.foreign_keys.iter().find(|it| it.name == key.name);
+            let Some(declared) = declared else { continue };
+            let message = format!("foreign key \"{}\" is violated by some row", key.name);
+            let filter = render_violation(key, &self.key.1, &declared.table);
+            actions.push(self.verify(filter, "23503", message));
+        }
         let known = known.map(Self::list_valid_checks).unwrap_or_default();
         for check in self.list_valid_checks().into_iter().filter(|it| !known.contains(it)) {
             let message = format!("check constraint \"{}\" is violated by some row", check.name);
@@ -92,6 +102,12 @@ impl TableState {
         }
         actions
     }
+}
+
+/// Whether the first column of a table's primary key is text.
+pub(super) fn has_text_key(table: &SqlTableSchema) -> bool {
+    let key = table.columns.iter().find(|it| table.primary_key.first() == Some(&it.name));
+    key.is_some_and(|it| it.sql_type == "text" || it.sql_type.starts_with("character varying"))
 }
 
 pub(super) fn refuse_rewrite(reason: String, position: SourcePosition) -> SqlError {
@@ -136,6 +152,7 @@ fn can_rewrite(old: &TableState, new: &TableState, moved: Option<&ColumnMove>) -
             return is_stored_alike
                 && matches!(before.source(), SqlColumnSource::Plain | SqlColumnSource::Default)
                 && !old.record.primary_key.contains(&before.name)
+                && before.field.is_empty()
                 && !(is_reference && after.is_some());
         }
         is_stored_alike
@@ -145,6 +162,7 @@ fn can_rewrite(old: &TableState, new: &TableState, moved: Option<&ColumnMove>) -
             })
     };
     old.record.primary_key == new.record.primary_key
+        && !changes_id_counter(&old.record, &new.record)
         && new.find_column(CONVERTED_COLUMN).is_none()
         && old.record.columns.iter().all(is_supported)
 }

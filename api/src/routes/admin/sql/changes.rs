@@ -136,7 +136,9 @@ pub(in crate::routes::admin) fn build_sql_change(
     view: &StateView,
     plan: &DefinitionPlan,
 ) -> Change {
-    let remaining = plan.collections.iter().filter(|change| !stored::is_drop(change));
+    // The leader also checks that the dropped collection of a renamed table is empty.
+    let remaining =
+        plan.collections.iter().filter(|it| !stored::is_drop(it) || it.requires_empty.is_some());
     let tables = remaining.map(|change| proto::ChangeSqlTable {
         collection: change.name.clone(),
         table: change.table.clone(),

@@ -1,4 +1,4 @@
-//! `GET /admin/sql/definitions`: the tables, types, sequences, functions and triggers.
+//! `GET /admin/sql/definitions`: the tables, views, types, sequences, functions and triggers.
 
 use std::sync::Arc;
 
@@ -27,6 +27,7 @@ use aerodb_api_http::response::{ReadRevision, serialized};
 pub(crate) struct SqlDefinitionList {
     /// The tables that SQL created. Other collections are schemaless tables, and are not listed.
     tables: Vec<SqlTableDescription>,
+    views: Vec<SqlViewDescription>,
     enums: Vec<SqlEnumDescription>,
     sequences: Vec<SqlSequenceDescription>,
     functions: Vec<SqlFunctionDescription>,
@@ -44,6 +45,33 @@ struct SqlTableDescription {
     primary_key: Vec<String>,
     columns: Vec<SqlColumnDescription>,
     checks: Vec<SqlCheckDescription>,
+}
+
+/// A view.
+#[derive(Serialize, ToSchema)]
+struct SqlViewDescription {
+    schema: String,
+    name: String,
+    /// Empty if the view does not compile.
+    columns: Vec<SqlViewColumnDescription>,
+    /// Whether it has `security_invoker`, so that the caller's policies apply.
+    is_invoker: bool,
+    /// The query that defines it.
+    query: String,
+    /// The roles that can read it. `public` is every role.
+    grantees: Vec<String>,
+}
+
+/// A column of a view.
+#[derive(Serialize, ToSchema)]
+struct SqlViewColumnDescription {
+    name: String,
+    #[serde(rename = "type")]
+    sql_type: String,
+    /// The collection, if the column is an unchanged copy of one of a table.
+    source_collection: Option<String>,
+    /// The name of that column.
+    source_column: Option<String>,
 }
 
 /// A column of a table.
@@ -183,11 +211,38 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
     });
     SqlDefinitionList {
         tables: view.collections().iter().filter_map(|found| describe_table(found, show)).collect(),
+        views: definitions.views.into_iter().map(|it| describe_view(it, schema, show)).collect(),
         enums: enums.collect(),
         sequences: sequences.collect(),
         functions: functions.map(|function| describe_function(function, schema, show)).collect(),
         triggers: triggers.collect(),
         revision: view.revision(),
+    }
+}
+
+fn describe_view(
+    stored: proto::SqlViewSource,
+    schema: &SqlSchema,
+    show: SourceFormatter,
+) -> SqlViewDescription {
+    let compiled = schema.catalog().view(&stored.schema, &stored.name);
+    let fields = compiled.into_iter().flat_map(|it| it.row_type.fields().iter().zip(&it.origins));
+    let columns = fields.map(|((name, sql_type), origin)| {
+        let table = origin.as_ref().and_then(|(id, _)| schema.table(*id));
+        SqlViewColumnDescription {
+            name: name.clone(),
+            sql_type: sql_type.to_string(),
+            source_collection: table.map(|table| table.collection.clone()),
+            source_column: origin.as_ref().map(|(_, column)| column.clone()),
+        }
+    });
+    SqlViewDescription {
+        columns: columns.collect(),
+        query: show(&stored.query),
+        schema: stored.schema,
+        name: stored.name,
+        is_invoker: stored.is_invoker,
+        grantees: stored.grantees,
     }
 }
 

@@ -28,7 +28,8 @@ use aerodb_api_http::response::{ReadRevision, serialized};
 /// The size of a request.
 const BODY_BYTES_MAX: usize = 4 << 20;
 /// The keywords that precede the name of what a statement defines or grants access to.
-const OBJECT_TYPES: [&str; 5] = ["function", "type", "domain", "sequence", "schema"];
+const OBJECT_TYPES: [&str; 7] =
+    ["function", "type", "domain", "sequence", "schema", "view", "table"];
 
 /// SQL definitions from a backup.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]

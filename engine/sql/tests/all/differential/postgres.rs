@@ -59,7 +59,8 @@ pub(super) fn run_all(binaries: &std::path::Path, statements: &[String]) -> Vec<
         let output = command.output().unwrap();
         assert!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
     };
-    run("initdb", "-D data -U postgres --no-sync --encoding=UTF8 --locale=C.UTF-8");
+    let locale = "--locale=C.UTF-8 --locale-provider=icu --icu-locale=en-US";
+    run("initdb", &format!("-D data -U postgres --no-sync --encoding=UTF8 {locale}"));
     run("postgres", "--single -D data -F -j -c timezone=UTC -c jit=off postgres");
     let decode =
         |line: &str| match aerodb_sql::JsonValue::parse(&line.replace("\\\\", "\\")).unwrap() {

@@ -5,7 +5,7 @@ use std::io::Write;
 use crate::postgres::ColumnKind;
 use crate::postgres::documents::array::{ArrayItem, split_array};
 use crate::postgres::documents::time::{check_date, date_time, local_date_time};
-use crate::storable::{DocumentConversion, plain_json};
+use crate::storable::{DocumentConversion, column_json};
 
 /// Every decimal number of so many digits is one that a 64-bit float can hold apart from others.
 const FLOAT_DIGITS: usize = 15;
@@ -54,7 +54,7 @@ pub(super) fn write_value(
             let _ = write!(into, "{is_true}");
         }
         ColumnKind::Json => {
-            let json = plain_json(text, depth, document);
+            let json = column_json(text, depth, document);
             let json = json.map_err(|error| format!("invalid JSON: {error}"))?;
             into.extend_from_slice(json.as_bytes());
         }
@@ -215,11 +215,11 @@ mod tests {
         };
         let tiny = format!("0.{}1", "0".repeat(400));
         for (kind, text, wanted, differs) in [
-            (Json, r#"{"a.b": 1, "$c": [2.50]}"#, r#"{"a_b":1,"c_":[2.50]}"#, true),
+            (Json, r#"{"a.b": 1, "$c": [2.50]}"#, r#"{"a.b":1,"$c":[2.50]}"#, false),
             (Json, r#"{"a": 1, "a": 2}"#, r#"{"a":2}"#, true),
             (Json, "[100000000000000000000]", r#"["100000000000000000000"]"#, true),
             (Json, "{\n \"_a\": \"x\"}", r#"{"_a":"x"}"#, false),
-            (Array(Box::new(Json)), r#"{"{\"a.b\": 1}",NULL}"#, r#"[{"a_b":1},null]"#, true),
+            (Array(Box::new(Json)), r#"{"{\"a.b\": 1}",NULL}"#, r#"[{"a.b":1},null]"#, false),
             (Number, "0.12345678901234567890", "0.12345678901234567890", true),
             (Number, "0.10000000000000000000", "0.10000000000000000000", false),
             (Array(Box::new(Number)), "{1.0000000000000000001}", "[1.0000000000000000001]", true),

@@ -19,10 +19,24 @@ revoke insert, update, delete, maintain on docs from anon;
 
 -- case: column grant
 -- anon: select insert update delete
--- users: select insert delete
--- note: on some columns only
+-- users: select insert update delete
+-- note:
 revoke update on docs from authenticated;
 grant update (title) on docs to authenticated;
+
+-- case: revoking a table privilege revokes it on the columns
+-- anon: select insert update delete
+-- users: select insert delete
+-- note:
+grant update (title) on docs to authenticated;
+revoke update on docs from authenticated;
+
+-- case: column grant that hides the primary key
+-- anon: select insert update delete
+-- users: insert update delete
+-- note: not the primary key
+revoke select on docs from authenticated;
+grant select (title) on docs to authenticated;
 
 -- case: a column cannot be revoked from a table grant
 -- anon: select insert update delete

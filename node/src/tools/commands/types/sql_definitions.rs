@@ -7,25 +7,25 @@ use serde_json::Value;
 use super::typescript::{RowTypeKind, key};
 
 /// The only schema that `/rest/v1` exposes.
-const PUBLIC: &str = "public";
+pub(super) const PUBLIC: &str = "public";
 
 /// The response of `GET /admin/sql/definitions`; null if the cluster does not support SQL.
 pub(super) struct SqlDefinitions(pub(super) Value);
 
-fn list(array: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn list(array: &Value) -> impl Iterator<Item = &Value> {
     array.as_array().into_iter().flatten()
 }
 
-fn read_string(value: &Value) -> &str {
+pub(super) fn read_string(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-fn render_object(members: impl Iterator<Item = String>) -> String {
+pub(super) fn render_object(members: impl Iterator<Item = String>) -> String {
     format!("{{ {} }}", members.collect::<Vec<_>>().join("; "))
 }
 
 /// A member of the schema's type, with one line for each entry.
-fn render_section(entries: impl Iterator<Item = String>) -> String {
+pub(super) fn render_section(entries: impl Iterator<Item = String>) -> String {
     let lines: String = entries.map(|entry| format!("      {entry}\n")).collect();
     if lines.is_empty() {
         "{ [_ in never]: never }".to_owned()
@@ -120,7 +120,7 @@ impl SqlDefinitions {
     }
 
     /// The type of the JSON that represents a value of a SQL type.
-    fn render_type(&self, sql_type: &str) -> String {
+    pub(super) fn render_type(&self, sql_type: &str) -> String {
         if let Some(element) = sql_type.strip_suffix("[]") {
             return format!("{}[]", self.render_type(element));
         }
@@ -143,7 +143,7 @@ impl SqlDefinitions {
             "smallint" | "integer" | "bigint" | "int" | "int2" | "int4" | "int8" | "numeric"
             | "decimal" | "real" | "double" | "float" | "float4" | "float8" => "number",
             "text" | "varchar" | "character" | "bytea" | "uuid" | "date" | "time" | "timestamp"
-            | "timestamptz" | "interval" => "string",
+            | "timestamptz" | "interval" | "citext" => "string",
             "json" | "jsonb" | "dynamic" => "Json",
             // Tables store an array; a function returns the text form. Both are valid input.
             "vector" => "(string | number[])",

@@ -37,13 +37,15 @@ pub(super) fn database(collections: &[Value], sql: &SqlDefinitions) -> String {
             text.push_str(&format!("        {}: {columns}\n", form.name()));
         }
         text.push_str(&format!(
-            "        Relationships: [{}]\n      }}\n",
-            relationships(collection, collections)
+            "        Relationships: [{}{}]\n      }}\n",
+            relationships(collection, collections),
+            sql.render_view_targets(collection, collections)
         ));
     }
+    let views = sql.render_views(collections);
     let (functions, enums) = (sql.render_functions(), sql.render_enums());
     format!(
-        "{text}    }}\n    Views: {{ [_ in never]: never }}\n    Functions: {functions}\n    \
+        "{text}    }}\n    Views: {views}\n    Functions: {functions}\n    \
          Enums: {enums}\n    CompositeTypes: {{ [_ in never]: never }}\n  }}\n}}\n"
     )
 }

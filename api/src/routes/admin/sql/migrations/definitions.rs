@@ -28,9 +28,24 @@ pub(super) fn compute_fingerprint(function: &proto::SqlFunctionSource) -> String
     compute_checksum(&format!("{:?}{}", function.grantees, function.source))
 }
 
+/// Identifies a view together with its grantees and options.
+pub(super) fn compute_view_fingerprint(view: &proto::SqlViewSource) -> String {
+    compute_checksum(&format!("{view:?}"))
+}
+
+/// The key under which the grantees of a view are withheld.
+fn name_view(view: &proto::SqlViewSource) -> String {
+    compute_checksum(&format!("view {}.{}", view.schema, view.name))
+}
+
 /// The definitions as the statements so far have left them.
 fn read_catalog(view: &StateView, run: &RunState) -> StoredCatalog {
     let mut catalog = stored::read_catalog(view);
+    for stored in &mut catalog.definitions.views {
+        if let Some(grantees) = run.withheld.get(&name_view(stored)) {
+            stored.grantees.clone_from(grantees);
+        }
+    }
     for function in &mut catalog.definitions.functions {
         if let Some(grantees) = run.withheld.get(&compute_checksum(&function.source)) {
             function.grantees.clone_from(grantees);
@@ -74,12 +89,17 @@ fn close_table(change: &mut CollectionChange) {
     }
 }
 
-/// Closes the changed functions, and returns their grantees.
+/// Closes the changed functions and views, and returns their grantees.
 pub(super) fn close_functions(
     migration: &MigrationPlan,
     plan: &mut DefinitionPlan,
 ) -> BTreeMap<String, Vec<String>> {
     let mut withheld = BTreeMap::new();
+    for view in plan.definitions.iter_mut().flat_map(|it| &mut it.views) {
+        if !migration.open_functions.contains(&compute_view_fingerprint(view)) {
+            withheld.insert(name_view(view), std::mem::take(&mut view.grantees));
+        }
+    }
     for function in plan.definitions.iter_mut().flat_map(|it| &mut it.functions) {
         if !migration.open_functions.contains(&compute_fingerprint(function)) {
             let grantees = std::mem::take(&mut function.grantees);

@@ -13,7 +13,7 @@ use super::super::errors::convert_error;
 use super::super::redaction::contains_word;
 use super::super::{changes, stored};
 use super::SqlMigrationFile;
-use super::definitions::compute_fingerprint;
+use super::definitions::{compute_fingerprint, compute_view_fingerprint};
 use super::records::MigrationPlan;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
@@ -70,19 +70,30 @@ pub(super) fn plan_start(
         moved.extend(found.map(|it| name_table(it).to_owned()));
         // A policy must not decide on a column whose values are being moved.
         let name = format!("\"{}\"", column.collection);
+        let table = found.map(|it| name_table(it).to_lowercase());
+        let reads_table = |policy: String| {
+            let is_named = |table: &String| policy.to_lowercase().contains(table);
+            policy.contains(&name) || (policy.contains("$sql") && table.iter().any(is_named))
+        };
         let readers = translated.values().filter(|it| {
             it.name != changes::OBJECTS
-                && it.policies.iter().any(|policy| policy.to_string().contains(&name))
+                && it.policies.iter().any(|policy| reads_table(policy.to_string()))
         });
         plan.closed.extend(readers.map(|it| it.name.clone()).chain([column.collection.clone()]));
     }
     plan.file_policies =
         translated.get(changes::OBJECTS).map(|it| it.policies.clone()).unwrap_or_default();
+    let moves_values = !moved.is_empty();
     let readers = list_dependent_functions(view, moved);
     let kept = before.definitions.functions.iter().filter(|it| {
         cluster.catalog.definitions.functions.contains(it) && !readers.contains(&it.source)
     });
     plan.open_functions = kept.map(compute_fingerprint).collect();
+    // A view shows the rows of the views and tables beneath it, so it stays open only if no view
+    // changes and no values move between columns.
+    if before.definitions.views == cluster.catalog.definitions.views && !moves_values {
+        plan.open_functions.extend(before.definitions.views.iter().map(compute_view_fingerprint));
+    }
     plan.affected = list_affected(view, &before, &file.sql, &plan);
     Ok(plan)
 }

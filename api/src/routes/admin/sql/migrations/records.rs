@@ -107,7 +107,7 @@ pub(super) struct MigrationPlan {
     pub(super) originals: BTreeMap<String, Option<String>>,
     /// The collections that clients cannot access until the last step.
     pub(super) closed: BTreeSet<String>,
-    /// The fingerprints of the functions that stay callable.
+    /// The fingerprints of the functions and views that stay available.
     pub(super) open_functions: BTreeSet<String>,
     /// The earlier policies of files, which stay in effect until the last step.
     pub(super) file_policies: Vec<Value>,

@@ -252,16 +252,23 @@ impl MigrationRunner<'_> {
         rows: &RowSelection,
         rows_max: u64,
     ) -> Result<(String, RunState), Problem> {
-        let RowSelection { table, alias, key, filter } = rows;
+        let RowSelection { table, alias, key, is_key_text, filter } = rows;
         let Some(key) = key else { return Ok((format!("({filter})"), run.clone().finish_step())) };
+        let encode = |operand: String| {
+            if *is_key_text { format!("convert_to({operand}, 'UTF8')") } else { operand }
+        };
+        let column = encode(format!("{alias}.{key}"));
         let compare = |operator: &str, value: &Option<String>| match value {
-            Some(value) => format!("{alias}.{key} {operator} '{}'", value.replace('\'', "''")),
+            Some(value) => {
+                let bound = encode(format!("'{}'", value.replace('\'', "''")));
+                format!("{column} {operator} {bound}")
+            }
             None => "true".to_owned(),
         };
         let (after, offset) = (compare(">", &run.cursor), (rows_max >> run.halvings).max(1) - 1);
         let query = format!(
             "select {alias}.{key}::text as aerodb_bound from {table} {alias} where {after} \
-             order by {alias}.{key} limit 1 offset {offset}"
+             order by {column} limit 1 offset {offset}"
         );
         let bound = self.query_string(query).await?;
         let condition = format!("{after} and {} and ({filter})", compare("<=", &bound));

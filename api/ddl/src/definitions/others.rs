@@ -64,6 +64,9 @@ pub(super) fn others(facts: &DatabaseFacts<'_>) -> (Vec<PlanNote>, Vec<(String, 
                 queries.push((name, query));
                 (NoteKind::Differs, Some((subject, QUERY.0, QUERY.1)))
             }
+            None if adds_to_writes(text) => {
+                (NoteKind::Missing, Some((beginning(text), RULE.0, RULE.1)))
+            }
             None => match statement {
                 Some(Statement::CreateFunction(create)) if is_in_policies(&create, schema) => {
                     let described = described(Statement::CreateFunction(create), schema);
@@ -91,6 +94,14 @@ fn creates_routine(text: &str) -> bool {
     let mut statement = TokenCursor(&tokens);
     statement.eat_any(&["create or replace", "create"])
         && statement.eat_any(&["function", "trigger", "constraint trigger"])
+}
+
+/// Whether a statement creates a `DO ALSO` rule. Other rules are reported with their tables.
+fn adds_to_writes(text: &str) -> bool {
+    let tokens = tokenize(text);
+    let mut statement = TokenCursor(&tokens);
+    statement.eat_any(&["create or replace rule", "create rule"])
+        && !statement.contains("do instead")
 }
 
 /// The stored query that a view or a function becomes, with its name.
@@ -142,6 +153,7 @@ const TRIGGER: (&str, &str) = (
     "create a trigger that calls a function after the change, or use defaults, references and \
      schemas",
 );
+const RULE: (&str, &str) = ("rules are not migrated", "rewrite the rule as a trigger");
 const SIGN_UP: (&str, &str) = (
     "the trigger does not run when users sign up or are updated",
     "if the trigger creates a profile for each new user, send \

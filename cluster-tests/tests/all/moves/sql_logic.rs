@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use super::target::MoveTarget;
 
 const WORKSHOP: &str = include_str!("workshop.sql");
-/// A guard that reads a view, and a definer that could write without it.
+/// A guard that reads a view, a definer that could write without it, and one that a block drops.
 const UNMIGRATED_GUARD: &str = "
     create view public.busy as select j.id from public.jobs j join public.job_log l using (item);
     create function public.limit_jobs() returns trigger language plpgsql as $$
@@ -20,6 +20,10 @@ const UNMIGRATED_GUARD: &str = "
     create function public.book_job() returns void language sql security definer as $$
       insert into public.jobs (item) values ('clock')
     $$;
+    create function public.count_customers() returns bigint language sql security definer as $$
+      select count(*) from public.customers
+    $$;
+    do $$ begin if true then drop function public.count_customers(); end if; end $$;
     create function public.greet() returns trigger language plpgsql as $$
     begin return new; end $$;";
 
@@ -97,6 +101,7 @@ async fn writes_stay_closed_without_their_guard() {
     let user = sign_up(&service).await;
     check_refused(&user, "/rest/v1/jobs", json!({ "item": "lamp" }), "42501").await;
     assert!(user.post("/rest/v1/rpc/book_job", &json!({})).await.unwrap().ok().is_err());
+    assert!(user.post("/rest/v1/rpc/count_customers", &json!({})).await.unwrap().ok().is_err());
     assert_eq!(query_rows(&service, "select count(*) from jobs").await, json!([[1]]));
     assert_eq!(post(&user, "/rest/v1/rpc/earn_credit", json!({})).await, 1);
 }

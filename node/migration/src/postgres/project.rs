@@ -7,7 +7,7 @@ use aerodb_ddl::{AdoptionPlan, plan_adoption};
 
 use crate::postgres::accounts::{AccountReader, count_users, describe_sign_in};
 use crate::postgres::connection::read_database;
-use crate::postgres::documents::{DocumentWriter, changed_values};
+use crate::postgres::documents::{DocumentWriter, changed_values, describe_unchecked_values};
 use crate::postgres::dump::DumpContent;
 use crate::postgres::files::{bucket_plans, read_files};
 use crate::postgres::large_ids::large_ids_as_texts;
@@ -198,7 +198,16 @@ impl SourceProject for PostgresProject {
 
     fn plan_sql(&mut self, absent: &[String]) -> Option<Result<AdoptionPlan, String>> {
         let base = self.plan().map_err(|error| error.problem);
-        Some(base.and_then(|base| plan_adoption(&self.schema, &base, absent)))
+        let mut adoption = base.and_then(|base| plan_adoption(&self.schema, &base, absent));
+        // Only this plan can have the verdict that the app runs unchanged.
+        for collection in adoption.iter_mut().flat_map(|it| &mut it.plan.collections) {
+            let Some(table) = self.table_of(&collection.source) else { continue };
+            let mut parts = self.parts(&table.schema, &table.name).iter();
+            if parts.any(|part| matches!(part.source, RowSource::Query { .. })) {
+                collection.notes.extend(describe_unchecked_values(table, &self.schema));
+            }
+        }
+        Some(adoption)
     }
 
     fn documents(

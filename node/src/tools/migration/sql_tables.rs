@@ -81,8 +81,10 @@ impl SqlMigration {
     }
 
     async fn send(&self, client: &ClusterClient, is_dry_run: bool) -> anyhow::Result<SqlState> {
+        // A dry run compares the script with earlier ones, whose starts have been restored.
+        let starts = if is_dry_run { "" } else { self.adoption.sequence_starts.as_str() };
         let body = json!({
-            "sql": self.adoption.script,
+            "sql": format!("{}{starts}", self.adoption.script),
             "collections": self.adoption.collections,
             "native_collections": self.adoption.native_collections,
             "dry_run": is_dry_run,

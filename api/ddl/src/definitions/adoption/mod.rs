@@ -10,6 +10,8 @@
 mod report;
 mod routines;
 mod script;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +48,11 @@ pub struct AdoptionPlan {
     pub collections: Vec<String>,
     /// The other collections, and whether their IDs are integers.
     pub native_collections: BTreeMap<String, bool>,
-    /// Statements that advance each sequence to its value in the source. They can be repeated.
+    /// Statements to append to `script` when it is installed. They make each sequence start after
+    /// its value in the source, because clients can write before `sequence_updates` have run.
+    pub sequence_starts: String,
+    /// Scripts that advance each sequence to its value in the source, and restore its start. They
+    /// can be repeated.
     pub sequence_updates: Vec<String>,
     /// The generated columns of each collection that has any.
     pub generated_columns: BTreeMap<String, Vec<String>>,
@@ -119,6 +125,26 @@ fn find_collection<'p>(plan: &'p ProjectPlan, name: &str) -> Option<&'p Collecti
 
 fn find_defined<'p>(plan: &'p DefinitionPlan, name: &str) -> Option<&'p CollectionPlan> {
     plan.collections.iter().find(|change| change.name == name)?.after.as_ref()
+}
+
+/// A field that has another JSON type, or the ID if it has another form, in `defined`.
+fn find_misread_field(native: &CollectionPlan, defined: &CollectionPlan) -> Option<String> {
+    if native.definition.get("ids") != defined.definition.get("ids") {
+        return Some("id".to_owned());
+    }
+    let stored = native.definition.get("schema")?["properties"].as_object()?;
+    let expected = &defined.definition.get("schema")?["properties"];
+    // A nullable type is a list that starts with the type itself.
+    let name_type = |property: &Value| {
+        let name = &property["type"];
+        name.get(0).unwrap_or(name).as_str().map(str::to_owned)
+    };
+    let mut fields = stored.iter();
+    let found = fields.find(|(field, property)| {
+        let types = name_type(property).zip(name_type(&expected[field.as_str()]));
+        types.is_some_and(|(stored, expected)| stored != expected)
+    });
+    found.map(|(field, _)| field.clone())
 }
 
 fn list_rights(schema: &DatabaseSchema) -> BTreeMap<ObjectKey, TableRights> {
@@ -198,6 +224,18 @@ impl<'s> PartSelection<'s> {
         }
     }
 
+    /// Rows are stored as the native translation describes them. A table stays native if SQL would
+    /// store a column differently, as it does for a foreign key that is left out.
+    fn reject_misread_tables(&mut self, defined: &DefinitionPlan) {
+        for (table, name) in self.list_adopted() {
+            let plans = find_collection(&self.native, &name).zip(find_defined(defined, &name));
+            if let Some(field) = plans.and_then(|(native, it)| find_misread_field(native, it)) {
+                let reason = format!("SQL would store {field} in another form");
+                self.reject(name_part(table, TABLE), reason);
+            }
+        }
+    }
+
     /// The source without the triggers and checks that the server runs.
     fn remove_adopted(&self) -> DatabaseSchema {
         let mut rest = self.schema.clone();
@@ -227,6 +265,7 @@ impl<'s> PartSelection<'s> {
         let statements = self.render_script(&rights);
         let Some(defined) = self.plan_script(&statements)? else { return Ok(None) };
         self.reject_missing_calls(&defined);
+        self.reject_misread_tables(&defined);
         if self.rejected.len() > known {
             return Ok(None);
         }
@@ -240,11 +279,13 @@ impl<'s> PartSelection<'s> {
             let columns = table.columns.iter().filter(|column| column.generated);
             (name.clone(), columns.map(|column| column.name.clone()).collect::<Vec<_>>())
         });
+        let (sequence_starts, sequence_updates) = self.render_sequence_updates(&defined);
         Ok(Some(AdoptionPlan {
             script: statements.iter().flat_map(|it| [it.text.as_str(), "\n;\n"]).collect(),
             collections: adopted.iter().map(|(_, name)| name.clone()).collect(),
             native_collections: self.list_native(),
-            sequence_updates: self.render_sequence_updates(&defined),
+            sequence_starts,
+            sequence_updates,
             generated_columns: generated.filter(|(_, columns)| !columns.is_empty()).collect(),
             plan: self.revise_plan(base, wanted, &defined),
         }))

@@ -134,6 +134,10 @@ impl PartSelection<'_> {
         let triggers = schema.tables.iter().flat_map(|table| &table.triggers);
         let triggers: Vec<_> =
             triggers.chain(schema.service_triggers.iter().map(|it| &it.1)).collect();
+        let is_exposed = |name: &String| {
+            let mut served = schema.served_schemas.iter().flatten().chain(&schema.exposed_schemas);
+            name != "public" && served.any(|it| it == name)
+        };
         let mut has_callable = false;
         for function in schema.routines.iter().filter(|it| is_app_schema(&it.name.0)) {
             // An event trigger runs only for DDL, which the app does not send.
@@ -156,6 +160,10 @@ impl PartSelection<'_> {
                 notes.push(
                     PlanNote::new(NoteKind::Missing, subject, reason).at(place).advise(REWRITE),
                 );
+            } else if !is_trigger && is_exposed(&function.name.0) {
+                let text = "`rpc` calls only the functions in the schema public";
+                let note = PlanNote::new(NoteKind::Missing, subject, text).at(place);
+                notes.push(note.advise("create a function in public that calls it"));
             } else {
                 has_callable |= !is_trigger;
             }

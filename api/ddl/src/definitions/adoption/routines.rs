@@ -8,7 +8,7 @@ use aerodb_proto::Collection;
 
 use super::{
     ObjectKey, PartSelection, SourcePart, TableRights, find_collection, is_objects, key_of,
-    name_trigger,
+    name_part, name_trigger,
 };
 use crate::definitions::names::is_app_schema;
 use crate::definitions::routines::{find_routines, may_execute, may_use_schema};
@@ -46,13 +46,27 @@ fn is_definer(function: &Routine) -> bool {
     declares(function, "security definer") && !function.alterations.iter().any(is_invoker)
 }
 
+fn may_be_definer(function: &Routine) -> bool {
+    let makes_definer = |text: &String| TokenCursor(&tokenize(text)).contains("security definer");
+    declares(function, "security definer") || function.alterations.iter().any(makes_definer)
+}
+
 /// The `ALTER FUNCTION` statements that matter. The owner matters only to a definer.
 pub(super) fn list_alterations(function: &Routine) -> Vec<String> {
-    let has = |text: &str, phrase: &str| TokenCursor(&tokenize(text)).contains(phrase);
-    let may_be_definer = declares(function, "security definer")
-        || function.alterations.iter().any(|text| has(text, "security definer"));
+    let sets_owner = |text: &str| TokenCursor(&tokenize(text)).contains("owner to");
     let all = function.alterations.iter();
-    all.filter(|text| may_be_definer || !has(text, "owner to")).cloned().collect()
+    all.filter(|text| may_be_definer(function) || !sets_owner(text)).cloned().collect()
+}
+
+fn describe_hidden_table(table: &str) -> String {
+    format!("it reads {table} as the caller, who can see fewer rows than in the source")
+}
+
+/// The table that a `CREATE TRIGGER` statement names.
+fn find_trigger_table(source: &str) -> Option<ObjectKey> {
+    let tokens = tokenize(source);
+    let mut rest = TokenCursor(&tokens).after_each("on").next()?;
+    rest.qualified_name().map(WrittenName::resolve)
 }
 
 /// The names that stand where a statement expects a table.
@@ -97,7 +111,9 @@ impl<'s> PartSelection<'s> {
         let own = tables.flat_map(|table| table.triggers.iter().map(move |it| (key_of(table), it)));
         let service = self.schema.service_triggers.iter().map(|(key, it)| (key.clone(), it));
         let belongs_to_app = |(table, trigger): &(ObjectKey, &TableTrigger)| {
+            // Supabase has no triggers of its own on `auth.users`.
             is_app_schema(&table.0)
+                || (table.0 == "auth" && table.1 == "users")
                 || !matches!(&trigger.action, TriggerAction::Function((schema, _))
                     if !is_app_schema(schema) && schema != "supabase_functions")
         };
@@ -113,7 +129,8 @@ impl<'s> PartSelection<'s> {
                 && self.schema.exposed_schemas.iter().all(|name| name != "public"))
     }
 
-    /// The roles that can execute a function. The server does not check `USAGE` on its schema.
+    /// The roles that can execute a function. The script does not revoke `USAGE` on `public`, so
+    /// roles that lack it are left out. The server checks `USAGE` on other schemas.
     pub(super) fn list_executors(&self, function: &Routine) -> BTreeSet<String> {
         let schema = self.schema;
         let mut roles = function.executors.clone();
@@ -123,7 +140,8 @@ impl<'s> PartSelection<'s> {
         }
         let is_public = roles.contains("public");
         let may_reach = |role: &str| {
-            !self.has_uncertain_grants() && may_use_schema(schema, &function.name.0, role)
+            !self.has_uncertain_grants()
+                && (function.name.0 != "public" || may_use_schema(schema, "public", role))
         };
         roles.retain(|role| match role.as_str() {
             "service_role" => true,
@@ -197,12 +215,50 @@ impl<'s> PartSelection<'s> {
                 let reason = format!("it uses {schema}.{name}, which is not available to SQL");
                 self.reject(name_function(function), reason);
             }
+            // A function that authorizes a call of a definer is a guard too.
+            if self.calls_definer(function)
+                && !declares(function, "returns trigger")
+                && let Some(hidden) = self.find_hidden_table(function)
+            {
+                self.reject(name_function(function), describe_hidden_table(&hidden));
+            }
         }
         for (table, trigger) in self.list_triggers() {
             if let Some(problem) = self.find_trigger_problem(&table, trigger) {
                 self.reject(name_trigger(&table, trigger), problem);
             }
         }
+        for (table, _) in self.list_adopted() {
+            for check in &table.checks {
+                let called = self.list_called(&check.expression);
+                if let Some(hidden) = called.into_iter().find_map(|it| self.find_hidden_table(it)) {
+                    let part = name_part(table, format!("check {}", check.name));
+                    self.reject(part, describe_hidden_table(&hidden));
+                }
+            }
+        }
+    }
+
+    /// The functions that code calls directly.
+    fn list_called(&self, code: &str) -> Vec<&'s Routine> {
+        let (schema, tokens) = (self.schema, tokenize(code));
+        TokenCursor(&tokens).calls().flat_map(|it| find_routines(schema, &it)).collect()
+    }
+
+    /// Whether a function reaches one of the app's `SECURITY DEFINER` functions that clients cannot
+    /// call directly.
+    fn calls_definer(&self, function: &Routine) -> bool {
+        let (mut pending, mut seen) = (self.list_called(&function.body), BTreeSet::new());
+        while let Some(called) = pending.pop() {
+            if called.name.0 != "public" && is_app_schema(&called.name.0) && may_be_definer(called)
+            {
+                return true;
+            }
+            if seen.insert(name_function(called)) {
+                pending.extend(self.list_called(&called.body));
+            }
+        }
+        false
     }
 
     fn find_trigger_problem(&self, table: &ObjectKey, trigger: &TableTrigger) -> Option<String> {
@@ -212,6 +268,10 @@ impl<'s> PartSelection<'s> {
         let TriggerAction::Function(name) = &trigger.action else {
             return Some("rules are not supported".to_owned());
         };
+        // Another table can have the old name, and would get the trigger.
+        if trigger.source.as_deref().and_then(find_trigger_table).is_some_and(|it| it != *table) {
+            return Some("its table was renamed".to_owned());
+        }
         let mut routines = self.schema.routines.iter();
         let function = routines.find(|it| it.name == *name && it.arguments == 0)?;
         if let Some(reason) = self.rejected.get(&name_function(function)) {
@@ -219,7 +279,7 @@ impl<'s> PartSelection<'s> {
         }
         // Triggers on users run without a caller.
         let hidden = self.find_hidden_table(function).filter(|_| table.0 != "auth")?;
-        Some(format!("it reads {hidden} as the caller, who can see fewer rows than in the source"))
+        Some(describe_hidden_table(&hidden))
     }
 
     /// A table that `function` reads with the caller's rights, although not all of those rights are
@@ -269,21 +329,42 @@ impl<'s> PartSelection<'s> {
             let body = tokenize(&function.body);
             let (used, code) = (list_relations(&body), TokenCursor(&body));
             for (key, rights) in rights {
-                // A delete can cascade from any table that this one references.
-                let tables = self.schema.tables.iter().filter(|table| key_of(table) == *key);
-                let parents = tables.flat_map(|table| &table.foreign_keys);
-                let mut parents = parents.filter(|it| it.on_delete == "cascade");
                 let uses = |key: &ObjectKey| used.iter().any(|written| is_named(written, key));
                 let writes = uses(key) && rights.guarded.iter().any(|it| code.contains(it));
-                let cascades = rights.guarded.contains(&"delete")
-                    && code.contains("delete")
-                    && parents.any(|parent| uses(&parent.table));
+                let cascades = code.contains("delete")
+                    && self.list_cascade_sources(key, &rights.guarded).into_iter().any(uses);
                 if writes || cascades {
                     let reason = format!("it can write to {}, whose guard is not migrated", key.1);
                     self.reject(name_function(function), reason);
                 }
             }
         }
+    }
+
+    /// The tables whose deletes can make one of `operations` on `table` through foreign keys.
+    fn list_cascade_sources(
+        &self,
+        table: &ObjectKey,
+        operations: &[&str],
+    ) -> BTreeSet<&'s ObjectKey> {
+        let schema = self.schema;
+        let list_parents = |child: &ObjectKey, action: &str| -> Vec<&'s ObjectKey> {
+            let tables = schema.tables.iter().filter(|it| key_of(it) == *child);
+            let keys = tables.flat_map(|it| &it.foreign_keys);
+            keys.filter(|it| it.on_delete == action).map(|it| &it.table).collect()
+        };
+        let (mut pending, mut sources) = (Vec::<&'s ObjectKey>::new(), BTreeSet::new());
+        for (operation, action) in [("delete", "cascade"), ("update", "set null")] {
+            if operations.contains(&operation) {
+                pending.extend(list_parents(table, action));
+            }
+        }
+        while let Some(parent) = pending.pop() {
+            if sources.insert(parent) {
+                pending.extend(list_parents(parent, "cascade"));
+            }
+        }
+        sources
     }
 
     /// Leaves out the functions that call something which the server does not have.

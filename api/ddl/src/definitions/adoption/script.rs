@@ -173,19 +173,27 @@ impl PartSelection<'_> {
         keys.filter(|key| is_app_schema(&key.0) && !replaced.contains(*key)).collect()
     }
 
-    /// Statements that advance the defined sequences, and never move one backwards.
-    pub(super) fn render_sequence_updates(&self, defined: &DefinitionPlan) -> Vec<String> {
-        let sequences = defined.definitions.iter().flat_map(|all| &all.sequences);
-        let updates = sequences.filter_map(|sequence| {
+    /// The plan's `sequence_starts` and `sequence_updates`, which never move a sequence backwards.
+    pub(super) fn render_sequence_updates(
+        &self,
+        defined: &DefinitionPlan,
+    ) -> (String, Vec<String>) {
+        let (mut starts, mut updates) = (String::new(), Vec::new());
+        for sequence in defined.definitions.iter().flat_map(|all| &all.sequences) {
             let key = (sequence.schema.clone(), sequence.name.clone());
-            let (value, is_used) = *self.schema.sequence_values.get(&key)?;
-            let (name, step) = (quote_string(&quote_key(&key)), sequence.increment);
+            let Some(&(value, is_used)) = self.schema.sequence_values.get(&key) else { continue };
+            let (quoted, step, start) = (quote_key(&key), sequence.increment, sequence.start);
             let last = if is_used { value } else { value.saturating_sub(step) };
-            (last >= sequence.start).then(|| {
-                format!("select setval({name}, greatest(nextval({name}) - {step}, {last}))")
-            })
-        });
-        updates.collect()
+            let (name, next) = (quote_string(&quoted), last.saturating_add(step));
+            if next > start {
+                starts += &format!("alter sequence {quoted} start with {next};\n");
+                updates.push(format!(
+                    "select setval({name}, greatest(nextval({name}) - {step}, {last})); \
+                     alter sequence {quoted} start with {start}"
+                ));
+            }
+        }
+        (starts, updates)
     }
 }
 

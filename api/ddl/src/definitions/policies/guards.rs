@@ -84,8 +84,12 @@ pub(super) fn guard_triggers(
 }
 
 /// Check constraints that depend on the caller, which a schema cannot express.
-pub(super) fn guard_checks(table: &TableSchema) -> Vec<AccessRestriction> {
-    let guards = table.checks.iter().filter(|it| depends_on_caller(&tokenize(&it.expression)));
+pub(super) fn guard_checks(schema: &DatabaseSchema, table: &TableSchema) -> Vec<AccessRestriction> {
+    let guards = table.checks.iter().filter(|check| {
+        let tokens = tokenize(&check.expression);
+        depends_on_caller(&tokens)
+            || called_bodies(schema, &tokens).iter().any(|body| depends_on_caller(body))
+    });
     guards
         .map(|check| AccessRestriction {
             operations: vec!["insert", "update"],

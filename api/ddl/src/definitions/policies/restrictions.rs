@@ -35,7 +35,7 @@ pub(in crate::definitions) fn restricted_access(
         }
         found.extend(pre_request_check(table, schema));
         found.extend(guard_triggers(facts, table));
-        found.extend(guard_checks(table));
+        found.extend(guard_checks(schema, table));
     }
     access.restrictions.extend(found);
     // The server passes only restrictions that PostgreSQL enforces too, so nothing is missing.
@@ -50,7 +50,7 @@ pub(in crate::definitions) fn list_guarded_operations(
     facts: &DatabaseFacts<'_>,
     table: &TableSchema,
 ) -> Vec<&'static str> {
-    let guards = guard_triggers(facts, table).into_iter().chain(guard_checks(table));
+    let guards = guard_triggers(facts, table).into_iter().chain(guard_checks(facts.schema, table));
     guards.flat_map(|guard| guard.operations).collect()
 }
 

@@ -25,7 +25,7 @@ impl SchemaReader {
             let created = SqlStatement { text: text.to_owned(), place: source.place.clone() };
             routine.source = (!is_misplaced).then_some(created);
             self.add_routine(routine);
-        } else if statement.eat("alter function") {
+        } else if statement.eat_any(&["alter function", "alter routine"]) {
             let name = statement.qualified_name()?.resolve();
             let arguments = argument_count(&mut statement);
             for known in &mut self.schema.routines {

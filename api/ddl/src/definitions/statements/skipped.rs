@@ -19,6 +19,13 @@ const STATEMENT_OPENERS: [&str; 4] = ["begin", "then", "else", "loop"];
 /// With these, code can select other tables than those that it names.
 const OPEN_SELECTIONS: [&str; 11] =
     ["< >", "! =", "not in", "like", "ilike", "~", "except", "or", "not (", "columns", "attname"];
+/// The actions of `ALTER TABLE` that switch a trigger, and whether it then fires.
+const TRIGGER_SWITCHES: [(&str, bool); 4] = [
+    ("enable trigger", true),
+    ("enable always trigger", true),
+    ("enable replica trigger", false),
+    ("disable trigger", false),
+];
 /// What to do about skipped code.
 pub(in crate::definitions) const USE_DUMP: &str =
     "run the migrations in PostgreSQL, then migrate from a dump of that database or from its URL";
@@ -115,7 +122,11 @@ impl SchemaReader {
             }
         } else if let Some(routine) = parse_routine(statement, "") {
             match self.routine_like(&routine) {
-                Some(known) => known.is_uncertain |= known.body != routine.body,
+                Some(known) => {
+                    known.is_uncertain |= known.body != routine.body;
+                    // The same body can have another security mode or search path.
+                    known.source = None;
+                }
                 None => self.add_routine(routine),
             }
         } else if let Some(change) = PrivilegeChange::parse(statement) {
@@ -136,10 +147,65 @@ impl SchemaReader {
             self.assume_changed_policy(statement, false, skipped);
         } else {
             self.drop_dependent_policies(statement, source);
+            self.assume_changed_routines(statement);
+            self.assume_changed_triggers(statement);
             if statement.eat("alter table") {
                 self.assume_altered_table(statement, skipped);
             }
         }
+    }
+
+    /// Forgets the source of the functions that a statement may alter or drop.
+    fn assume_changed_routines(&mut self, mut statement: TokenCursor<'_>) -> Option<()> {
+        let is_drop = statement.starts_with("drop");
+        (statement.eat_any(&["alter", "drop"]) && statement.eat_any(&["function", "routine"]))
+            .then_some(())?;
+        statement.eat("if exists");
+        for mut item in if is_drop { statement.split(",") } else { vec![statement] } {
+            let written = item.qualified_name();
+            for routine in &mut self.schema.routines {
+                if may_name(written.as_ref(), &routine.name.0, &routine.name.1) {
+                    routine.source = None;
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// Forgets the source of the triggers that a statement may drop, enable or disable. They are
+    /// then not installed, but still count as guards.
+    fn assume_changed_triggers(&mut self, mut statement: TokenCursor<'_>) -> Option<()> {
+        // Pairs of a trigger's name, if only one is meant, and whether it then fires.
+        let mut changes = Vec::new();
+        let table = if statement.eat_any(&["drop trigger if exists", "drop trigger"]) {
+            changes.push((statement.take_until(&["on"]).name(), false));
+            statement.eat("on");
+            statement.qualified_name()
+        } else {
+            statement.eat("alter table").then_some(())?;
+            let table = altered_table(&mut statement);
+            for (phrase, fires) in TRIGGER_SWITCHES {
+                for mut rest in statement.after_each(phrase) {
+                    let is_all = rest.eat_any(&["all", "user"]);
+                    changes.push((rest.name().filter(|_| !is_all), fires));
+                }
+            }
+            table
+        };
+        let is_it = |schema: &str, name: &str| may_name(table.as_ref(), schema, name);
+        let own = self.schema.tables.iter_mut().filter(|it| is_it(&it.schema, &it.name));
+        let service = self.schema.service_triggers.iter_mut().filter(|(of, _)| is_it(&of.0, &of.1));
+        for trigger in own.flat_map(|it| &mut it.triggers).chain(service.map(|it| &mut it.1)) {
+            for &(name, fires) in &changes {
+                if name.is_none_or(|name| name.contains('%') || name == trigger.name)
+                    && trigger.is_disabled == fires
+                {
+                    trigger.is_disabled = false;
+                    trigger.source = None;
+                }
+            }
+        }
+        Some(())
     }
 
     fn resolve_tables(
@@ -267,6 +333,14 @@ impl SchemaReader {
             });
         }
     }
+}
+
+/// Whether a name in skipped code can mean this object.
+fn may_name(written: Option<&WrittenName>, schema: &str, name: &str) -> bool {
+    let matches = |written: &str, known: &str| written == known || written.contains('%');
+    written.is_none_or(|it| {
+        matches(&it.name, name) && it.schema.as_deref().is_none_or(|it| matches(it, schema))
+    })
 }
 
 /// Closes every operation on a table to all callers.

@@ -237,6 +237,11 @@ const DEFINITIONS: [(&str, [&str; 3]); 20] = [
     ),
 ];
 
+/// The extension whose jobs run without the app, so that nothing else reveals it.
+const SCHEDULER: &str = "
+    SELECT 'extension pg_cron', 'CREATE EXTENSION pg_cron' FROM pg_extension
+    WHERE extname = 'pg_cron'";
+
 /// Role memberships.
 const MEMBERSHIPS: &str = "
     SELECT 'role ' || pg_get_userbyid(member),
@@ -276,7 +281,7 @@ pub(crate) const TABLES: &str = "
 /// All queries for definitions.
 pub(crate) fn definition_queries() -> Vec<String> {
     let queries = DEFINITIONS.iter().map(|(query, parts)| own(query, *parts));
-    queries.chain([POLICIES, MEMBERSHIPS, API_SETTINGS].map(str::to_owned)).collect()
+    queries.chain([POLICIES, MEMBERSHIPS, API_SETTINGS, SCHEDULER].map(str::to_owned)).collect()
 }
 
 /// The query for the tables with rows.

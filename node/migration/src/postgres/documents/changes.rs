@@ -60,6 +60,22 @@ pub(crate) fn changed_values(
     notes
 }
 
+/// Notes about the columns whose values [`changed_values`] would check in a dump.
+pub(crate) fn describe_unchecked_values(
+    table: &TableSchema,
+    schema: &DatabaseSchema,
+) -> Vec<PlanNote> {
+    let text = "the values are not checked in a running database: JSON keys with `.` or a leading \
+                `$` are renamed, and numbers are rounded to 64 bits";
+    let columns = table.columns.iter();
+    let columns = columns.filter(|it| may_change(it.sql_type.trim_end_matches("[]"), schema));
+    let notes = columns.map(|column| {
+        let note = PlanNote::new(NoteKind::Differs, format!("column {}", column.name), text);
+        note.at(&table.place).advise("migrate from a dump to see which values change")
+    });
+    notes.collect()
+}
+
 /// Notes about columns of the rows that the table's definition lacks: it is older, or a part of it
 /// cannot be read.
 fn unknown_columns(table: &TableSchema, parts: &[RowPart]) -> Vec<PlanNote> {
@@ -100,4 +116,20 @@ fn may_change(sql_type: &str, schema: &DatabaseSchema) -> bool {
 fn may_be_infinite(sql_type: &str, _: &DatabaseSchema) -> bool {
     let types = ["timestamp", "date", "real", "double precision", "numeric"];
     types.iter().any(|name| sql_type.starts_with(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use aerodb_ddl::{SqlStatement, read_schema};
+
+    use super::*;
+
+    #[test]
+    fn columns_whose_values_can_change_are_reported() {
+        let text = "create table t (a jsonb, b numeric(8,2), c numeric, d text)".to_owned();
+        let schema = read_schema(&[SqlStatement { text, place: String::new() }]);
+        let notes = describe_unchecked_values(&schema.tables[0], &schema);
+        let subjects: Vec<_> = notes.iter().map(|note| note.subject.as_str()).collect();
+        assert_eq!(subjects, ["column a", "column c"]);
+    }
 }

@@ -7,6 +7,6 @@ mod value;
 mod writer;
 
 pub(crate) use array::{ArrayItem, array_items};
-pub(crate) use changes::changed_values;
+pub(crate) use changes::{changed_values, describe_unchecked_values};
 pub(crate) use time::date_time;
 pub(crate) use writer::DocumentWriter;

@@ -24,7 +24,7 @@ pub use server::{
 };
 pub use server::{
     MigrationBucket, MigrationStep, MigrationSteps, PlanReviewer, RowSelection, StepAction,
-    TemporaryColumn, plan_migration,
+    TemporaryColumn, list_write_targets, plan_migration,
 };
 pub use tables::{
     AccessRestriction, DatabaseSchema, DomainType, ForeignKey, PolicyStatement, ROW_OPERATIONS,

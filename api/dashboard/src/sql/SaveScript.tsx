@@ -37,8 +37,7 @@ export function SaveScript(props: {
         </Text>
       )}
       <Text size="sm" c="dimmed">
-        Owners, developers and support admins can read saved queries, so leave out keys and
-        passwords.
+        All owners and developers can read saved SQL queries, so leave out keys and passwords.
       </Text>
     </FormModal>
   );

@@ -160,6 +160,10 @@ pub(super) async fn push(
             Problem::new(Code::InvalidParameter, format!("invalid project: {error}"))
         })?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    if !is_trial {
+        // A push would reopen the tables that the migration has closed.
+        super::sql::migrations::check_idle(&view)?;
+    }
     let revision = view.revision();
     let wanted = WantedProject { files, secrets, deletes, except, has_sql: sql };
     let (planning, pusher) = (state.clone(), caller.clone());

@@ -103,6 +103,7 @@ impl SqlAdoption {
         if self.is_installed(&catalog)? {
             return Ok(true);
         }
+        super::migrations::check_idle(view)?;
         let plan = self.plan(&catalog)?;
         // SQL would take over a policy with the same name, and could not restrict the others.
         let is_open =

@@ -177,7 +177,7 @@ async fn read_failures(state: &ApiState, caller: &Caller) -> Result<Vec<OutboxJo
 }
 
 /// Lists up to 1,000 failed requests of `net.http_post` and database webhooks, without their paths,
-/// headers and bodies. They are retried for two days; then the newest 1,000 are retained for a week.
+/// headers and bodies. They are retried for two days; then the newest 1,000 are kept for a week.
 #[utoipa::path(
     get, path = "/admin/sql/failures", tag = "admin", operation_id = "listFailedSqlRequests",
     responses((status = 200, body = FailedSqlRequests), ProblemResponses)

@@ -81,6 +81,9 @@ fn describe_database(model: &DefinitionModel, compiled: &SqlSchema) -> DatabaseS
     let enums = model.enums.iter();
     schema.enums =
         enums.map(|(key, labels)| (format!("{}.{}", key.0, key.1), labels.clone())).collect();
+    // The model lists every grant, so the default one on `public` must not be assumed.
+    let public = || "public".to_owned();
+    schema.schema_grants.push(SchemaGrant { schema: public(), role: public(), revoked: true });
     schema.schema_grants.extend(model.schema_usage.iter().map(|(name, role)| SchemaGrant {
         schema: name.clone(),
         role: role.clone(),

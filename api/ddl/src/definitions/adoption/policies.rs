@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::routines::{is_named, list_relations, name_function};
+use super::routines::{describe_hidden_table, is_named, list_relations, name_function};
 use super::{PartSelection, SourcePart, find_collection, is_objects, key_of, name_part};
 use crate::definitions::names::is_app_schema;
 use crate::definitions::routines::{find_routines, may_execute};
@@ -60,22 +60,10 @@ impl PartSelection<'_> {
         problems
     }
 
-    /// Whether a policy calls `function`. PostgreSQL then needs no `USAGE` on its schema.
-    pub(super) fn is_policy_helper(&self, function: &Routine) -> bool {
-        let policies = self.schema.tables.iter().flat_map(|table| &table.policies);
-        let conditions = policies.flat_map(|policy| policy.using.iter().chain(&policy.check));
-        conditions.filter(|text| text.to_lowercase().contains(&function.name.1.to_lowercase())).any(
-            |text| TokenCursor(&tokenize(text)).calls().any(|it| is_named(&it, &function.name)),
-        )
-    }
-
     fn find_policy_problem(&self, table: &TableSchema, policy: &PolicyStatement) -> Option<String> {
         self.find_missing_part(table, policy).or_else(|| {
             let reader = Routine { body: join_conditions(policy), ..Routine::default() };
-            let hidden = self.find_hidden_table(&reader)?;
-            Some(format!(
-                "it reads {hidden} as the caller, who can see fewer rows than in the source"
-            ))
+            self.find_hidden_table(&reader).as_deref().map(describe_hidden_table)
         })
     }
 

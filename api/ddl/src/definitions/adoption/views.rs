@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use super::routines::describe_hidden_table;
 use super::{ObjectKey, PartSelection, SourcePart};
 use crate::definitions::names::is_app_schema;
 use crate::definitions::routines::may_use_schema;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::tables::SourceView;
-use crate::{NoteKind, PlanNote, SqlStatement};
+use crate::{NoteKind, PlanNote, Routine, SqlStatement};
 
 /// The roles of the app's callers.
 const CLIENT_ROLES: [&str; 2] = ["anon", "authenticated"];
@@ -64,6 +65,22 @@ impl<'s> PartSelection<'s> {
             let missing = missing.map(|name| format!("it reads {name}, which is not a SQL table"));
             if let Some(reason) = view.doubt.map(str::to_owned).or(missing) {
                 self.reject(name_view(&view.key), reason);
+            }
+        }
+    }
+
+    /// Leaves out the views that could show more rows than in the source because of their calls.
+    /// Functions run as the caller, even in a view that reads with its owner's rights.
+    pub(super) fn reject_unguarded_views(&mut self) {
+        for view in self.list_views() {
+            let reader = Routine { body: view.statements[0].clone(), ..Routine::default() };
+            let problem = self.find_call_problem(&reader.body).or_else(|| {
+                // A view that authorizes a call of a definer is a guard too.
+                self.calls_definer(&reader).then_some(())?;
+                self.find_hidden_table(&reader).as_deref().map(describe_hidden_table)
+            });
+            if let Some(problem) = problem {
+                self.reject(name_view(&view.key), problem);
             }
         }
     }

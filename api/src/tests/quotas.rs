@@ -175,7 +175,10 @@ async fn metadata_counts_against_quotas() {
     let used = async || api.get("/admin/storage").await.json()["bytes"].clone();
     assert_eq!(send("object/b/a", String::new()).await, "");
     assert_eq!(used().await, 60);
+    let revision = async || api.get("/admin/project").await.json()["revision"].as_u64().unwrap();
+    let before = revision().await;
     assert_eq!(send("object/b/b", String::new()).await, "QuotaExceeded");
+    assert_eq!(revision().await, before, "an upload that cannot fit writes nothing");
     let route = json!({ "bucketId": "b", "sourceKey": "a", "destinationKey": "c" }).to_string();
     assert_eq!(send("object/copy", route.clone()).await, "QuotaExceeded");
     let (name, note) = (STANDARD.encode("b"), &metadata);

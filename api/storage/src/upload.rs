@@ -245,6 +245,11 @@ impl FileAccess {
         {
             return Err(StorageFailure::over_quota("bucket", quota));
         }
+        // An upload that cannot fit must not cost the cluster a write of its metadata.
+        let bytes = begun.properties.size.unwrap_or(0).saturating_add(begun.metadata_bytes());
+        for quota in quota::list_quotas(&view, &bucket.id, name, begun.owner.as_deref())? {
+            quota.check_room(bytes)?;
+        }
         Ok(begun)
     }
 

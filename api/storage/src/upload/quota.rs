@@ -33,6 +33,58 @@ pub(crate) enum UploadStage {
     Arriving { uncounted: u64 },
 }
 
+/// The quota of a bucket or a user, as it applies to one upload.
+pub(super) struct UploadQuota {
+    whose: &'static str,
+    /// The field of uploads that has `id` if they count against this quota.
+    field: &'static str,
+    id: String,
+    bytes_max: u64,
+    used_bytes: u64,
+    /// The bytes of the object that the upload replaces, which are free once it ends.
+    replaced_bytes: u64,
+}
+
+impl UploadQuota {
+    /// Refuses `bytes` if they do not fit. A smaller replacement is always allowed.
+    pub(super) fn check_room(&self, bytes: u64) -> StorageResult<()> {
+        let total = self.used_bytes.saturating_sub(self.replaced_bytes).saturating_add(bytes);
+        if bytes > self.replaced_bytes && total > self.bytes_max {
+            return Err(StorageFailure::over_quota(self.whose, self.bytes_max));
+        }
+        Ok(())
+    }
+}
+
+/// The quotas that an upload of the object `name` counts against.
+pub(super) fn list_quotas(
+    view: &StateView,
+    bucket: &str,
+    name: &str,
+    owner: Option<&str>,
+) -> StorageResult<Vec<UploadQuota>> {
+    let bucket = bucket_in(view, bucket)?;
+    let replaced = object_in(view, &bucket.id, name)?;
+    let replaced_bytes = replaced.as_ref().map_or(0, |object| object.charged_bytes());
+    let mut quotas = Vec::new();
+    if let Some(bytes_max) = bucket.quota_bytes {
+        let (whose, field, id, used_bytes) = ("bucket", "bucket_id", bucket.id, bucket.bytes);
+        quotas.push(UploadQuota { whose, field, id, bytes_max, used_bytes, replaced_bytes });
+    }
+    if let Some(owner) = owner {
+        let user: UsageDocument = find_document(view, &USAGE, owner)?.unwrap_or_default();
+        let defaults: Option<UsageDocument> = find_document(view, &USAGE, DEFAULTS)?;
+        let quota = user.quota_bytes.or(defaults.and_then(|defaults| defaults.quota_bytes));
+        let is_own = replaced.is_some_and(|object| object.owner.as_deref() == Some(owner));
+        let replaced_bytes = if is_own { replaced_bytes } else { 0 };
+        if let Some(bytes_max) = quota {
+            let (whose, field, id, used_bytes) = ("user", "owner", owner.to_owned(), user.bytes);
+            quotas.push(UploadQuota { whose, field, id, bytes_max, used_bytes, replaced_bytes });
+        }
+    }
+    Ok(quotas)
+}
+
 impl FileAccess {
     /// Refuses an upload if objects and uploads together exceed a quota at `revision`, at which its
     /// document was written.
@@ -43,34 +95,11 @@ impl FileAccess {
         revision: u64,
     ) -> StorageResult<()> {
         let view = self.state.fresh(ReadConsistency::AtLeast { revision }).await?.view;
-        let bucket = bucket_in(&view, target.bucket)?;
-        // Its place is free once the upload ends.
-        let replaced = object_in(&view, &bucket.id, target.name)?;
-        let replaced_bytes = replaced.as_ref().map_or(0, |object| object.charged_bytes());
-        let mut quotas = Vec::new();
-        if let Some(quota) = bucket.quota_bytes {
-            quotas.push(("bucket", "bucket_id", bucket.id, quota, bucket.bytes, replaced_bytes));
-        }
-        if let Some(owner) = target.owner {
-            let user: UsageDocument = find_document(&view, &USAGE, owner)?.unwrap_or_default();
-            let defaults: Option<UsageDocument> = find_document(&view, &USAGE, DEFAULTS)?;
-            let quota = user.quota_bytes.or(defaults.and_then(|defaults| defaults.quota_bytes));
-            let is_own = replaced.is_some_and(|object| object.owner.as_deref() == Some(owner));
-            let replaced_bytes = if is_own { replaced_bytes } else { 0 };
-            if let Some(quota) = quota {
-                let owner = owner.to_owned();
-                quotas.push(("user", "owner", owner, quota, user.bytes, replaced_bytes));
-            }
-        }
-        for (whose, field, id, quota, used, replaced) in quotas {
-            let (view, upload) = (view.clone(), target.upload);
+        for quota in list_quotas(&view, target.bucket, target.name, target.owner)? {
+            let (view, upload, id) = (view.clone(), target.upload, quota.id.clone());
+            let field = quota.field;
             let adding = move || arriving_bytes(&view, (field, &id), upload, stage);
-            let arriving = self.state.fetching(adding).await?;
-            // Less in the place of more is welcome, also above the quota.
-            let is_more = arriving > replaced;
-            if is_more && used.saturating_sub(replaced).saturating_add(arriving) > quota {
-                return Err(StorageFailure::over_quota(whose, quota));
-            }
+            quota.check_room(self.state.fetching(adding).await?)?;
         }
         Ok(())
     }

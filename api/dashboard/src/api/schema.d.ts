@@ -1219,7 +1219,8 @@ export interface paths {
         };
         /**
          * Lists the saved queries, sorted by name.
-         * @description The `id` of a saved query is its name.
+         * @description The `id` of a saved query is its name. Names that start with `sql:` are listed only for owners
+         *     and developers.
          */
         get: operations["listSavedQueries"];
         put?: never;
@@ -1472,6 +1473,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/sql/adopt": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Turns collections into SQL tables.
+         * @description Installs the tables with their policies, functions and triggers in one atomic change. Existing
+         *     documents are kept: they are not checked, and fire no triggers. Repeating a request changes
+         *     nothing. `aerodb move` calls this route after it has copied the data.
+         */
+        post: operations["adoptSqlTables"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/sql/definitions": {
         parameters: {
             query?: never;
@@ -1502,7 +1525,7 @@ export interface paths {
         };
         /**
          * Lists up to 1,000 failed requests of `net.http_post` and database webhooks, without their paths,
-         *     headers and bodies. They are retried for two days and then retained for a week.
+         *     headers and bodies. They are retried for two days; then the newest 1,000 are retained for a week.
          */
         get: operations["listFailedSqlRequests"];
         put?: never;
@@ -1528,6 +1551,27 @@ export interface paths {
         put?: never;
         /** Retries a failed request immediately. */
         post: operations["resendFailedSqlRequest"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/sql/migrations": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists the applied SQL migrations, and the progress of the current one. */
+        get: operations["listSqlMigrations"];
+        put?: never;
+        /**
+         * Checks, applies or reverts SQL migrations.
+         * @description `aerodb migration` calls this route. Every action can be repeated safely.
+         */
+        post: operations["changeSqlMigrations"];
         delete?: never;
         options?: never;
         head?: never;
@@ -3992,6 +4036,16 @@ export interface components {
         };
         /** @description One sample or an array of samples. */
         AppMetricValues: components["schemas"]["AppMetricValue"] | components["schemas"]["AppMetricValue"][];
+        /** @description A migration that was applied. */
+        AppliedMigration: {
+            applied_at: string;
+            /** @description The SHA-256 digest of the script. */
+            checksum: string;
+            /** @description Whether it was recorded without being run. */
+            is_marked: boolean;
+            name: string;
+            version: string;
+        };
         /** @description A request to send an authentication email. */
         Asked: {
             /** @default null */
@@ -5497,6 +5551,34 @@ export interface components {
             /** @description One value for each step; null where there are no samples. */
             values: (number | null)[];
         };
+        /**
+         * @description The phase of an unfinished migration.
+         * @enum {string}
+         */
+        MigrationPhase: "running" | "ready" | "reverting";
+        /** @description How far the current migration is. */
+        MigrationProgress: {
+            /** @description The collections that a revert restores from the snapshot if `has_writes` is true. */
+            affected: string[];
+            /**
+             * Format: int64
+             * @description The number of finished batches of the current step.
+             */
+            batches: number;
+            checksum: string;
+            /** @description Whether a step has changed definitions or rows. */
+            has_changes: boolean;
+            /** @description Whether a step has written or dropped rows. */
+            has_writes: boolean;
+            name: string;
+            phase: components["schemas"]["MigrationPhase"];
+            /** @description The snapshot from before the first step. */
+            snapshot: string;
+            /** @description The number of finished steps. */
+            step: number;
+            step_count: number;
+            version: string;
+        };
         /** @description An error at one location in a request. */
         Mistake: {
             code: components["schemas"]["ErrorCode"];
@@ -6319,7 +6401,7 @@ export interface components {
             revision: number;
             /** @description The snapshots that were taken before the push. Empty in a dry run. */
             snapshots: string[];
-            /** @description Warnings about the policies of the project, whether or not the push changes them. */
+            /** @description Warnings about the project's SQL and policies, whether or not the push changes them. */
             warnings: components["schemas"]["ProjectWarning"][];
         };
         /** @description A field that differs between the cluster and the project file. */
@@ -6331,14 +6413,14 @@ export interface components {
             /** @description The value in the file. Absent if the field is not set. */
             to?: Record<string, never> | null;
         };
-        /** @description A warning about a policy of a project. */
+        /** @description A warning about a policy or the SQL definitions of a project. */
         ProjectWarning: {
-            /** @description The warning code. See `PolicyWarning`. */
+            /** @description `sql_definition`, or a code of `PolicyWarning`. */
             code: string;
             /** @description The file path, such as `policies/notes`. */
             file: string;
             message: string;
-            /** @description The name of the policy. */
+            /** @description The name of the policy. Empty for a warning about SQL. */
             policy: string;
         };
         /** @description The result of a leadership transfer. */
@@ -7048,6 +7130,29 @@ export interface components {
             /** Format: int64 */
             revision: number;
         };
+        /** @description SQL definitions for existing collections. */
+        SqlAdoption: {
+            /** @description The collections that become the tables which `sql` creates. They must have no policies. */
+            collections: string[];
+            /** @description If true, check the request without changing anything. */
+            dry_run?: boolean;
+            /** @description For a dry run, further collections to assume, and whether their IDs are integers. */
+            native_collections?: {
+                [key: string]: boolean;
+            };
+            /** @description Definitions, written as if `collections` did not exist. */
+            sql: string;
+        };
+        /** @description The result of adopting collections. */
+        SqlAdoptionResult: {
+            /**
+             * Format: int64
+             * @description The revision at which the request was checked or took effect.
+             */
+            revision: number;
+            /** @description Whether the cluster already had these definitions. */
+            was_installed: boolean;
+        };
         /** @description An input parameter of a function. */
         SqlArgumentDescription: {
             has_default: boolean;
@@ -7116,6 +7221,60 @@ export interface components {
             schema: string;
             /** @description The `CREATE FUNCTION` statement. */
             source: string;
+        };
+        /** @description A migration file. */
+        SqlMigrationFile: {
+            name: string;
+            sql: string;
+            version: string;
+        };
+        /** @description What to do with migrations. */
+        SqlMigrationRequest: {
+            /** @enum {string} */
+            action: "check";
+            files: components["schemas"]["SqlMigrationFile"][];
+        } | {
+            /** @enum {string} */
+            action: "mark";
+            files: components["schemas"]["SqlMigrationFile"][];
+        } | {
+            /** @enum {string} */
+            action: "start";
+            file: components["schemas"]["SqlMigrationFile"];
+            snapshot: string;
+        } | {
+            /** @enum {string} */
+            action: "advance";
+            version: string;
+        } | {
+            /** @enum {string} */
+            action: "finish";
+            version: string;
+        } | {
+            /** @enum {string} */
+            action: "abandon";
+            version: string;
+        } | {
+            /** @enum {string} */
+            action: "revert";
+            version: string;
+        } | {
+            /** @enum {string} */
+            action: "finish_revert";
+            version: string;
+        };
+        /** @description The migrations of a cluster. */
+        SqlMigrationStatus: {
+            applied: components["schemas"]["AppliedMigration"][];
+            /** @description For `advance`, the buckets that a `ready` migration still needs. */
+            buckets: Record<string, never>[];
+            current?: null | components["schemas"]["MigrationProgress"];
+            /** @description For `check`, whether a file rewrites a table or creates buckets. */
+            needs_migration: boolean;
+            /** @description For `check`, the notices about the definitions. */
+            notices: string[];
+            /** @description For `revert`, the collections to restore from the snapshot. */
+            restores: string[];
         };
         /** @description A SQL script to run. */
         SqlScript: {
@@ -15805,6 +15964,82 @@ export interface operations {
             };
         };
     };
+    adoptSqlTables: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SqlAdoption"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SqlAdoptionResult"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     listSqlDefinitions: {
         parameters: {
             query?: {
@@ -16053,6 +16288,154 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    listSqlMigrations: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SqlMigrationStatus"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    changeSqlMigrations: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SqlMigrationRequest"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SqlMigrationStatus"];
+                };
             };
             /** @description The API key or access token is missing or invalid */
             401: {

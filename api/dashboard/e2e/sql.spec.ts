@@ -100,8 +100,8 @@ test('scripts are saved for all admins, and the history survives a reload', asyn
   signedIn: page,
 }) => {
   await page.goto(`${pages()}/sql`);
-  await run(page, 'select * from cities limit 1');
-  await expect(page.getByRole('columnheader', { name: /^continent/ })).toBeVisible();
+  await run(page, 'select 1 as earlier');
+  await expect(page.getByRole('columnheader', { name: /^earlier/ })).toBeVisible();
   await run(page, 'select 6 * 7 as product');
   await expect(page.getByRole('cell', { name: '42', exact: true })).toBeVisible();
   await page.getByRole('button', { name: 'Save', exact: true }).click();

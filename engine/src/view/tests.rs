@@ -75,6 +75,7 @@ pub(super) fn word<T: std::fmt::Debug>(result: Result<T, QueryError>) -> String 
             format!("{found} numbers, not {dimensions}")
         }
         Err(QueryError::TooExpensive(_) | QueryError::OutOfTime { .. }) => "too expensive".into(),
+        Err(QueryError::Policy(refusal)) => format!("policy: {refusal:?}"),
         Err(QueryError::Storage(error)) => format!("storage: {error}"),
     }
 }

@@ -1,4 +1,4 @@
-//! Refuses requests that name columns without permission, as PostgreSQL does.
+//! Refuses requests that name tables or columns without permission, as PostgreSQL does.
 //!
 //! Hidden columns never reach this crate. Without these checks they would appear as null, and an
 //! update that matches no row would succeed.
@@ -38,6 +38,7 @@ fn check_fields<'f>(
     operation: AccessOperation,
     mut fields: impl Iterator<Item = &'f str>,
 ) -> Result<(), Problem> {
+    view.check_privilege(collection, &caller.who(view)?, operation)?;
     let Some(collection) = view.collection(collection) else { return Ok(()) };
     let access = find_field_access(view, caller, &collection, operation)?;
     fields.try_for_each(|field| access.check(field)).map_err(refuse_field)
@@ -50,6 +51,7 @@ fn check_selected(
     collection: &str,
     items: &[SelectItem],
 ) -> Result<(), Problem> {
+    view.check_privilege(collection, &caller.who(view)?, AccessOperation::Select)?;
     let Some(collection) = view.collection(collection) else { return Ok(()) };
     let readable = find_field_access(view, caller, &collection, AccessOperation::Select)?;
     if readable.is_all() {

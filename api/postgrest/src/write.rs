@@ -10,6 +10,7 @@
 
 mod inserts;
 mod key_updates;
+mod privileges;
 mod refusals;
 
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ use http::request::Parts;
 use http::{StatusCode, header};
 use proto::bulk_write::Action;
 
+use self::privileges::{WriteScope, authorize_write};
 use super::aggregates::RowGroups;
 use super::embed::{Embedder, FETCHED_MAX, query, query_time};
 use super::embedding_budget::EMBEDDED_BYTES_MAX;
@@ -40,7 +42,7 @@ use super::row_formats::respond_with_rows;
 use super::rows::{DocumentRow, OBJECT_TYPE, check_columns};
 use super::stored_queries::StoredQuery;
 use super::written_rows::WrittenRows;
-use aerodb_api_core::access::{BulkSelection, CallerWriter, DocumentReader, check_open, new_id};
+use aerodb_api_core::access::{BulkSelection, CallerWriter, DocumentReader, new_id};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{
     self, SelectItem, TableSchema, has_aggregates, with_own_count,
@@ -157,6 +159,7 @@ struct RowWrite<'a> {
     collection: &'a str,
     /// What the request does.
     action: AccessOperation,
+    scope: WriteScope,
     types: TableSchema,
     query: UrlQuery,
     preferences: RequestPreferences,
@@ -193,11 +196,11 @@ impl<'a> RowWrite<'a> {
         if action != AccessOperation::Insert {
             caller.meter().mark_write_by_filter();
         }
-        let opened = check_open(state, caller, collection, &[action]).await;
-        opened.map_err(|problem| with_table(problem, state, caller, collection))?;
+        let preferences = RequestPreferences::of(&parts.headers);
+        let scope = authorize_write(state, caller, collection, action, preferences).await;
+        let scope = scope.map_err(|problem| with_table(problem, state, caller, collection))?;
         state.acquire_write()?;
-        let (mut query, preferences) =
-            (UrlQuery::parse(&parts)?, RequestPreferences::of(&parts.headers));
+        let mut query = UrlQuery::parse(&parts)?;
         let body =
             body::read_body(state, &parts.headers, body, state.limits().command_bytes_max).await?;
         let key = idempotency::with_query(&parts, &body.bytes)?;
@@ -232,6 +235,7 @@ impl<'a> RowWrite<'a> {
             caller,
             collection,
             action,
+            scope,
             types,
             query,
             preferences,
@@ -350,7 +354,13 @@ impl<'a> RowWrite<'a> {
             .map_err(Problem::from)?;
         self.add_assigned_id(&mut transaction.operations)?;
         // One request is one SQL statement: no row may authorize another.
-        let transaction = proto::Transaction { is_one_statement: true, on_conflict, ..transaction };
+        let is_one_statement = true;
+        // `RETURNING` and `ON CONFLICT` read the new row.
+        let is_read_back = self.sql_key.is_some()
+            && self.action != AccessOperation::Delete
+            && (self.returns_rows() || on_conflict.is_some());
+        let transaction =
+            proto::Transaction { is_one_statement, on_conflict, is_read_back, ..transaction };
         let writer = CallerWriter {
             state: self.state,
             caller: self.caller,
@@ -437,6 +447,10 @@ impl<'a> RowWrite<'a> {
             )
             .hint("`id=not.is.null` selects all rows")
             .into());
+        }
+        if let WriteScope::Nothing(revision) = self.scope {
+            self.check(0)?;
+            return self.answer(StatusCode::NO_CONTENT, WrittenRows::none(revision)).await;
         }
         let RowSelection { limit, offset, .. } = self.query.rows;
         // A bulk write takes a maximum of 0 as no maximum.

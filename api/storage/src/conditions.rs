@@ -66,14 +66,14 @@ impl WriteConditions {
 
     /// Refuses the write if `existing` is not as it has to be, or hidden from the caller: a
     /// condition must not tell what it holds.
-    pub(crate) fn check_as(
+    pub(crate) async fn check_as(
         &self,
         rights: &StorageRights,
         bucket: &Bucket,
         existing: Option<&StoredObject>,
     ) -> StorageResult<()> {
         match existing {
-            Some(object) if *self != Self::default() && !rights.reads(bucket, object)? => {
+            Some(object) if *self != Self::default() && !rights.reads(bucket, object).await? => {
                 Err(StorageFailure::precondition_failed())
             }
             existing => self.check(existing),

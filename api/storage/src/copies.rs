@@ -116,7 +116,7 @@ impl FileAccess {
         // Refused before the bytes are copied, as far as that is known.
         bucket.check(new)?;
         let existing = object_in(&view, &new.bucket_id, &new.name)?;
-        check_rights(&rights, new, existing.as_ref(), upsert, source.moved())?;
+        check_rights(&rights, new, existing.as_ref(), upsert, source.moved()).await?;
         change_of_usage(new, existing.as_ref(), source).write(SystemWrite::new(), &view)?;
         let contents = self.state.content();
         let place = contents.place(bucket.store.as_deref());

@@ -205,14 +205,14 @@ impl StorageFailure {
 impl<P: Into<Problem>> From<P> for StorageFailure {
     fn from(problem: P) -> Self {
         let problem: Problem = problem.into();
-        // Only a trigger on `storage.objects` raises SQL errors here.
+        // Only a trigger or policy on `storage.objects` raises SQL errors here.
         let Some(sql) = problem.sql() else { return Self::Problem(problem) };
         if sql.sqlstate == "42501" {
             return Self::new(403, "AccessDenied", "Unauthorized", &sql.message);
         }
         // As in Supabase Storage, the client does not see other messages. They can quote rows that
         // it cannot read.
-        tracing::warn!(error = problem.detail(), "a trigger failed a write to storage.objects");
+        tracing::warn!(error = problem.detail(), "a trigger or policy on storage.objects failed");
         match sql.sqlstate.as_str() {
             "23505" => {
                 Self::new(409, "ResourceAlreadyExists", "Duplicate", "The resource already exists")

@@ -158,9 +158,10 @@ impl FileAccess {
         let (view, rights) = self.read().await?;
         let bucket = bucket_in(&view, bucket)?;
         let object = self.named(&view, &bucket.id, name)?.ok_or_else(StorageFailure::no_object)?;
-        match bucket.public || rights.readable().has(&object.body()?)? {
-            true => Ok(object),
-            false => Err(StorageFailure::no_object()),
+        if rights.reads(&bucket, &object).await? {
+            Ok(object)
+        } else {
+            Err(StorageFailure::no_object())
         }
     }
 
@@ -221,8 +222,8 @@ impl FileAccess {
             if source.moved().is_none() {
                 document.charge_metadata(view.feature_level());
             }
-            check_rights(&rights, &new, existing.as_ref(), rules.upsert, source.moved())?;
-            rules.conditions.check_as(&rights, &bucket, existing.as_ref())?;
+            check_rights(&rights, &new, existing.as_ref(), rules.upsert, source.moved()).await?;
+            rules.conditions.check_as(&rights, &bucket, existing.as_ref()).await?;
             let usage = change_of_usage(&document, existing.as_ref(), source);
             let unchanged = match &existing {
                 Some(old) => {
@@ -319,13 +320,14 @@ impl FileAccess {
                 let object = self.named(&view, &bucket.id, &deletion.name)?;
                 // One that the caller may not delete is not there.
                 let object = match object {
-                    Some(object) if rights.deletes(&object)? => Some(object),
+                    Some(object) if rights.deletes(&object).await? => Some(object),
                     _ => None,
                 };
                 let checked = match &object {
                     // A condition must not tell what is hidden.
                     Some(object)
-                        if deletion.if_match.is_some() && !rights.reads(&bucket, object)? =>
+                        if deletion.if_match.is_some()
+                            && !rights.reads(&bucket, object).await? =>
                     {
                         Err(StorageFailure::precondition_failed())
                     }
@@ -488,7 +490,7 @@ impl FileAccess {
 
 /// Refuses an object that the caller may not write, or whose name is taken. Authorization comes
 /// first, so that a caller who may not write does not learn which names exist.
-pub(super) fn check_rights(
+pub(super) async fn check_rights(
     rights: &StorageRights,
     new: &StoredObject,
     existing: Option<&StoredObject>,
@@ -496,9 +498,9 @@ pub(super) fn check_rights(
     moved: Option<&StoredObject>,
 ) -> StorageResult<()> {
     match (existing, moved) {
-        (Some(old), _) if upsert => return rights.check_update(old, new),
-        (_, Some(from)) => rights.check_update(from, new)?,
-        (_, None) => rights.check_insert(new)?,
+        (Some(old), _) if upsert => return rights.check_update(old, new).await,
+        (_, Some(from)) => rights.check_update(from, new).await?,
+        (_, None) => rights.check_insert(new).await?,
     }
     if existing.is_some() { Err(StorageFailure::object_exists()) } else { Ok(()) }
 }

@@ -155,7 +155,7 @@ impl FileAccess {
                 let existing = object_in(&view, &bucket.id, &new_name)?;
                 let new = source.renamed_to(&bucket.id, &new_name);
                 if let Err(failure) =
-                    check_rights(&rights, &new, existing.as_ref(), false, Some(&source))
+                    check_rights(&rights, &new, existing.as_ref(), false, Some(&source)).await
                 {
                     refused.push((name.clone(), failure));
                     continue;

@@ -140,7 +140,7 @@ impl FileAccess {
         list: ObjectQuery,
     ) -> StorageResult<(Vec<ListingEntry>, Option<String>)> {
         let (view, rights) = self.read().await?;
-        let (bucket, readable) = (bucket_in(&view, bucket)?.id, rights.readable());
+        let (bucket, readable) = (bucket_in(&view, bucket)?.id, rights.readable()?);
         let listing = self.state.blocking_of(self.caller.as_ref(), move |expired| {
             let scan = ObjectScan { view: &view, readable: &readable, bucket: &bucket, expired };
             let mut entries: Vec<ListingEntry> = Vec::new();
@@ -170,7 +170,7 @@ impl FileAccess {
         column: SortColumn,
     ) -> StorageResult<Vec<ListingEntry>> {
         let (view, rights) = self.read().await?;
-        let (bucket, readable) = (bucket_in(&view, bucket)?.id, rights.readable());
+        let (bucket, readable) = (bucket_in(&view, bucket)?.id, rights.readable()?);
         let wanted = list.offset.saturating_add(list.limit);
         let sorting = self.state.blocking_of(self.caller.as_ref(), move |expired| {
             let scan = ObjectScan { view: &view, readable: &readable, bucket: &bucket, expired };
@@ -306,7 +306,7 @@ impl ObjectScan<'_> {
             let mut jumped = false;
             for document in &page.items {
                 let object = StoredObject::parse(document.clone()).map_err(damaged)?;
-                if !self.readable.has(document).map_err(damaged)? {
+                if !self.readable.has(document)? {
                     from = list.behind(&object.name);
                     continue;
                 }

@@ -18,23 +18,28 @@ use aerodb_api_core::state::ApiState;
 pub(super) struct StorageRights {
     who: Principal,
     objects: Arc<ObjectPolicies>,
+    /// Runs the predicates of policies. It is absent for trusted access.
+    runner: Option<(ApiState, Caller)>,
 }
+
+/// The access for one operation. An error in its policies fails only that operation.
+type ObjectAccess = Result<DocumentAccess, QueryError>;
 
 /// Access to objects by policies.
 struct ObjectPolicies {
-    read: DocumentAccess,
-    insert: DocumentAccess,
+    read: ObjectAccess,
+    insert: ObjectAccess,
     /// An object as it is before a change.
-    change: DocumentAccess,
+    change: ObjectAccess,
     /// As it is after it.
-    changed: DocumentAccess,
-    delete: DocumentAccess,
+    changed: ObjectAccess,
+    delete: ObjectAccess,
 }
 
 impl ObjectPolicies {
     /// Policies with one access for all operations.
     fn same(access: &DocumentAccess) -> Self {
-        let access = || access.clone();
+        let access = || Ok(access.clone());
         Self {
             read: access(),
             insert: access(),
@@ -44,28 +49,31 @@ impl ObjectPolicies {
         }
     }
 
-    fn of(view: &StateView, who: &Principal, now_ms: u64) -> StorageResult<Self, QueryError> {
+    fn of(view: &StateView, who: &Principal, now_ms: u64) -> Self {
         let Some(objects) = view.system_collection(OBJECTS.name) else {
-            return Ok(Self::same(&DocumentAccess::Closed));
+            return Self::same(&DocumentAccess::Closed);
         };
-        let access = |operation, side| view.access(&objects, who, operation, side, now_ms);
-        Ok(Self {
-            read: access(AccessOperation::Select, PolicySide::Before)?,
-            insert: access(AccessOperation::Insert, PolicySide::After)?,
-            change: access(AccessOperation::Update, PolicySide::Before)?,
-            changed: access(AccessOperation::Update, PolicySide::After)?,
-            delete: access(AccessOperation::Delete, PolicySide::Before)?,
-        })
+        let access = |operation, side| {
+            view.check_privilege(OBJECTS.name, who, operation)?;
+            view.access(&objects, who, operation, side, now_ms)
+        };
+        Self {
+            read: access(AccessOperation::Select, PolicySide::Before),
+            insert: access(AccessOperation::Insert, PolicySide::After),
+            change: access(AccessOperation::Update, PolicySide::Before),
+            changed: access(AccessOperation::Update, PolicySide::After),
+            delete: access(AccessOperation::Delete, PolicySide::Before),
+        }
     }
 }
 
-/// Which objects the caller may read.
-pub(super) struct ReadableObjects(Arc<ObjectPolicies>);
+/// Which objects the caller may read. It is for query threads, because it can run SQL.
+pub(super) struct ReadableObjects(DocumentAccess);
 
 impl ReadableObjects {
     /// Whether an object is among them, given as it is stored.
-    pub(super) fn has(&self, stored: &[u8]) -> StorageResult<bool> {
-        Ok(self.0.read.admits(stored)?)
+    pub(super) fn has(&self, stored: &[u8]) -> Result<bool, QueryError> {
+        self.0.admits(stored)
     }
 }
 
@@ -83,15 +91,16 @@ impl StorageRights {
             ObjectPolicies::same(&DocumentAccess::Closed)
         } else {
             let (view, who, now_ms) = (view.clone(), who.clone(), state.now_ms());
-            match view
-                .system_collection(OBJECTS.name)
-                .is_some_and(|objects| view.policies_look_elsewhere(&objects))
-            {
-                true => state.fetching(move || ObjectPolicies::of(&view, &who, now_ms)).await?,
-                false => ObjectPolicies::of(&view, &who, now_ms)?,
+            let objects = view.system_collection(OBJECTS.name);
+            if let Some(objects) = objects.filter(|it| view.policies_look_elsewhere(it)) {
+                let runs_sql = view.policies_run_sql(&objects);
+                let resolve = move || Ok(ObjectPolicies::of(&view, &who, now_ms));
+                state.run_policies(Some(caller), runs_sql, resolve).await?
+            } else {
+                ObjectPolicies::of(&view, &who, now_ms)
             }
         };
-        Ok(Self { who, objects: Arc::new(objects) })
+        Ok(Self { who, objects: Arc::new(objects), runner: Some((state.clone(), caller.clone())) })
     }
 
     /// Everything.
@@ -99,6 +108,7 @@ impl StorageRights {
         Self {
             who: Principal::Service,
             objects: Arc::new(ObjectPolicies::same(&DocumentAccess::Open)),
+            runner: None,
         }
     }
 
@@ -121,33 +131,48 @@ impl StorageRights {
     }
 
     /// Which objects the caller may read.
-    pub(super) fn readable(&self) -> ReadableObjects {
-        ReadableObjects(self.objects.clone())
+    pub(super) fn readable(&self) -> StorageResult<ReadableObjects> {
+        Ok(ReadableObjects(self.objects.read.clone()?))
     }
 
     /// Whether the caller may read an object of `bucket`.
-    pub(super) fn reads(&self, bucket: &Bucket, object: &StoredObject) -> StorageResult<bool> {
-        Ok(bucket.public || admits(&self.objects.read, object)?)
+    pub(super) async fn reads(
+        &self,
+        bucket: &Bucket,
+        object: &StoredObject,
+    ) -> StorageResult<bool> {
+        Ok(bucket.public || self.admits(&self.objects.read, object).await?)
     }
 
     /// Refuses a new object that the caller may not write.
-    pub(super) fn check_insert(&self, new: &StoredObject) -> StorageResult<()> {
-        allowed(admits(&self.objects.insert, new)?)
+    pub(super) async fn check_insert(&self, new: &StoredObject) -> StorageResult<()> {
+        allowed(self.admits(&self.objects.insert, new).await?)
     }
 
     /// Refuses a change from `old` to `new` that the caller may not make.
-    pub(super) fn check_update(&self, old: &StoredObject, new: &StoredObject) -> StorageResult<()> {
-        allowed(admits(&self.objects.change, old)? && admits(&self.objects.changed, new)?)
+    pub(super) async fn check_update(
+        &self,
+        old: &StoredObject,
+        new: &StoredObject,
+    ) -> StorageResult<()> {
+        allowed(self.admits(&self.objects.change, old).await?)?;
+        allowed(self.admits(&self.objects.changed, new).await?)
     }
 
-    /// Whether the caller may delete an object.
-    pub(super) fn deletes(&self, old: &StoredObject) -> StorageResult<bool> {
-        admits(&self.objects.delete, old)
+    /// Whether the caller may delete an object, which requires reading it.
+    pub(super) async fn deletes(&self, old: &StoredObject) -> StorageResult<bool> {
+        let is_deletable = self.admits(&self.objects.delete, old).await?;
+        Ok(self.admits(&self.objects.read, old).await? && is_deletable)
     }
-}
 
-fn admits(access: &DocumentAccess, object: &StoredObject) -> StorageResult<bool> {
-    Ok(access.admits(&object.body()?)?)
+    async fn admits(&self, access: &ObjectAccess, object: &StoredObject) -> StorageResult<bool> {
+        let access = access.as_ref().map_err(QueryError::clone)?;
+        let body = object.body()?;
+        Ok(match &self.runner {
+            Some((state, caller)) => state.test_access(Some(caller), access, &body).await?,
+            None => access.admits(&body)?,
+        })
+    }
 }
 
 fn allowed(allowed: bool) -> StorageResult<()> {

@@ -102,7 +102,7 @@ impl FileAccess {
         text: String,
     ) -> StorageResult<NameMatches> {
         let (view, rights) = self.read().await?;
-        let (bucket, readable) = (bucket_in(&view, bucket)?.id, rights.readable());
+        let (bucket, readable) = (bucket_in(&view, bucket)?.id, rights.readable()?);
         let searching = self.state.blocking_of(self.caller.as_ref(), move |expired| {
             let scan = ObjectScan { view: &view, readable: &readable, bucket: &bucket, expired };
             let mut found = NameMatches::default();

@@ -236,9 +236,9 @@ impl FileAccess {
             return Err(StorageFailure::too_large(bytes_max));
         }
         let existing = object_in(&view, &bucket.id, name)?;
-        check_rights(&rights, &new, existing.as_ref(), begun.properties.upsert, None)?;
+        check_rights(&rights, &new, existing.as_ref(), begun.properties.upsert, None).await?;
         // They are decided with the write; here they spare the client a body sent for nothing.
-        begun.properties.conditions.check_as(&rights, &bucket, existing.as_ref())?;
+        begun.properties.conditions.check_as(&rights, &bucket, existing.as_ref()).await?;
         if let Some(quota) = bucket.quota_bytes
             && bucket.bytes.saturating_add(begun.properties.size.unwrap_or(0)) > quota
             && !begun.properties.upsert

@@ -23,13 +23,16 @@ use crate::credential::{AccessOperation, Principal};
 use crate::error::Error;
 use crate::filter::Filter;
 use crate::matcher::FilterMatcher;
-use crate::policy::{self, DocumentAccess, PolicySide, TrialOutcome, check_document};
+use crate::policy::{self, AccessPath, DocumentAccess, PolicySide, TrialOutcome, check_document};
 use crate::state::record::{DocumentRecord, HistoryRecord};
 use crate::state::{DOC, HISTORY, keys};
 use crate::work::WorkMeter;
 
 /// Steps that it costs to resolve one policy for a caller.
 const POLICY_STEPS: usize = 10_000;
+
+/// A collection, how it is reached, an operation, and whether the access is for `check`.
+type AccessKey = (u32, AccessPath, AccessOperation, bool);
 
 /// A caller that policies bind.
 pub(super) struct PolicyGuard<'w> {
@@ -39,8 +42,10 @@ pub(super) struct PolicyGuard<'w> {
     services: Option<Vec<String>>,
     /// The command's work budget.
     pub(super) meter: &'w WorkMeter<'w>,
-    /// Access that is already resolved, by collection, operation and whether it is for `check`.
-    known: RefCell<HashMap<(u32, AccessOperation, bool), Rc<DocumentAccess>>>,
+    /// Access that is already resolved.
+    known: RefCell<HashMap<AccessKey, Rc<DocumentAccess>>>,
+    /// The documents that the caller writes must also pass its read policies.
+    pub(super) is_read_back: Cell<bool>,
     /// The lookups that `known` rests on.
     lookups: LookupCache,
     /// The documents that the caller has named.
@@ -66,6 +71,7 @@ impl<'w> PolicyGuard<'w> {
             services,
             meter,
             known: RefCell::default(),
+            is_read_back: Cell::new(false),
             lookups: LookupCache::default(),
             named: RefCell::default(),
             is_settling: Cell::new(false),
@@ -107,8 +113,19 @@ impl<'w> PolicyGuard<'w> {
         operation: AccessOperation,
         side: PolicySide,
     ) -> Result<Rc<DocumentAccess>, DecideError> {
+        self.resolve_access(overlay, (to, AccessPath::Direct), operation, side)
+    }
+
+    /// As [`Self::access`], for a collection that is reached by `path`.
+    pub(super) fn resolve_access(
+        &self,
+        overlay: &Overlay,
+        (to, path): (&TargetCollection, AccessPath),
+        operation: AccessOperation,
+        side: PolicySide,
+    ) -> Result<Rc<DocumentAccess>, DecideError> {
         self.follow_statement(overlay)?;
-        let key = (to.id, operation, side == PolicySide::After);
+        let key = (to.id, path, operation, side == PolicySide::After);
         if let Some(known) = self.known.borrow().get(&key) {
             return Ok(known.clone());
         }
@@ -116,7 +133,7 @@ impl<'w> PolicyGuard<'w> {
             return Ok(Rc::new(DocumentAccess::Closed));
         };
         let lookup = StatementLookup { overlay, cache: &self.lookups, meter: self.meter };
-        let rules = policies.rules(self.who, operation, side, self.now_ms, &lookup)?;
+        let rules = policies.resolve(path, self.who, (operation, side), self.now_ms, &lookup)?;
         self.meter.spend(rules.count() * POLICY_STEPS)?;
         let access = Rc::new(rules.access());
         self.known.borrow_mut().insert(key, access.clone());
@@ -303,7 +320,11 @@ impl OverlayWriter<'_> {
         if guard.access(self.overlay, to, operation, PolicySide::After)?.is_closed() {
             return Err(guard.closed(to, operation));
         }
-        let outcome = guard.check(self.overlay, to, (operation, PolicySide::After), body)?;
+        let mut outcome = guard.check(self.overlay, to, (operation, PolicySide::After), body)?;
+        if outcome == TrialOutcome::Allowed && guard.is_read_back.get() {
+            let read = (AccessOperation::Select, PolicySide::Before);
+            outcome = guard.check(self.overlay, to, read, body)?;
+        }
         if outcome == TrialOutcome::Allowed {
             return guard.check_file_names(self.overlay, to, id, body);
         }

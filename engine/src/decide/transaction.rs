@@ -31,6 +31,9 @@ pub(super) fn transact(
     transaction: &Transaction,
     target: CollectionLookup,
 ) -> Result<OperationDecision, DecideError> {
+    if let Some(guard) = writer.guard {
+        guard.is_read_back.set(transaction.is_read_back);
+    }
     let mut operations = stage(writer, transaction, target)?;
     let place = |stop: DecideError| {
         stop.with_index_of_document(|id| {
@@ -39,7 +42,7 @@ pub(super) fn transact(
     };
     references::settle(writer).map_err(place)?;
     end_statement(writer, transaction, transaction.operations.len())?;
-    for operated in &mut operations {
+    for operated in operations.iter_mut().filter(|_| !transaction.is_read_back) {
         as_it_ends(writer, operated)?;
     }
     writer.finish(outcome::Result::Transacted(proto::Transacted { operations })).map_err(place)

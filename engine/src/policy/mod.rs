@@ -63,6 +63,9 @@ pub const NESTED_LISTS: &str = "A nested `$from` lookup";
 /// What [`has_predicates`] finds, as a refusal of it begins.
 pub const SQL_PREDICATES: &str = "A policy with a `$sql` predicate";
 
+/// The restrictive policy that closes a table outside `public` to everything but SQL.
+pub const UNEXPOSED_POLICY: &str = "schema is not exposed";
+
 /// The system collections whose policies an operator may set, for the services that ask them.
 pub const SYSTEM_COLLECTIONS: [&str; 2] = ["_objects", "_messages"];
 
@@ -116,6 +119,22 @@ pub enum PolicySide {
     After,
 }
 
+/// How a caller reaches a collection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum AccessPath {
+    /// A request names it, or SQL that [`UNEXPOSED_POLICY`] applies to as well.
+    Direct,
+    /// SQL names it as a table outside `public`.
+    Internal,
+}
+
+impl AccessPath {
+    /// The path of SQL that names `table`.
+    pub(crate) fn of(table: &crate::sql::MappedTable) -> Self {
+        if table.table.definition.schema == "public" { Self::Direct } else { Self::Internal }
+    }
+}
+
 /// Access of a caller to the documents of a collection.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DocumentAccess {
@@ -146,6 +165,11 @@ impl DocumentAccess {
     /// Why one of its predicates has failed, if one has.
     pub fn find_failure(&self) -> Option<QueryError> {
         self.with_predicates()?.find_failure()
+    }
+
+    /// Whether testing a document runs SQL, which must not happen on a request's thread.
+    pub fn runs_sql(&self) -> bool {
+        self.with_predicates().is_some()
     }
 
     /// Its filter, if that has predicates.
@@ -296,8 +320,19 @@ impl CollectionPolicies {
         self.all.iter().any(|policy| policy.has_predicates || !policy.listed.is_empty())
     }
 
-    /// Whether the predicates of `policy` need not run, because another policy opens everything.
-    /// PostgreSQL then calls no function either, but still reports a recursive subquery.
+    /// Whether one of them has a SQL predicate.
+    pub fn run_sql(&self) -> bool {
+        self.all.iter().any(|policy| policy.has_predicates)
+    }
+
+    /// Whether a permissive policy applies to `who` and `operation`.
+    pub(crate) fn can_open(&self, who: &Principal, operation: AccessOperation) -> bool {
+        self.all.iter().any(|it| !it.definition.restrictive && it.is_for(operation, who))
+    }
+
+    /// Whether the predicates of `policy` need not run, because another policy opens everything or
+    /// none opens anything. PostgreSQL then calls no function either, but in the first case still
+    /// reports a recursive subquery.
     fn is_redundant(
         &self,
         policy: &ParsedPolicy,
@@ -311,8 +346,10 @@ impl CollectionPolicies {
                 && other.template(side).as_object().is_some_and(<[_]>::is_empty)
         };
         let can_have_subquery = |source: &str| source.to_ascii_lowercase().contains("from");
-        !policy.definition.restrictive
-            && self.all.iter().any(opens_all)
+        if policy.definition.restrictive {
+            return !self.can_open(who, operation);
+        }
+        self.all.iter().any(opens_all)
             && !list_predicates(policy.template(side)).into_iter().any(can_have_subquery)
     }
 
@@ -336,13 +373,29 @@ impl CollectionPolicies {
         now_ms: u64,
         lookup: &L,
     ) -> Result<EffectivePolicies<'_>, L::Error> {
+        self.resolve(AccessPath::Direct, who, (operation, side), now_ms, lookup)
+    }
+
+    /// As [`Self::rules`], for a collection that is reached by `path`.
+    pub(crate) fn resolve<L: MembershipLookup>(
+        &self,
+        path: AccessPath,
+        who: &Principal,
+        (operation, side): (AccessOperation, PolicySide),
+        now_ms: u64,
+        lookup: &L,
+    ) -> Result<EffectivePolicies<'_>, L::Error> {
         let scope = PolicyScope {
             variables: PolicyVariables::of(who, now_ms),
             lookup,
             failure: RefCell::default(),
         };
         let mut rules = EffectivePolicies { permissive: Vec::new(), restrictive: Vec::new() };
-        for policy in self.all.iter().filter(|policy| policy.is_for(operation, who)) {
+        let applicable = self.all.iter().filter(|policy| policy.is_for(operation, who));
+        if path == AccessPath::Direct && applicable.clone().any(|policy| policy.hides_schema()) {
+            return Ok(rules);
+        }
+        for policy in applicable.filter(|policy| !policy.hides_schema()) {
             let template = policy.template(side);
             if policy.has_predicates && self.is_redundant(policy, who, operation, side) {
                 continue;
@@ -380,6 +433,13 @@ impl CollectionPolicies {
 }
 
 impl ParsedPolicy {
+    fn hides_schema(&self) -> bool {
+        let definition = &self.definition;
+        definition.restrictive
+            && definition.name == UNEXPOSED_POLICY
+            && definition.using[..] == br#"{"id":{"$in":[]}}"#[..]
+    }
+
     fn template(&self, side: PolicySide) -> &Value {
         match side {
             PolicySide::Before => &self.using,

@@ -10,7 +10,7 @@ use aerodb_sql::{
 };
 
 use super::predicates::{PredicateRun, PredicateScope, fail_policy};
-use super::{DocumentAccess, PolicySide};
+use super::{AccessPath, DocumentAccess, PolicySide};
 use crate::credential::AccessOperation;
 use crate::filter::Filter;
 use crate::sql::{self, MappedTable, ScanError};
@@ -86,10 +86,12 @@ impl<'a> LookupHost<'a> {
         if let Some(known) = self.scope.lookups.lock().get(&table.id()) {
             return Ok(known.clone());
         }
-        let access = match self.run.scans.catalog().policies(table.id()) {
+        let catalog = self.run.scans.catalog();
+        sql::check_privilege(catalog, &table.collection, &caller.who, select)?;
+        let (path, checked) = (AccessPath::of(table), (select, PolicySide::Before));
+        let access = match catalog.policies(table.id()) {
             Some(policies) => self.with_nested_run(meter, |run| {
-                let rules =
-                    policies.rules(&caller.who, select, PolicySide::Before, caller.now_ms, run)?;
+                let rules = policies.resolve(path, &caller.who, checked, caller.now_ms, run)?;
                 run.charge(rules.count() as u64 * POLICY_STEPS);
                 Ok(rules.access())
             })?,

@@ -1,10 +1,12 @@
 //! The caller as SQL sees it, and its access to tables before policies apply.
 
+use aerodb_proto::SqlClosedAccess;
 use aerodb_sql::{SqlCaller, SqlError, SqlResult};
 
 use super::errors::{unsupported, with_hint};
 use super::tables::{MappedTable, TableKind};
 use super::values::to_sql_json;
+use crate::catalog::Catalog;
 use crate::credential::{AccessOperation, Principal};
 use crate::json::Value;
 use crate::policy::{ANON, AUTHENTICATED, DocumentAccess, PolicyVariables};
@@ -92,4 +94,59 @@ pub(crate) fn decide_access(
 
 pub(super) fn refuse_object_write() -> SqlError {
     unsupported("SQL cannot change storage.objects", "Use the storage API at /storage/v1.")
+}
+
+/// How PostgreSQL responds to `operation`, if that is known and no policy opens it to `who`.
+fn find_closed_access<'c>(
+    catalog: &'c Catalog,
+    collection: &str,
+    who: &Principal,
+    operation: AccessOperation,
+) -> Option<&'c SqlClosedAccess> {
+    let roles = match who {
+        Principal::Anonymous => [ANON; 2],
+        Principal::User(user) if who.is_bound_by_policies() => [user.role.as_str(), AUTHENTICATED],
+        _ => return None,
+    };
+    let known = &catalog.sql_definitions()?.closed_access;
+    let policies = catalog.get(collection).and_then(|found| catalog.policies(found.id));
+    if policies.is_some_and(|policies| policies.can_open(who, operation)) {
+        return None;
+    }
+    roles.into_iter().find_map(|role| {
+        known.iter().find(|closed| {
+            closed.collection == collection
+                && closed.role == role
+                && closed.operations.iter().any(|name| name == operation.name())
+        })
+    })
+}
+
+/// Fails if PostgreSQL rejects `operation` on `collection` before it reads a row.
+///
+/// # Errors
+/// `42501` if `who` lacks a privilege on the table or on something that its policies use, and
+/// `42P17` if these are recursive.
+pub fn check_privilege(
+    catalog: &Catalog,
+    collection: &str,
+    who: &Principal,
+    operation: AccessOperation,
+) -> SqlResult<()> {
+    match find_closed_access(catalog, collection, who, operation) {
+        Some(closed) if !closed.sqlstate.is_empty() => {
+            Err(SqlError::new(&closed.sqlstate, closed.message.clone()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether `who` has the privilege for an update or delete, but no policy allows it for any row.
+pub fn affects_no_rows(
+    catalog: &Catalog,
+    collection: &str,
+    who: &Principal,
+    operation: AccessOperation,
+) -> bool {
+    find_closed_access(catalog, collection, who, operation).is_some_and(|it| it.sqlstate.is_empty())
 }

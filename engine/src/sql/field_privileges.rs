@@ -7,7 +7,7 @@ use crate::catalog::Catalog;
 use crate::credential::{AccessOperation, Principal};
 use crate::field_access::FieldAccess;
 
-/// Fails with `42501` unless `who` can use all fields of a statement.
+/// Fails with `42501` unless `who` can use all tables and fields of a statement.
 pub(crate) fn authorize_fields(
     catalog: &Catalog,
     schema: &SqlSchema,
@@ -26,6 +26,7 @@ pub(crate) fn authorize_fields(
             Some(RowOperation::Update) => AccessOperation::Update,
             Some(RowOperation::Delete) => continue,
         };
+        super::check_privilege(catalog, &table.collection, who, operation)?;
         let access = FieldAccess::of(collection, who, operation);
         if access.is_all() {
             continue;

@@ -81,7 +81,7 @@ impl StateView {
         at_once(self.in_memory().get_many_at(collection, ids, revision))
     }
 
-    /// What [`StateView::admits_latest`] says; `None` if the disk is needed for that.
+    /// What [`StateView::admits_latest`] says; `None` if that needs the disk or runs SQL.
     ///
     /// # Errors
     /// As [`StateView::admits_latest`].
@@ -91,6 +91,9 @@ impl StateView {
         collection: &Collection,
         id: &str,
     ) -> Result<Option<bool>, QueryError> {
+        if access.runs_sql() {
+            return Ok(None);
+        }
         at_once(self.in_memory().admits_latest(access, collection, id))
     }
 

@@ -14,7 +14,7 @@ use crate::date_time::InCollection;
 use crate::filter::{FILTER_LIST_LEN_MAX, MembershipQuery, PredicateOutcome};
 use crate::json::Value;
 use crate::policy::{
-    CollectionPolicies, DocumentAccess, MembershipLookup, PolicyResult, PolicySide,
+    AccessPath, CollectionPolicies, DocumentAccess, MembershipLookup, PolicyResult, PolicySide,
 };
 use crate::projection::Projection;
 
@@ -34,6 +34,17 @@ impl StateView {
         side: PolicySide,
         now_ms: u64,
     ) -> Result<DocumentAccess, QueryError> {
+        self.resolve_access(AccessPath::Direct, collection, who, (operation, side), now_ms)
+    }
+
+    pub(super) fn resolve_access(
+        &self,
+        path: AccessPath,
+        collection: &Collection,
+        who: &Principal,
+        (operation, side): (AccessOperation, PolicySide),
+        now_ms: u64,
+    ) -> Result<DocumentAccess, QueryError> {
         if !who.is_bound_by_policies() {
             // All users' own collections are open to a scoped key that names none, and to
             // operators. Those of the system have what signs in: only owners may read them.
@@ -47,7 +58,36 @@ impl StateView {
         let Some(policies) = self.catalog.policies(collection.id) else {
             return Ok(DocumentAccess::Closed);
         };
-        Ok(policies.rules(who, operation, side, now_ms, self)?.access())
+        Ok(policies.resolve(path, who, (operation, side), now_ms, self)?.access())
+    }
+
+    /// Fails as [`crate::sql::check_privilege`] does.
+    ///
+    /// # Errors
+    /// If PostgreSQL rejects the operation before it reads a row.
+    pub fn check_privilege(
+        &self,
+        collection: &str,
+        who: &Principal,
+        operation: AccessOperation,
+    ) -> Result<(), QueryError> {
+        crate::sql::check_privilege(&self.catalog, collection, who, operation)
+            .map_err(|error| QueryError::Policy(Box::new(crate::sql::to_refusal(&error))))
+    }
+
+    /// See [`crate::sql::affects_no_rows`].
+    pub fn affects_no_rows(
+        &self,
+        collection: &str,
+        who: &Principal,
+        operation: AccessOperation,
+    ) -> bool {
+        crate::sql::affects_no_rows(&self.catalog, collection, who, operation)
+    }
+
+    /// Whether [`StateView::access`] may run SQL.
+    pub fn policies_run_sql(&self, collection: &Collection) -> bool {
+        self.catalog.policies(collection.id).is_some_and(|policies| policies.run_sql())
     }
 
     /// Whether `access` admits the document `id` as it is now, or as it last was if it is deleted.

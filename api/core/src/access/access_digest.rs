@@ -39,11 +39,12 @@ impl DocumentReader<'_> {
             let who = caller.who(view)?;
             let now_ms = self.state.now_ms();
             let now_ms = now_ms - now_ms % TIME_STEP_MS;
+            let runs_sql = view.policies_run_sql(collection);
             let (view, collection) = (view.clone(), collection.clone());
             let (operation, side) = (AccessOperation::Select, PolicySide::Before);
             // This may read memberships from disk.
             let looking = move || view.access(&collection, &who, operation, side, now_ms);
-            self.state.fetching(looking).await?
+            self.state.run_policies(Some(caller), runs_sql, looking).await?
         } else {
             DocumentAccess::Open
         };

@@ -170,7 +170,8 @@ async fn read_policy_filter(
     caller: &Caller,
     collection: &Arc<Collection>,
 ) -> Result<Option<Filter>, Problem> {
-    match state.access(caller.who(view)?, view, collection, AccessOperation::Select).await? {
+    let who = caller.who(view)?;
+    match state.access((caller, who), view, collection, AccessOperation::Select).await? {
         DocumentAccess::Open => Ok(None),
         DocumentAccess::Where(filter) => Ok(Some(filter.detach_predicates())),
         DocumentAccess::Closed => {
@@ -206,8 +207,9 @@ pub async fn system_access(
             } else {
                 PolicySide::Before
             };
-            let now_ms = state.now_ms();
-            state.fetching(move || view.access(&collection, &who, operation, side, now_ms)).await
+            let (now_ms, runs_sql) = (state.now_ms(), view.policies_run_sql(&collection));
+            let resolve = move || view.access(&collection, &who, operation, side, now_ms);
+            state.run_policies(Some(caller), runs_sql, resolve).await
         }
         None if !who.is_bound_by_policies() && who.may(operation, name) => Ok(DocumentAccess::Open),
         None => Ok(DocumentAccess::Closed),

@@ -30,6 +30,7 @@ use std::time::{Duration, Instant};
 
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::field_access::FieldAccess;
+use aerodb_engine::filter::Filter;
 use aerodb_engine::policy::DocumentAccess;
 use aerodb_engine::view::{
     CountMode, DocumentPage, ListQuery, QueryCost, QueryError, QueryPlan, StoredDocument,
@@ -109,7 +110,7 @@ async fn is_open(
     let found = view.collection(collection).ok_or_else(|| caller.no_collection(collection))?;
     let who = caller.who(view)?;
     for operation in operations {
-        if !state.access(who.clone(), view, &found, *operation).await?.is_closed() {
+        if !state.access((caller, who.clone()), view, &found, *operation).await?.is_closed() {
             return Ok(());
         }
     }
@@ -123,6 +124,7 @@ async fn is_open(
 /// it does.
 async fn is_visible_now(
     state: &ApiState,
+    caller: Option<&Caller>,
     (view, collection, access): (&Arc<StateView>, &Arc<proto::Collection>, &DocumentAccess),
     id: &str,
 ) -> Result<bool, Problem> {
@@ -131,7 +133,21 @@ async fn is_visible_now(
     }
     let (view, collection, access, id) =
         (view.clone(), collection.clone(), access.clone(), id.to_owned());
-    state.fetching(move || view.admits_latest(&access, &collection, &id)).await
+    let runs_sql = access.runs_sql();
+    state
+        .run_policies(caller, runs_sql, move || view.admits_latest(&access, &collection, &id))
+        .await
+}
+
+/// The stored documents that the policies' `filter` admits.
+fn keep_matching(filter: &Filter, documents: Vec<Bytes>) -> Result<Vec<Bytes>, QueryError> {
+    let (mut matcher, mut kept) = (FilterMatcher::new(filter), Vec::with_capacity(documents.len()));
+    for document in documents {
+        if matcher.matches(&document)? {
+            kept.push(document);
+        }
+    }
+    filter.find_failure().map_or(Ok(kept), Err)
 }
 
 /// Reads one collection at one revision, with a caller's policies applied.
@@ -197,7 +213,8 @@ impl<'a> DocumentReader<'a> {
         let reading = &mut documents.reading;
         if reading.is_bound {
             let who = caller.who(&reading.view)?;
-            let access = state.access(who, &reading.view, &reading.collection, operation).await?;
+            let access =
+                state.access((caller, who), &reading.view, &reading.collection, operation).await?;
             if access.is_closed() {
                 return Err(caller.operation_denied(operation, collection).at(reading.at));
             }
@@ -253,7 +270,8 @@ impl<'a> DocumentReader<'a> {
         match (&self.reading.access, &found) {
             (DocumentAccess::Open, _) | (_, None) => Ok(found),
             (access, Some(document)) => {
-                let is_visible = access.admits(&document.body)?
+                let caller = self.caller.as_ref();
+                let is_visible = self.state.test_access(caller, access, &document.body).await?
                     && (!self.reads_former_versions() || self.is_visible_now(id).await?);
                 Ok(found.filter(|_| is_visible))
             }
@@ -269,7 +287,7 @@ impl<'a> DocumentReader<'a> {
     /// Whether the caller can read the current version of document `id`.
     async fn is_visible_now(&self, id: &str) -> Result<bool, Problem> {
         let CollectionView { view, collection, access, .. } = &self.reading;
-        is_visible_now(self.state, (view, collection, access), id).await
+        is_visible_now(self.state, self.caller.as_ref(), (view, collection, access), id).await
     }
 
     /// Returns the readable documents among `ids`, in the same order.
@@ -301,14 +319,12 @@ impl<'a> DocumentReader<'a> {
         match access {
             DocumentAccess::Open => {}
             DocumentAccess::Closed => found.clear(),
-            DocumentAccess::Where(filter) => {
-                let mut matcher = FilterMatcher::new(filter);
-                let matches = found.iter().map(|document| matcher.matches(document));
-                let mut matches =
-                    matches.collect::<Result<Vec<_>, _>>().map_err(QueryError::from)?.into_iter();
-                found.retain(|_| matches.next() == Some(true));
-                filter.find_failure().map_or(Ok(()), Err)?;
+            DocumentAccess::Where(filter) if filter.has_predicates() => {
+                let (filter, caller) = (filter.clone(), self.caller.as_ref());
+                let keep = move || keep_matching(&filter, found);
+                found = self.state.run_policies(caller, true, keep).await?;
             }
+            DocumentAccess::Where(filter) => found = keep_matching(filter, found)?,
         }
         found.iter_mut().for_each(|document| self.fields.mask(document));
         if let Some(audited) = &self.audited {

@@ -160,8 +160,12 @@ impl PageWalker {
             // Policies may have changed since the previous page.
             self.state.check_age(&self.caller).await?;
             let who = self.caller.who(&view)?;
-            let access =
-                self.state.access(who, &view, &collection, AccessOperation::Select).await?;
+            let (current, read, now_ms) = (view.clone(), collection.clone(), self.state.now_ms());
+            let (select, side) =
+                (AccessOperation::Select, aerodb_engine::policy::PolicySide::Before);
+            // The page's query permit covers the predicates too.
+            let resolve = move || current.access(&read, &who, select, side, now_ms);
+            let access = self.state.fetching(resolve).await?;
             if access.is_closed() {
                 return Err(self
                     .caller

@@ -160,11 +160,16 @@ impl CallerWriter<'_> {
     /// Submits `op` to the leader.
     pub(super) async fn submit(&self, op: Op) -> Result<proto::Outcome, Problem> {
         let (idempotency, minimal) = (self.key.clone(), self.minimal);
+        // The leader has applied the read policies then. A retry may come after they have changed.
+        let is_checked =
+            self.key.is_none() && matches!(&op, Op::Transaction(it) if it.is_read_back);
         let command = proto::Command { idempotency, minimal, op: Some(op), ..Default::default() };
         let mut outcome = self.state.submit_unmasked(self.caller, command).await?;
         if self.caller.is_bound_by_policies() && outcome.documents_mut().next().is_some() {
             // Boxed to keep the future small for service keys, which send most requests.
-            Box::pin(self.hide_unreadable(&mut outcome)).await;
+            if !is_checked {
+                Box::pin(self.hide_unreadable(&mut outcome)).await;
+            }
             // The outcome of a retry was recorded under the field policies of the first attempt.
             if outcome.may_hide_fields || self.key.is_some() {
                 Box::pin(mask_outcome(self.state, self.caller, &mut outcome)).await;
@@ -230,18 +235,24 @@ impl CallerWriter<'_> {
         }
         let mut hidden = BTreeSet::new();
         let mut visible = Vec::new();
-        for (at, (id, document)) in outcome.documents_mut().enumerate() {
-            match known.get(&id) {
-                Some((_, access)) if access.admits(&document.body).unwrap_or(false) => {
-                    visible.push((at, id, document.id.clone()));
-                }
-                _ => drop(hidden.insert(at)),
+        let documents = outcome.documents_mut().map(|(id, document)| (id, document.clone()));
+        let documents: Vec<_> = documents.collect();
+        for (at, (id, document)) in documents.into_iter().enumerate() {
+            if let Some((_, access)) = known.get(&id)
+                && let Ok(true) =
+                    self.state.test_access(Some(self.caller), access, &document.body).await
+            {
+                visible.push((at, id, document.id));
+            } else {
+                hidden.insert(at);
             }
         }
         // Only the response to an idempotent retry can contain earlier versions.
         for (at, collection, id) in visible.into_iter().filter(|_| self.key.is_some()) {
             let Some((collection, access)) = known.get(&collection) else { continue };
-            let is_visible = is_visible_now(self.state, (view, collection, access), &id).await;
+            let is_visible =
+                is_visible_now(self.state, Some(self.caller), (view, collection, access), &id)
+                    .await;
             if !is_visible.unwrap_or(false) {
                 hidden.insert(at);
             }
@@ -256,8 +267,11 @@ impl CallerWriter<'_> {
     ) -> Option<(Arc<proto::Collection>, DocumentAccess)> {
         let collection = view.collection_by_id(collection)?;
         let who = self.caller.who(view).ok()?;
-        let access =
-            self.state.access(who, view, &collection, AccessOperation::Select).await.ok()?;
+        let access = self
+            .state
+            .access((self.caller, who), view, &collection, AccessOperation::Select)
+            .await
+            .ok()?;
         Some((collection, access))
     }
 

@@ -497,31 +497,61 @@ impl ApiState {
         let access = match who.filter(|_| is_bound) {
             // Boxed to keep the future small for service keys, which send most requests.
             Some(who) => {
-                Box::pin(self.access(who, &view, &collection, AccessOperation::Select)).await?
+                let select = AccessOperation::Select;
+                Box::pin(self.access((caller, who), &view, &collection, select)).await?
             }
             None => DocumentAccess::Open,
         };
         Ok(CollectionView { view, collection, at, access, is_bound })
     }
 
-    /// Evaluates which existing documents `who` can perform `operation` on.
+    /// Evaluates which existing documents `caller`, who is `who` in `view`, can perform `operation`
+    /// on. Predicates wait for a query permit, so the caller must not hold one.
     pub async fn access(
         &self,
-        who: Principal,
+        (caller, who): (&Caller, Principal),
         view: &Arc<StateView>,
         collection: &Arc<proto::Collection>,
         operation: AccessOperation,
     ) -> Result<DocumentAccess, Problem> {
         let now_ms = self.now_ms();
         if who.is_bound_by_policies() && view.policies_look_elsewhere(collection) {
+            let runs_sql = view.policies_run_sql(collection);
             let (view, collection) = (view.clone(), collection.clone());
-            return self
-                .fetching(move || {
-                    view.access(&collection, &who, operation, PolicySide::Before, now_ms)
-                })
-                .await;
+            let resolve =
+                move || view.access(&collection, &who, operation, PolicySide::Before, now_ms);
+            return self.run_policies(Some(caller), runs_sql, resolve).await;
         }
         Ok(view.access(collection, &who, operation, PolicySide::Before, now_ms)?)
+    }
+
+    /// Runs `work`, which evaluates policies, on a thread that can block. If it `runs_sql`, it is a
+    /// query and counts against the caller's share of the query threads.
+    pub async fn run_policies<T: Send + 'static>(
+        &self,
+        caller: Option<&Caller>,
+        runs_sql: bool,
+        work: impl FnOnce() -> Result<T, QueryError> + Send + 'static,
+    ) -> Result<T, Problem> {
+        if runs_sql {
+            Box::pin(self.blocking_of(caller, move |_| work())).await
+        } else {
+            self.fetching(work).await
+        }
+    }
+
+    /// Whether `access` admits a stored document.
+    pub async fn test_access(
+        &self,
+        caller: Option<&Caller>,
+        access: &DocumentAccess,
+        body: &bytes::Bytes,
+    ) -> Result<bool, Problem> {
+        if !access.runs_sql() {
+            return Ok(access.admits(body)?);
+        }
+        let (access, body) = (access.clone(), body.clone());
+        self.run_policies(caller, true, move || access.admits(&body)).await
     }
 
     /// Submits `op` for `caller`. A rejected write is returned as an error.

@@ -113,6 +113,12 @@ impl RuleScope<'_> {
                     _ => Formula::NEVER,
                 })
             }
+            // A claim that is null, an array or an object differs from every value of a filter.
+            (PolicyOperand::Variable(_, true), PolicyOperand::Constant(_))
+                if self.is_exact && comparison != Comparison::Equal =>
+            {
+                Err(Refusal::new(whole, "the claim may not be a string"))
+            }
             (PolicyOperand::Variable(name, may_lack), PolicyOperand::Constant(text))
                 if name != "$now" =>
             {

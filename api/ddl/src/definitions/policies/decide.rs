@@ -7,7 +7,7 @@ use sqlparser::ast::{BinaryOperator, Expr, InTarget, UnaryOperator, Value as Lit
 use super::coalesce::is_never_null;
 use super::compare::{Comparison, about_caller};
 use super::formula::{FieldCondition, Formula};
-use super::operands::PolicyOperand;
+use super::operands::{PolicyOperand, is_plain_text};
 use super::scope::{Refusal, RuleScope};
 use crate::definitions::columns::ColumnKind;
 use crate::definitions::sql::bare;
@@ -122,6 +122,13 @@ impl RuleScope<'_> {
                     Formula::ALWAYS
                 }
             }
+            // A filter also tests the elements of an array.
+            PolicyOperand::Column(column)
+                if self.is_exact
+                    && matches!(column.kind, ColumnKind::Array(_) | ColumnKind::Json) =>
+            {
+                return Err(Refusal::new(value, "a filter cannot test this value for null"));
+            }
             PolicyOperand::Column(column) if column.row == row => {
                 Formula::test(&column.field, test)
             }
@@ -180,7 +187,7 @@ impl RuleScope<'_> {
         {
             if let Some((scope, query)) = self.query_behind(query)? {
                 let linked = self.operand(other)?;
-                return scope.look_up(query, Some((&linked, comparison)), true, row);
+                return scope.look_up_value(query, (&linked, comparison), row);
             }
         }
         let (left, right) = (self.operand(left)?, self.operand(right)?);
@@ -356,6 +363,7 @@ impl RuleScope<'_> {
         };
         if column.row != row
             || column.kind != ColumnKind::Text
+            || (self.is_exact && !is_plain_text(&column.sql_type, self.facts.schema))
             || text.is_empty()
             || text.contains(['%', '_', '\\'])
         {

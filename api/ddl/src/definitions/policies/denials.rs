@@ -1,45 +1,76 @@
-//! Policies that use a function or table for which the caller has no privilege. PostgreSQL then
-//! fails the whole statement, whatever the other policies allow.
+//! Policies that are recursive, or use a function or table for which the caller has no privilege.
+//! PostgreSQL then fails the whole statement, whatever the other policies allow.
 
 use super::DatabaseFacts;
+use super::closed_access::{DENIED, RECURSIVE};
 use super::functions::invoker_query;
 use super::grants::TableAccess;
-use super::lookup::is_for;
+use super::recursion::{find_recursion, list_conditions, list_read_tables, list_sides};
 use crate::definitions::routines::{find_routines, may_execute, may_use_schema};
-use crate::definitions::tokens::{TokenCursor, WrittenName, tokenize};
+use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::{AccessRestriction, PolicyStatement, ROW_OPERATIONS, TableSchema};
 
 /// How deep functions and the policies of other tables are followed. The translation of policies
 /// stops at the same depth.
 const DEPTH_MAX: usize = 4;
 
-/// The operations on a table that fail for a role with "permission denied".
-pub(super) fn denied_policies(
+/// Operations that PostgreSQL fails for a role because of a table's policies.
+pub(super) struct PolicyFailure {
+    pub(super) restriction: AccessRestriction,
+    pub(super) sqlstate: &'static str,
+    /// PostgreSQL's message.
+    pub(super) message: String,
+}
+
+/// A privilege that a policy needs.
+struct MissingPrivilege {
+    /// What it is a privilege on, such as `table notes`.
+    object: String,
+    reason: String,
+}
+
+/// The operations on a table that its policies fail for a role.
+pub(super) fn list_policy_failures(
     facts: &DatabaseFacts<'_>,
     table: &TableSchema,
     access: &TableAccess,
     role: &str,
-) -> Vec<AccessRestriction> {
-    let mut found: Vec<AccessRestriction> = Vec::new();
+) -> Vec<PolicyFailure> {
+    let mut found: Vec<PolicyFailure> = Vec::new();
     let mut search = DenialSearch { facts, role, visited: Vec::new() };
-    for operation in ROW_OPERATIONS.into_iter().filter(|one| access.has_privilege(role, one)) {
+    for operation in ROW_OPERATIONS {
         search.visited.clear();
-        let Some((policy, reason)) = search.in_policies(table, operation, 0) else { continue };
-        let subject = format!("policy {:?}", policy.name);
-        match found.iter_mut().find(|known| known.subject == subject && known.reason == reason) {
-            Some(known) => known.operations.push(operation),
-            None => found.push(AccessRestriction {
-                operations: vec![operation],
-                role: Some(role.to_owned()),
-                subject,
-                reason,
-                advice:
-                    "PostgreSQL also rejects these requests; write a policy if these callers need \
-                     access"
-                        .to_owned(),
-                place: policy.place.clone(),
-            }),
+        let recursion =
+            facts.has_interpreter().then(|| find_recursion(facts, table, role, operation));
+        let (subject, place, reason, sqlstate, message) = if let Some(Some(at)) = recursion {
+            let name = &at.name;
+            let reason = format!("the subqueries of the policies of {name} lead back to it");
+            let message = format!("infinite recursion detected in policy for relation \"{name}\"");
+            ("recursive policies".to_owned(), &table.place, reason, RECURSIVE, message)
+        } else if access.has_privilege(role, operation)
+            && let Some((policy, missing)) = search.in_policies(table, operation, 0)
+        {
+            let message = format!("permission denied for {}", missing.object);
+            (format!("policy {:?}", policy.name), &policy.place, missing.reason, DENIED, message)
+        } else {
+            continue;
+        };
+        let mut known = found.iter_mut().map(|failure| &mut failure.restriction);
+        if let Some(known) = known.find(|it| it.subject == subject && it.reason == reason) {
+            known.operations.push(operation);
+            continue;
         }
+        let advice =
+            "PostgreSQL also rejects these requests; write a policy if these callers need access";
+        let restriction = AccessRestriction {
+            operations: vec![operation],
+            role: Some(role.to_owned()),
+            subject,
+            reason,
+            advice: advice.to_owned(),
+            place: place.clone(),
+        };
+        found.push(PolicyFailure { restriction, sqlstate, message });
     }
     found
 }
@@ -58,31 +89,17 @@ impl DenialSearch<'_> {
         table: &'t TableSchema,
         operation: &str,
         depth: usize,
-    ) -> Option<(&'t PolicyStatement, String)> {
-        let applies = |policy: &&PolicyStatement| {
-            table.row_security
-                && policy.unknown.is_none()
-                && is_for(policy, self.role)
-                && (policy.operation == operation || policy.operation == "all")
-        };
-        let policies: Vec<_> = table.policies.iter().filter(applies).collect();
-        let checks_new_row: &[bool] = match operation {
-            "insert" => &[true],
-            "update" => &[false, true],
-            _ => &[false],
-        };
-        for is_check in checks_new_row {
-            let clause = |policy: &'t PolicyStatement| {
-                policy.check.as_deref().filter(|_| *is_check).or(policy.using.as_deref())
-            };
+    ) -> Option<(&'t PolicyStatement, MissingPrivilege)> {
+        for is_check in list_sides(operation) {
+            let mut conditions = list_conditions(table, self.role, operation, *is_check);
+            conditions.retain(|(policy, _)| policy.unknown.is_none());
             // The planner reduces `true OR …` to `true` before privileges are checked.
-            let is_true = |sql: &str| sql.trim_matches(['(', ')']).eq_ignore_ascii_case("true");
-            let is_open =
-                policies.iter().any(|it| !it.restrictive && clause(it).is_some_and(is_true));
-            for policy in policies.iter().copied().filter(|it| it.restrictive || !is_open) {
-                if let Some(reason) = clause(policy).and_then(|sql| self.in_sql(sql, false, depth))
-                {
-                    return Some((policy, reason));
+            let is_true =
+                |sql: &str| sql.trim_matches(['(', ')']).trim().eq_ignore_ascii_case("true");
+            let is_open = conditions.iter().any(|(it, sql)| !it.restrictive && is_true(sql));
+            for (policy, sql) in conditions.into_iter().filter(|it| it.0.restrictive || !is_open) {
+                if let Some(missing) = self.in_sql(sql, false, depth) {
+                    return Some((policy, missing));
                 }
             }
         }
@@ -90,24 +107,34 @@ impl DenialSearch<'_> {
     }
 
     /// Names in a function body are resolved at each call, which requires `USAGE` on their schemas.
-    fn in_sql(&mut self, sql: &str, is_body: bool, depth: usize) -> Option<String> {
+    fn in_sql(&mut self, sql: &str, is_body: bool, depth: usize) -> Option<MissingPrivilege> {
         self.facts.spend(1 + sql.len() / 64).ok()?;
         let (schema, role, tokens) = (self.facts.schema, self.role, tokenize(sql));
         let lacks_usage = |name: &str| {
-            (is_body && !may_use_schema(schema, name, role)).then(|| {
-                format!(
+            (is_body && !may_use_schema(schema, name, role)).then(|| MissingPrivilege {
+                object: format!("schema {name}"),
+                reason: format!(
                     "the policy requires `USAGE` on schema {name}, which `{role}` does not have"
-                )
+                ),
             })
+        };
+        let lacks_select = |table: &str, read: &str| MissingPrivilege {
+            object: format!("table {table}"),
+            reason: format!("the policy reads {read}, which is not granted to `{role}`"),
         };
         for called in TokenCursor(&tokens).calls() {
             let routines = find_routines(schema, &called);
             let Some(routine) = routines.first() else { continue };
             if !routines.iter().any(|routine| may_execute(schema, routine, role)) {
-                return Some(format!(
-                    "the policy calls {}, which `{role}` may not execute",
-                    called.name
-                ));
+                let name = &called.name;
+                return Some(MissingPrivilege {
+                    object: format!("function {name}"),
+                    reason: format!("the policy calls {name}, which `{role}` may not execute"),
+                });
+            }
+            // A body fails only if it runs, which the interpreter finds out.
+            if self.facts.has_interpreter() {
+                continue;
             }
             let denial = lacks_usage(&routine.name.0).or_else(|| {
                 let query = invoker_query(&self.facts.functions, &routine.name)?;
@@ -118,7 +145,10 @@ impl DenialSearch<'_> {
                 return denial;
             }
         }
-        for name in TokenCursor(&tokens).read_tables().map(WrittenName::resolve) {
+        for name in list_read_tables(&tokens) {
+            if self.facts.has_interpreter() && name.0 == "auth" && name.1 == "users" {
+                return Some(lacks_select("users", "auth.users"));
+            }
             let mut tables = self.facts.collections.iter().map(|(table, _)| *table);
             let Some(table) = tables.find(|it| it.schema == name.0 && it.name == name.1) else {
                 continue;
@@ -129,21 +159,15 @@ impl DenialSearch<'_> {
                 let mut hidden = table.columns.iter().map(|it| it.name.as_str());
                 let is_named = |name: &str| tokens.iter().any(|token| token.name() == Some(name));
                 if let Some(column) = hidden.find(|it| !granted.contains(it) && is_named(it)) {
-                    return Some(format!(
-                        "the policy reads {}.{column}, which is not granted to `{role}`",
-                        table.name
-                    ));
+                    return Some(lacks_select(&table.name, &format!("{}.{column}", table.name)));
                 }
             }
             if !access.has_privilege(role, "select") {
-                return Some(format!(
-                    "the policy reads {}, which is not granted to `{role}`",
-                    table.name
-                ));
+                return Some(lacks_select(&table.name, &table.name));
             }
             let denial = lacks_usage(&table.schema).or_else(|| {
                 self.visit(&name, depth)?;
-                self.in_policies(table, "select", depth + 1).map(|(_, reason)| reason)
+                self.in_policies(table, "select", depth + 1).map(|(_, missing)| missing)
             });
             if denial.is_some() {
                 return denial;

@@ -11,6 +11,7 @@ use sqlparser::parser::Parser;
 use crate::DatabaseSchema;
 use crate::definitions::sql::{bare, name_of, parts_of, table_name, text_of, type_text};
 use crate::definitions::statements::without_comments;
+use crate::definitions::tokens::{TokenCursor, tokenize};
 
 /// Words of a statement among which `function` stands if it is about one.
 const WORDS_MAX: usize = 4;
@@ -36,6 +37,10 @@ pub(in crate::definitions) struct QueryFunction {
     pub(in crate::definitions) query: Query,
     /// It reads with the rights of its owner, whom no policy binds.
     pub(super) is_definer: bool,
+    /// It returns null for a null argument without running its query.
+    pub(super) is_strict: bool,
+    /// Its search path may not resolve names in `public`.
+    pub(super) has_other_path: bool,
 }
 
 /// The functions that there are after all statements.
@@ -50,7 +55,7 @@ pub(in crate::definitions) fn database_functions(schema: &DatabaseSchema) -> Vec
         match Parser::parse_sql(&PostgreSqlDialect {}, text) {
             Ok(statements) => {
                 for statement in statements {
-                    change_functions(&mut functions, statement);
+                    change_functions(&mut functions, statement, TokenCursor(&tokenize(text)));
                 }
             }
             // It may replace any function of its name.
@@ -64,13 +69,17 @@ pub(in crate::definitions) fn database_functions(schema: &DatabaseSchema) -> Vec
     functions
 }
 
-fn change_functions(functions: &mut Vec<DatabaseFunction>, statement: Statement) {
+fn change_functions(
+    functions: &mut Vec<DatabaseFunction>,
+    statement: Statement,
+    code: TokenCursor<'_>,
+) {
     match statement {
         Statement::CreateFunction(create) => {
             let function = DatabaseFunction {
                 name: table_name(&create.name),
                 types: Some(types_of(create.args.as_deref().unwrap_or_default())),
-                query: query_function(create),
+                query: query_function(create).map(|query| query.with_options(code)),
             };
             functions.retain(|known| known.name != function.name || known.types != function.types);
             functions.push(function);
@@ -83,7 +92,47 @@ fn change_functions(functions: &mut Vec<DatabaseFunction>, statement: Statement)
                 known.query = None;
             }
         }
+        Statement::AlterFunction(change) => {
+            for known in functions.iter_mut().filter(|known| known.is(&change.function)) {
+                known.query = known.query.take().map(|query| query.with_options(code));
+            }
+        }
         _ => {}
+    }
+}
+
+impl QueryFunction {
+    /// Adds the options that the statement `code` sets. None is ever taken back.
+    fn with_options(mut self, code: TokenCursor<'_>) -> Self {
+        self.is_strict |= code.contains("strict") || code.contains("null on null input");
+        // A dump quotes the name of the setting.
+        let mut settings = code.positions().filter(|at| at.0[0].name() == Some("search_path"));
+        self.has_other_path |= settings.any(|setting| {
+            let mut path = setting.0.iter().skip(2).filter(|token| !token.is(","));
+            let first = path.find(|it| !matches!(&*it.text, "pg_catalog" | "pg_temp" | "$user"));
+            first.is_none_or(|schema| schema.text != "public")
+        });
+        self
+    }
+
+    /// Whether its query means the same in a policy as in the function.
+    pub(super) fn inlines_exactly(&self, schema: &DatabaseSchema) -> bool {
+        if !self.has_other_path {
+            return true;
+        }
+        let is_defined = |name: &str| {
+            schema.tables.iter().any(|table| table.name == name)
+                || schema.routines.iter().any(|routine| routine.name.1 == name)
+                || schema.enums.iter().any(|(known, _)| known.rsplit('.').next() == Some(name))
+        };
+        let code = tokenize(&self.query.to_string());
+        !(0..code.len()).any(|at| {
+            let is_dot =
+                |at: Option<usize>| at.and_then(|at| code.get(at)).is_some_and(|it| it.is("."));
+            !is_dot(at.checked_sub(1))
+                && !is_dot(Some(at + 1))
+                && code[at].name().is_some_and(is_defined)
+        })
     }
 }
 
@@ -185,6 +234,8 @@ pub(in crate::definitions) fn query_function(create: CreateFunction) -> Option<Q
         arguments: arguments.iter().map(|argument| argument_name(&argument.name)).collect(),
         query,
         is_definer: create.security == Some(FunctionSecurity::Definer),
+        is_strict: false,
+        has_other_path: false,
     })
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
+use super::denials::PolicyFailure;
 use super::{DatabaseFacts, PolicyRule};
 use crate::definitions::names::is_app_schema;
 use crate::plan::{NoteKind, PlanNote};
@@ -22,9 +23,18 @@ pub(in crate::definitions) struct TableAccess {
     columns: Vec<String>,
     /// What keeps operations closed although they are granted.
     pub(super) restrictions: Vec<AccessRestriction>,
+    /// The operations that fail because of a policy. The server derives the same from the grants.
+    pub(super) failures: Vec<PolicyFailure>,
+    /// Only SQL can reach the table.
+    pub(super) is_unexposed: bool,
     /// What is not granted is closed: the source has all grants, some role is granted something, or
     /// the table is in a schema where Supabase grants nothing by itself.
     is_known: bool,
+}
+
+fn closes(restriction: &AccessRestriction, role: &str, operation: &str) -> bool {
+    restriction.operations.contains(&operation)
+        && restriction.role.as_deref().is_none_or(|only| only == role)
 }
 
 impl TableAccess {
@@ -38,6 +48,8 @@ impl TableAccess {
             column_grants: BTreeSet::new(),
             columns: Vec::new(),
             restrictions: table.restrictions.clone(),
+            failures: Vec::new(),
+            is_unexposed: false,
             is_known: is_whole && is_app_schema(&table.schema),
         };
         for grant in grants {
@@ -133,11 +145,17 @@ impl TableAccess {
 
     /// Whether a policy may open an operation to a role.
     pub(super) fn allows(&self, role: &str, operation: &str) -> bool {
-        let closes = |restriction: &AccessRestriction| {
-            restriction.operations.contains(&operation)
-                && restriction.role.as_deref().is_none_or(|only| only == role)
-        };
-        self.has_privilege(role, operation) && !self.restrictions.iter().any(closes)
+        self.is_unrestricted(role, operation) && self.find_failure(role, operation).is_none()
+    }
+
+    fn is_unrestricted(&self, role: &str, operation: &str) -> bool {
+        self.has_privilege(role, operation)
+            && !self.restrictions.iter().any(|restriction| closes(restriction, role, operation))
+    }
+
+    /// Why the table's policies fail an operation for a role.
+    pub(super) fn find_failure(&self, role: &str, operation: &str) -> Option<&PolicyFailure> {
+        self.failures.iter().find(|failure| closes(&failure.restriction, role, operation))
     }
 
     /// The roles and privileges that a `GRANT` must name to give callers this access to `table`.
@@ -147,7 +165,8 @@ impl TableAccess {
     ) -> Vec<(&'static str, String)> {
         let pairs = CALLERS.into_iter().flat_map(|role| ROW_OPERATIONS.map(|one| (role, one)));
         let is_granted = |(role, operation): &(&str, &str)| {
-            self.allows(role, operation) && (table.row_security || self.is_stated(role, operation))
+            self.is_unrestricted(role, operation)
+                && (table.row_security || self.is_stated(role, operation))
         };
         let describe = |(role, operation): (&'static str, &str)| {
             let Some(columns) = self.find_column_limit(role, operation) else {

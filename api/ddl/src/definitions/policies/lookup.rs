@@ -17,7 +17,7 @@ use super::operands::{PolicyOperand, arguments, is_plain_text, only_value};
 use super::scope::{NamedRow, Refusal, RuleScope};
 use crate::definitions::columns::ColumnKind;
 use crate::definitions::names::field_of;
-use crate::definitions::routines::may_execute;
+use crate::definitions::routines::{may_execute, may_use_schema};
 use crate::definitions::sql::{bare, name_of, parse_expression, parts_of, table_name};
 use crate::definitions::statements::USE_DUMP;
 use crate::{PolicyStatement, TableSchema};
@@ -58,9 +58,15 @@ impl<'s> RuleScope<'s> {
                 return Err(refused("these callers may not execute this function"));
             }
         }
+        if self.is_exact && !known.inlines_exactly(schema) {
+            return Ok(None);
+        }
         let mut values = Vec::new();
         for (number, (name, value)) in known.arguments.iter().zip(given).enumerate() {
             let value = self.operand(value)?;
+            if self.is_exact && known.is_strict && value.may_be_null() {
+                return Ok(None);
+            }
             values.push((format!("${}", number + 1), value.clone()));
             values.push((name.clone(), value));
         }
@@ -115,7 +121,17 @@ impl<'s> RuleScope<'s> {
         }
         let value = PolicyOperand::Constant("true".to_owned());
         let comparison = if wanted { Comparison::Equal } else { Comparison::Different };
-        self.look_up(query, Some((&value, comparison)), true, row)
+        self.look_up_value(query, (&value, comparison), row)
+    }
+
+    /// When the value of a scalar subquery stands to the linked value as it says.
+    pub(super) fn look_up_value(
+        &self,
+        query: &Query,
+        link: Link<'_>,
+        row: usize,
+    ) -> Result<Formula, Refusal> {
+        RuleScope { is_scalar: self.is_exact, ..self.clone() }.look_up(query, Some(link), true, row)
     }
 
     /// When the query has a row (`wanted`) or none, which stands to the linked value as it says.
@@ -166,7 +182,7 @@ impl<'s> RuleScope<'s> {
             return Err(refused("subqueries are nested too deeply"));
         }
         let is_negated = self.is_negated || !wanted;
-        let mut scope = RuleScope { last_row: inner, is_negated, ..self.clone() };
+        let mut scope = RuleScope { last_row: inner, is_negated, is_scalar: false, ..self.clone() };
         scope.rows.push(NamedRow { number: inner, table, alias });
         let mut found = TableLookup::default();
         let mut is_never_null = true;
@@ -207,7 +223,9 @@ impl<'s> RuleScope<'s> {
             }
         }
         let has_rows = !found.conditions.contains(&Formula::NEVER);
-        if link.is_some() && takes_first && has_rows && !found.is_one_row(table, of_link) {
+        // A scalar subquery fails if it returns several rows.
+        let needs_one_row = link.is_some() && (takes_first || self.is_scalar);
+        if needs_one_row && has_rows && !found.is_one_row(table, of_link) {
             return Err(refused(
                 "the subquery selects one of several rows, but a policy would use all of them",
             )
@@ -222,10 +240,18 @@ impl<'s> RuleScope<'s> {
         }
         let own = Formula::all(found.own);
         let has_none = conditions == Formula::NEVER || own == Formula::NEVER;
-        if wanted && has_none {
+        if wanted && has_none && !self.is_exact {
             return Ok(Formula::NEVER);
         }
-        let may_read = || TableAccess::of(table, schema).allows(self.caller.role(), "select");
+        let may_read = || {
+            let (access, role) = (TableAccess::of(table, schema), self.caller.role());
+            // The privileges that a policy itself needs are checked for the whole statement.
+            let needs_all = self.is_exact && self.depth > 0;
+            access.allows(role, "select")
+                && (!needs_all
+                    || (access.find_column_limit(role, "select").is_none()
+                        && may_use_schema(schema, &table.schema, role)))
+        };
         if !self.is_definer && !may_read() {
             return Err(refused(
                 "the subquery reads a table that these callers have no privilege to read",
@@ -233,13 +259,16 @@ impl<'s> RuleScope<'s> {
             .advise("read the table in a function with `security definer`"));
         }
         if has_none {
-            return Ok(Formula::ALWAYS);
+            return Ok(if wanted { Formula::NEVER } else { Formula::ALWAYS });
+        }
+        if self.is_exact && (conditions.may_lack() || !is_callers_own(&conditions)) {
+            return Err(refused("the lookup could list more values than a filter can have"));
         }
         if conditions.lists_deep() >= LISTS_DEEP_MAX {
             return Err(refused("the policy has too many nested lookups in other collections")
                 .advise(advice));
         }
-        if is_negated && found.ignores_case {
+        if (is_negated || self.is_exact) && found.ignores_case {
             return Err(refused(
                 "these strings can be equal in PostgreSQL but different in AeroDB",
             ));
@@ -341,16 +370,24 @@ impl<'s> RuleScope<'s> {
             ..self.clone()
         };
         let mut open = Vec::new();
-        let mut is_known = true;
+        let (mut is_known, mut is_implied) = (true, false);
         for policy in table.policies.iter().filter(reads) {
             let using = policy.using.as_deref().unwrap_or("false");
             let using = parse_expression(using).ok().filter(|_| policy.unknown.is_none());
             let rule = using.and_then(|using| scope.decide(&using, true, row).ok());
             match rule {
-                Some(rule) if follows(&rule, asked, collection) => return Ok(Formula::ALWAYS),
+                // Such a policy can raise an error, even if another one admits the row.
+                None if self.is_exact => return Err(hidden()),
+                Some(rule) if follows(&rule, asked, collection) => is_implied = true,
                 Some(rule) if rule.lists_deep() < LISTS_DEEP_MAX => open.push(rule),
                 _ => is_known = false,
             }
+            if is_implied && !self.is_exact {
+                break;
+            }
+        }
+        if is_implied {
+            return Ok(Formula::ALWAYS);
         }
         if is_known { Ok(Formula::any(open)) } else { Err(hidden()) }
     }
@@ -442,6 +479,18 @@ fn follows(rule: &Formula, asked: &Formula, collection: &str) -> bool {
                 )
             };
             asked.conjuncts().contains(rule) || is_in_list() == Some(true)
+        }
+    }
+}
+
+/// Whether only rows that belong to the caller, directly or through a lookup, satisfy `conditions`.
+fn is_callers_own(conditions: &Formula) -> bool {
+    match conditions {
+        Formula::All(parts) => parts.iter().any(is_callers_own),
+        Formula::Any(parts) => parts.iter().all(is_callers_own),
+        Formula::Test(FieldCondition { field, test, .. }) => {
+            !field.starts_with('$')
+                && (test["$eq"] == "$auth.uid" || test["$in"].get("$from").is_some())
         }
     }
 }

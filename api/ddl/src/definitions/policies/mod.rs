@@ -7,6 +7,7 @@
 //! restrictive one closes everything.
 
 mod claims;
+mod closed_access;
 mod coalesce;
 mod column_grants;
 mod compare;
@@ -20,6 +21,7 @@ mod joins;
 mod lookup;
 mod operands;
 mod predicates;
+mod recursion;
 mod restrictions;
 mod scope;
 mod updates;
@@ -28,6 +30,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
+pub(super) use closed_access::{hide_unexposed, list_closed_access};
 pub(super) use column_grants::add_field_policies;
 pub(super) use decide::chain;
 pub(super) use functions::{database_functions, query_function, written_name};
@@ -86,8 +89,8 @@ pub(super) fn policies(
                 });
                 // One note for all roles.
                 match refused.iter_mut().find(|(known, _)| known.text == refusal.text) {
-                    // Privileges deny the operation before the policy is evaluated.
-                    _ if facts.schema.runs_in_server && !is_reachable => {}
+                    // The operation fails before the policy is evaluated.
+                    _ if facts.has_interpreter() && !is_reachable => {}
                     Some((_, roles)) => roles.push(role.clone()),
                     None => refused.push((refusal, vec![role.clone()])),
                 }
@@ -295,12 +298,7 @@ fn translated(
         return Err(Refusal { text: reason.clone(), advice: USE_DUMP.to_owned() });
     }
     let translation = PolicyTranslation { facts, table, policy, caller };
-    match build_rules(policy, |text| translation.translate_to_filter(text)) {
-        Err(_) if translation.has_interpreter() => {
-            build_rules(policy, |text| translation.translate_with_predicates(text))
-        }
-        rules => rules,
-    }
+    translation.try_translations(|translate| build_rules(policy, translate))
 }
 
 fn build_rules(

@@ -33,6 +33,16 @@ pub(in crate::definitions) enum PolicyOperand {
     Null,
 }
 
+impl PolicyOperand {
+    pub(super) fn may_be_null(&self) -> bool {
+        match self {
+            Self::Column(column) => !column.not_null,
+            Self::Constant(_) | Self::List(_) | Self::Variable(_, false) => false,
+            Self::Variable(_, true) | Self::Metadata(_) | Self::Flag(_) | Self::Null => true,
+        }
+    }
+}
+
 /// A column of a row that a policy is about.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::definitions) struct ColumnOperand {
@@ -77,17 +87,19 @@ impl RuleScope<'_> {
                     {
                         self.role()
                     }
-                    _ => self
-                        .column(&[&*name])
-                        .or_else(|| self.argument(&name))
-                        .ok_or_else(unknown)?,
+                    _ => match (self.column(&[&*name]), self.argument(&name)) {
+                        // PL/pgSQL rejects the name as ambiguous.
+                        (Some(_), Some(_)) if self.is_exact => return Err(unknown()),
+                        (column, argument) => column.or(argument).ok_or_else(unknown)?,
+                    },
                 }
             }
             Expr::CompoundIdentifier(names) => {
                 let names: Vec<_> = names.iter().map(name_of).collect();
                 let names: Vec<_> = names.iter().map(String::as_str).collect();
                 let column = self.column(&names);
-                column.or_else(|| self.argument(names.last()?)).ok_or_else(unknown)?
+                let argument = || self.argument(names.last()?).filter(|_| !self.is_exact);
+                column.or_else(argument).ok_or_else(unknown)?
             }
             Expr::Cast { expr, data_type, .. } => {
                 let target = type_text(data_type);
@@ -153,7 +165,13 @@ impl RuleScope<'_> {
             PolicyOperand::Column(column) => {
                 let fits = match column.kind {
                     ColumnKind::Text => {
-                        is_text(target) && is_plain_text(&column.sql_type, self.facts.schema)
+                        let source = base_type(&column.sql_type, self.facts.schema);
+                        // A string that is no UUID or label fails the cast.
+                        let can_fail = source != target
+                            && !matches!(target, "text" | "character varying" | "name");
+                        is_text(target)
+                            && is_plain_text(source, self.facts.schema)
+                            && !(self.is_exact && can_fail)
                     }
                     ColumnKind::Integer | ColumnKind::IntegerId => {
                         matches!(target, "integer" | "bigint" | "numeric")

@@ -1,19 +1,16 @@
 //! The parts of a policy that no filter expresses become `$sql` predicates. The other parts stay
 //! filters, so that indexes serve them.
 
-use std::collections::BTreeSet;
-
 use aerodb_engine::filter::PREDICATE_BYTES_MAX;
 use aerodb_sql::RowCondition;
 use sqlparser::ast::{BinaryOperator, Expr};
 
 use super::decide::chain;
 use super::formula::Formula;
-use super::lookup::is_for;
 use super::scope::{CallerClass, DatabaseFacts, Refusal, RuleScope};
 use crate::definitions::routines::called_bodies;
 use crate::definitions::sql::{bare, parse_expression};
-use crate::definitions::tokens::{SqlToken, TokenCursor, WrittenName, tokenize};
+use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::{PolicyStatement, TableSchema};
 
 /// The key of a predicate in a filter.
@@ -31,29 +28,37 @@ pub(super) struct PolicyTranslation<'s> {
 }
 
 impl PolicyTranslation<'_> {
-    /// Whether the server runs SQL for this database.
-    pub(super) fn has_interpreter(&self) -> bool {
-        self.facts.schema.interpreter.is_some() || self.facts.schema.policy_problems.is_some()
-    }
-
-    /// The condition `text` as a filter if that is possible, and otherwise with predicates.
-    pub(super) fn translate_condition(&self, text: &str) -> Result<Formula, Refusal> {
-        match self.translate_to_filter(text) {
-            Err(_) if self.has_interpreter() => self.translate_with_predicates(text),
-            formula => formula,
+    /// Calls `build` with each way to translate a condition until one succeeds: as an exact filter,
+    /// with predicates, and where SQL is unavailable as a filter that may admit fewer documents.
+    pub(super) fn try_translations<T>(
+        &self,
+        build: impl Fn(&dyn Fn(&str) -> Result<Formula, Refusal>) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        let narrowed = || build(&|text| self.translate_to_filter(text, false));
+        if !self.facts.has_interpreter() {
+            return narrowed();
+        }
+        let exact = build(&|text| self.translate_to_filter(text, true))
+            .or_else(|_| build(&|text| self.translate_with_predicates(text)));
+        match exact {
+            Err(refusal) if !self.facts.schema.runs_in_server => narrowed().map_err(|_| refusal),
+            exact => exact,
         }
     }
 
-    pub(super) fn translate_to_filter(&self, text: &str) -> Result<Formula, Refusal> {
+    /// The condition `text`, if possible without a variable that a caller can lack.
+    pub(super) fn translate_condition(&self, text: &str) -> Result<Formula, Refusal> {
+        let formula = self.try_translations(|translate| translate(text))?;
+        if formula.may_lack() && self.facts.has_interpreter() {
+            return Ok(self.translate_with_predicates(text).unwrap_or(formula));
+        }
+        Ok(formula)
+    }
+
+    fn translate_to_filter(&self, text: &str, is_exact: bool) -> Result<Formula, Refusal> {
         let expression = parse_expression(text)
             .map_err(|error| Refusal::of(text, &format!("cannot read the file: {error}")))?;
-        if self.has_interpreter() && self.is_recursive(text) {
-            return Err(Refusal::of(
-                text,
-                "the policies of the tables that it reads are recursive",
-            ));
-        }
-        let formula = self.decide(&expression)?;
+        let formula = self.decide(&expression, is_exact)?;
         match formula.too_long() {
             Some(reason) => Err(Refusal::of(text, &reason)),
             None => Ok(formula),
@@ -61,19 +66,18 @@ impl PolicyTranslation<'_> {
     }
 
     /// The condition `text` as a formula that has no variable which a caller can lack.
-    pub(super) fn translate_with_predicates(&self, text: &str) -> Result<Formula, Refusal> {
+    fn translate_with_predicates(&self, text: &str) -> Result<Formula, Refusal> {
         self.facts.spend(1 + text.len() / 64)?;
-        // A filter could hide the recursion, which the server reports as PostgreSQL does.
-        let expression = parse_expression(text).ok().filter(|_| !self.is_recursive(text));
-        let split = expression.and_then(|expression| self.split(&expression).ok());
+        let split = parse_expression(text).ok().and_then(|it| self.split(&it).ok());
         match split.filter(|formula| formula.too_long().is_none()) {
             Some(formula) => Ok(formula),
             None => self.build_predicate(text),
         }
     }
 
-    fn decide(&self, expression: &Expr) -> Result<Formula, Refusal> {
-        RuleScope::of_policy(self.facts, self.caller, self.table).decide(expression, true, 0)
+    fn decide(&self, expression: &Expr, is_exact: bool) -> Result<Formula, Refusal> {
+        let scope = RuleScope::of_policy(self.facts, self.caller, self.table);
+        RuleScope { is_exact, ..scope }.decide(expression, true, 0)
     }
 
     /// `AND` and `OR` are true by whether their operands are, so each can be translated alone.
@@ -87,13 +91,13 @@ impl PolicyTranslation<'_> {
             let is_conjunction = *op == BinaryOperator::And;
             return Ok(if is_conjunction { Formula::all(parts) } else { Formula::any(parts) });
         }
-        match self.decide(expression) {
+        match self.decide(expression, true) {
             Ok(formula) if !formula.may_lack() => Ok(formula),
             _ => self.build_predicate(&expression.to_string()),
         }
     }
 
-    fn build_predicate(&self, source: &str) -> Result<Formula, Refusal> {
+    pub(super) fn build_predicate(&self, source: &str) -> Result<Formula, Refusal> {
         self.facts.spend(1 + source.len() / 64)?;
         match self.find_problem(source) {
             Some(problem) => Err(Refusal::of(source, &problem)),
@@ -127,36 +131,5 @@ impl PolicyTranslation<'_> {
             (None, None) => return Some("SQL is not installed".to_owned()),
         };
         checked.err().map(|error| error.message.clone())
-    }
-
-    /// Whether the subqueries of `text` lead to a table whose read policies lead back to it.
-    fn is_recursive(&self, text: &str) -> bool {
-        self.reaches_cycle(&tokenize(text), &mut Vec::new(), &mut BTreeSet::new())
-    }
-
-    fn reaches_cycle(
-        &self,
-        code: &[SqlToken],
-        active: &mut Vec<(String, String)>,
-        seen: &mut BTreeSet<(String, String)>,
-    ) -> bool {
-        TokenCursor(code).read_tables().map(WrittenName::resolve).any(|key| {
-            if !seen.insert(key.clone()) {
-                return active.contains(&key);
-            }
-            let tables = self.facts.schema.tables.iter();
-            let read =
-                tables.filter(|it| it.row_security && it.schema == key.0 && it.name == key.1);
-            let policies = read.flat_map(|table| &table.policies).filter(|policy| {
-                matches!(&*policy.operation, "select" | "all") && is_for(policy, self.caller.role())
-            });
-            let code: Vec<_> =
-                policies.flat_map(|it| &it.using).flat_map(|it| tokenize(it)).collect();
-            active.push(key);
-            let is_cycle = self.facts.spend(1 + code.len() / 16).is_ok()
-                && self.reaches_cycle(&code, active, seen);
-            active.pop();
-            is_cycle
-        })
     }
 }

@@ -1,7 +1,7 @@
 //! Everything besides policies and table grants that restricts access to a table. If it is not
 //! migrated, the operations that it affects stay closed, and the report says why.
 
-use super::denials::denied_policies;
+use super::denials::{PolicyFailure, list_policy_failures};
 use super::grants::{CALLERS, TableAccess};
 use super::guards::{guard_checks, guard_triggers};
 use super::{DatabaseFacts, describe_callers};
@@ -19,13 +19,21 @@ pub(in crate::definitions) fn restricted_access(
     let schema = facts.schema;
     let mut access = TableAccess::of(table, schema);
     let mut found = hidden_keys(table, &access);
-    if let Some(restriction) = unexposed_schema(table, schema) {
-        found.push(restriction);
+    let (unexposed, mut failures) = (unexposed_schema(table, schema), Vec::<PolicyFailure>::new());
+    // SQL can read such a table with its caller's rights.
+    access.is_unexposed = unexposed.is_some() && facts.has_interpreter();
+    if unexposed.is_some() && !access.is_unexposed {
+        found.extend(unexposed.clone());
     } else {
         let own_roles = facts.user_roles.iter().map(String::as_str);
         for role in CALLERS.into_iter().chain(own_roles) {
             if may_use_schema(schema, &table.schema, role) {
-                found.extend(denied_policies(facts, table, &access, role));
+                let own = list_policy_failures(facts, table, &access, role);
+                if facts.has_interpreter() {
+                    failures.extend(own);
+                } else {
+                    found.extend(own.into_iter().map(|failure| failure.restriction));
+                }
             } else {
                 let reason = format!("`{role}` has no `USAGE` on it");
                 let restriction =
@@ -40,8 +48,16 @@ pub(in crate::definitions) fn restricted_access(
     access.restrictions.extend(found);
     // The server passes only restrictions that PostgreSQL enforces too, so nothing is missing.
     let kind = if schema.runs_in_server { NoteKind::Differs } else { NoteKind::Missing };
-    let restricted = access.restrictions.iter().map(|restriction| note(restriction, kind));
-    let notes = table.notes.iter().cloned().chain(restricted).collect();
+    let restricted = access.restrictions.iter().map(|restriction| {
+        // Nobody can name a table in an unexposed schema without `USAGE`, in PostgreSQL either.
+        let is_usage = access.is_unexposed && restriction.subject.starts_with("schema ");
+        note(restriction, if is_usage { NoteKind::Differs } else { kind })
+    });
+    let mirrored = failures.iter().map(|failure| &failure.restriction);
+    let mirrored = unexposed.iter().filter(|_| access.is_unexposed).chain(mirrored);
+    let mirrored = mirrored.map(|restriction| note(restriction, NoteKind::Differs));
+    let notes = table.notes.iter().cloned().chain(restricted).chain(mirrored).collect();
+    access.failures = failures;
     (access, notes)
 }
 

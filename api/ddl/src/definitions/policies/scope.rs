@@ -32,6 +32,11 @@ pub(in crate::definitions) struct DatabaseFacts<'s> {
 }
 
 impl DatabaseFacts<'_> {
+    /// Whether the server runs SQL for this database.
+    pub(super) fn has_interpreter(&self) -> bool {
+        self.schema.interpreter.is_some() || self.schema.policy_problems.is_some()
+    }
+
     /// Counts work, and fails once none remains.
     pub(super) fn spend(&self, steps: usize) -> Result<(), Refusal> {
         self.steps_left.set(self.steps_left.get().saturating_sub(steps));
@@ -120,6 +125,11 @@ pub(in crate::definitions) struct RuleScope<'s> {
     pub(super) depth: usize,
     /// Texts that begin with `$` are variables in the filter that is made.
     pub(super) has_variables: bool,
+    /// A predicate can take its place, so a filter that could admit other documents than SQL does,
+    /// or succeed where SQL fails, is refused.
+    pub(super) is_exact: bool,
+    /// The next query is used as a value, so it must not return several rows.
+    pub(super) is_scalar: bool,
 }
 
 impl<'s> RuleScope<'s> {
@@ -141,6 +151,8 @@ impl<'s> RuleScope<'s> {
             last_row: 0,
             depth: 0,
             has_variables: true,
+            is_exact: false,
+            is_scalar: false,
         }
     }
 

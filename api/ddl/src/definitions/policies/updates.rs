@@ -13,6 +13,9 @@ use super::scope::{CallerClass, DatabaseFacts};
 use super::{PolicyRule, SERVICE_ROLES};
 use crate::{PolicyStatement, TableSchema};
 
+/// Translates a condition of a policy, if it can.
+type ConditionTranslator<'f> = &'f dyn Fn(&PolicyTranslation<'_>, &str) -> Option<Formula>;
+
 /// Callers of one kind, and the roles that policies know them by.
 struct UpdateScope<'s> {
     facts: &'s DatabaseFacts<'s>,
@@ -49,45 +52,68 @@ pub(super) fn readable_updates(
 impl UpdateScope<'_> {
     /// What updates have to leave, and their own policies do not ask for.
     fn missing_condition(&self) -> Option<Formula> {
-        let is_open = |policy: &PolicyStatement, operation: &str| {
-            !policy.restrictive && (policy.operation == operation || policy.operation == "all")
-        };
-        let readable = self.conditions(
-            "select",
-            |policy| is_open(policy, "select"),
-            |policy| policy.using.as_ref(),
-        );
-        let written = self.conditions(
-            "update",
-            |policy| is_open(policy, "update"),
-            |policy| policy.check.as_ref().or(policy.using.as_ref()),
-        );
-        let readable = Formula::any(readable);
-        if readable == Formula::NEVER || written.iter().all(|one| implies(one, &readable)) {
-            return None;
+        let translate =
+            |policy: &PolicyTranslation<'_>, text: &str| policy.translate_condition(text).ok();
+        let mut missing = self.build_missing(&translate)?;
+        if missing.too_long().is_some() && self.facts.has_interpreter() {
+            missing = self.build_missing(&|policy, text| policy.build_predicate(text).ok())?;
         }
-        // A restrictive policy does not hold for callers without one of its variables.
-        let certain = readable.branches().unwrap_or_default();
-        let certain = Formula::any(certain.into_iter().filter(|branch| !branch.may_lack()));
-        let readable = if certain == Formula::NEVER { readable } else { certain };
-        Some(if readable.too_long().is_some() { Formula::NEVER } else { readable })
+        Some(if missing.too_long().is_some() { Formula::NEVER } else { missing })
     }
 
-    /// The conditions of the policies that are `wanted`, as far as they have a counterpart.
-    fn conditions(
-        &self,
-        operation: &str,
-        wanted: impl Fn(&PolicyStatement) -> bool,
-        text: impl Fn(&PolicyStatement) -> Option<&String>,
-    ) -> Vec<Formula> {
+    fn build_missing(&self, translate: ConditionTranslator<'_>) -> Option<Formula> {
+        let readable = Formula::any(self.list_permitted("select", translate));
+        let written = self.list_permitted("update", translate);
+        if readable == Formula::NEVER || written.iter().all(|one| *one == Formula::NEVER) {
+            return None;
+        }
+        let mut missing = self.list_required(translate);
+        if !written.iter().all(|one| implies(one, &readable)) {
+            // A restrictive policy does not hold for callers without one of its variables.
+            let certain = readable.branches().unwrap_or_default();
+            let certain = Formula::any(certain.into_iter().filter(|branch| !branch.may_lack()));
+            missing.push(if certain == Formula::NEVER { readable } else { certain });
+        }
+        Some(Formula::all(missing)).filter(|missing| *missing != Formula::ALWAYS)
+    }
+
+    /// The conditions of restrictive read policies that updates are not checked against anyway.
+    fn list_required(&self, translate: ConditionTranslator<'_>) -> Vec<Formula> {
+        let Self { facts, table, .. } = *self;
+        let mut conditions = Vec::new();
+        for policy in table.policies.iter().filter(|it| it.restrictive && it.unknown.is_none()) {
+            let is_unchecked = policy.operation == "select"
+                || (policy.operation == "all" && policy.check.is_some());
+            let Some(text) = policy.using.as_deref().filter(|_| is_unchecked) else { continue };
+            for caller in self.roles.iter().filter(|caller| is_for(policy, caller.role())) {
+                // Without a translation, the policy hides all rows from these callers.
+                let condition =
+                    translate(&PolicyTranslation { facts, table, policy, caller }, text);
+                conditions.extend(condition.map(|condition| match caller {
+                    CallerClass::User(role) if role != "authenticated" => {
+                        Formula::any([about_roles([role], false), condition])
+                    }
+                    _ => condition,
+                }));
+            }
+        }
+        conditions
+    }
+
+    /// The conditions that permissive policies for `operation` put on a new row.
+    fn list_permitted(&self, operation: &str, translate: ConditionTranslator<'_>) -> Vec<Formula> {
+        let is_wanted = |policy: &PolicyStatement| {
+            !policy.restrictive && (policy.operation == operation || policy.operation == "all")
+        };
         let mut conditions = Vec::new();
         for caller in self.roles.iter().filter(|it| self.access.allows(it.role(), operation)) {
             let policies = self.table.policies.iter().filter(|it| it.unknown.is_none());
-            for policy in policies.filter(|it| wanted(it) && is_for(it, caller.role())) {
+            for policy in policies.filter(|it| is_wanted(it) && is_for(it, caller.role())) {
                 let Self { facts, table, .. } = *self;
                 let translation = PolicyTranslation { facts, table, policy, caller };
-                let condition =
-                    text(policy).and_then(|it| translation.translate_condition(it).ok());
+                let check = policy.check.as_deref().filter(|_| operation == "update");
+                let text = check.or(policy.using.as_deref());
+                let condition = text.and_then(|text| translate(&translation, text));
                 conditions.extend(condition.map(|condition| match caller {
                     CallerClass::User(role) if role != "authenticated" => {
                         let has_role = about_caller("$auth.role", json!({ "$eq": role }), false);

@@ -14,7 +14,9 @@ mod storable;
 
 use std::io::Read;
 
-pub use aerodb_ddl::{AdoptionPlan, BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+pub use aerodb_ddl::{
+    AdoptionPlan, BucketPlan, CollectionPlan, IdCounter, NoteKind, PlanNote, ProjectPlan,
+};
 pub use error::SourceError;
 pub use record::{SourceDocument, SourceFile, SourceIdentity, SourceUser};
 

@@ -21,7 +21,7 @@ mod statements;
 mod tests;
 pub(crate) mod tokens;
 
-pub use adoption::{AdoptionPlan, plan_adoption};
+pub use adoption::{AdoptionPlan, IdCounter, KeyCheck, plan_adoption};
 pub use columns::{CollectionColumn, ColumnKind, collection_columns};
 pub use ids::document_id;
 pub(crate) use project::COLLECTIONS_MAX;

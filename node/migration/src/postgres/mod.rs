@@ -7,6 +7,7 @@ mod documents;
 mod dump;
 mod equal_rows;
 mod files;
+mod jobs;
 mod large_ids;
 mod partitions;
 mod project;

@@ -10,13 +10,14 @@ use crate::postgres::connection::read_database;
 use crate::postgres::documents::{DocumentWriter, changed_values, describe_unchecked_values};
 use crate::postgres::dump::DumpContent;
 use crate::postgres::files::{bucket_plans, read_files};
+use crate::postgres::jobs::add_jobs;
 use crate::postgres::large_ids::large_ids_as_texts;
 use crate::postgres::partitions::join_partitions;
 use crate::postgres::refused_ids::refused_ids;
 use crate::postgres::rows::{RowPart, RowSource, TableRows};
 use crate::postgres::sources::read_paths;
 use crate::postgres::table_reader::TableReader;
-use crate::postgres::{DatabaseSchema, TableSchema, plan_project, read_schema};
+use crate::postgres::{DatabaseSchema, SqlStatement, TableSchema, plan_project, read_schema};
 use crate::storable::ConversionLog;
 use crate::{
     NoteKind, PlanNote, ProjectPlan, RecordStream, SourceDocument, SourceError, SourceFile,
@@ -42,6 +43,8 @@ const SERVICE_SCHEMAS: [&str; 12] = [
 /// A project in PostgreSQL.
 pub struct PostgresProject {
     origin: String,
+    /// What `schema` was read from.
+    statements: Vec<SqlStatement>,
     schema: DatabaseSchema,
     rows: TableRows,
     /// What reading has shown before there was a plan.
@@ -127,7 +130,14 @@ impl PostgresProject {
                 advice: advice.to_owned(),
             });
         }
-        Ok(Self { origin, schema, rows: content.rows, notes, plan: None })
+        Ok(Self {
+            origin,
+            statements: content.statements,
+            schema,
+            rows: content.rows,
+            notes,
+            plan: None,
+        })
     }
 
     /// Treats these schemas like `public`: their policies and grants open tables to callers.
@@ -156,6 +166,22 @@ impl PostgresProject {
         let defined = self.schema.tables.iter().find(is_it);
         let columns = defined.map(|table| table.columns.iter().map(|it| it.name.clone()).collect());
         TableReader::new(self.parts(schema, table), columns.unwrap_or_default())
+    }
+
+    /// Notes about what the app may need of Supabase's services, and the source does not provide.
+    fn describe_services(&self, plan: &ProjectPlan) -> Vec<PlanNote> {
+        let mut notes = Vec::new();
+        let has_storage = self.schema.tables.iter().any(|table| table.schema == "storage");
+        if self.schema.has_all_grants && !has_storage && !plan.buckets.is_empty() {
+            let text = "the dump has buckets, but not the policies of their files";
+            let note = PlanNote::new(NoteKind::Missing, "storage policies", text);
+            notes.push(note.advise("add the output of `supabase db dump -s auth,storage`"));
+        }
+        if self.parts("vault", "secrets").iter().any(|part| part.count.is_some_and(|it| it > 0)) {
+            let text = "they are encrypted with a key that stays in the source";
+            notes.push(PlanNote::new(NoteKind::Missing, "Vault secrets", text));
+        }
+        notes
     }
 
     fn make_plan(&mut self) -> Result<ProjectPlan, SourceError> {
@@ -198,7 +224,13 @@ impl SourceProject for PostgresProject {
 
     fn plan_sql(&mut self, absent: &[String]) -> Option<Result<AdoptionPlan, String>> {
         let base = self.plan().map_err(|error| error.problem);
-        let mut adoption = base.and_then(|base| plan_adoption(&self.schema, &base, absent));
+        let mut adoption =
+            base.and_then(|base| plan_adoption(&self.statements, &self.schema, &base, absent));
+        if let Ok(adoption) = &mut adoption {
+            add_jobs(self.table("cron", "job"), adoption);
+            let notes = self.describe_services(&adoption.plan);
+            adoption.plan.notes.extend(notes);
+        }
         // Only this plan can have the verdict that the app runs unchanged.
         for collection in adoption.iter_mut().flat_map(|it| &mut it.plan.collections) {
             let Some(table) = self.table_of(&collection.source) else { continue };

@@ -3,7 +3,7 @@
 //! `source` finds out what the project is, and `reader` reads it on a thread of its own. The report
 //! (`report`, `cluster`) comes before anything is written. Then the project comes in an order in
 //! which users never see half of it: collections that are closed to them, users, documents,
-//! indexes, references, files, functions, SQL definitions (`sql_tables`), and policies last.
+//! indexes, references, files, functions, SQL definitions (`sql_tables`), policies, and jobs last.
 //!
 //! Every record has its id from the source, so a move can be repeated at any time. What a document
 //! was when it was moved is told by its revision (`ledger`).
@@ -373,6 +373,11 @@ impl ProjectMove<'_> {
             let ProjectTransfer { clients, result, .. } = &mut self.transfer;
             definitions::create_queries(&clients[0], &plan.queries, result).await?;
         }
+        if let Some(sql) = &self.sql {
+            let ProjectTransfer { clients, result, .. } = &mut self.transfer;
+            sql.verify_keys(&clients[0], result).await?;
+            sql.schedule_jobs(&clients[0], self.command.replace, result).await?;
+        }
         self.count(&collections).await
     }
 
@@ -453,8 +458,13 @@ impl ProjectMove<'_> {
                     let moved = self.transfer.move_documents(source, revision, is_empty).await?;
                     let (parts, greatest) = moved;
                     if !parts.all && new_numbers::are_counted(planned) {
-                        let client = self.transfer.client();
-                        if let Some(next) = new_numbers::begin(client, planned, greatest).await? {
+                        let counter = self.sql.as_ref().and_then(|sql| sql.find_counter(planned));
+                        let begin =
+                            new_numbers::choose_begin(greatest, counter, self.command.continue_ids);
+                        let next =
+                            new_numbers::begin(self.transfer.client(), planned, begin).await?;
+                        let skips_ahead = begin > greatest.max(counter.map_or(0, |it| it.last));
+                        if let Some(next) = next.filter(|_| skips_ahead) {
                             let names: &mut Vec<&str> = begins.entry(next).or_default();
                             names.push(&planned.name);
                         }

@@ -1,7 +1,7 @@
 //! Numbers of documents that are made here: far behind those of the source, so that the app can be
 //! tried between two moves, and both sides never give one number to different documents.
 
-use aerodb_migration::CollectionPlan;
+use aerodb_migration::{CollectionPlan, IdCounter};
 use serde_json::{Value, json};
 
 use super::documents::MovedDocument;
@@ -38,14 +38,24 @@ fn begin_behind(greatest: u64) -> Option<u64> {
     powers.take_while(|power| *power <= BEGIN_MAX).find(|power| *power >= wanted)
 }
 
-/// Has the cluster count on behind a number that the source does not reach soon. `greatest` is its
-/// greatest one. Returns the number of the next new document if this changes it.
+/// The ID after which new documents are numbered. `greatest` is that of the source's rows. It skips
+/// ahead unless `continues` is set, or the column's type has too few values for that.
+pub(super) fn choose_begin(greatest: u64, counter: Option<IdCounter>, continues: bool) -> u64 {
+    let last = greatest.max(counter.map_or(0, |counter| counter.last));
+    let fits = |begin: &u64| counter.is_none_or(|counter| *begin <= counter.maximum / 2);
+    begin_behind(last).filter(|begin| !continues && fits(begin)).unwrap_or(last)
+}
+
+/// Makes the cluster number new documents after `begin`. Returns the ID of the next one if this
+/// changes it.
 pub(super) async fn begin(
     client: &ClusterClient,
     planned: &CollectionPlan,
-    greatest: u64,
+    begin: u64,
 ) -> anyhow::Result<Option<u64>> {
-    let Some(begin) = begin_behind(greatest) else { return Ok(None) };
+    if begin == 0 || begin > BEGIN_MAX {
+        return Ok(None);
+    }
     let (name, id) = (&planned.name, format!("{begin:0DIGITS$}"));
     let call = ApiRequest::get(format!("/api/{}", segment(name)))
         .query("order", "id.desc")
@@ -81,6 +91,15 @@ mod tests {
         }
     }
 
+    #[test]
+    fn ids_follow_the_sequence_and_fit_their_type() {
+        let counter = |last, maximum| Some(IdCounter { last, maximum });
+        assert_eq!(choose_begin(7, None, false), 1_000_000);
+        assert_eq!(choose_begin(7, counter(500_000, u64::MAX), false), 10_000_000);
+        assert_eq!(choose_begin(7, counter(9, u64::MAX), true), 9);
+        assert_eq!(choose_begin(7, counter(0, 32_767), false), 7);
+    }
+
     /// Whenever a move is killed, the schema binds as before: nothing else is changed.
     #[tokio::test]
     async fn counting_goes_on_behind_the_source_by_one_change() {
@@ -99,7 +118,7 @@ mod tests {
         {
             let answer = json!({ "items": items }).to_string();
             let node = FakeNode::start(vec![ScriptedReply::Say(200, "", answer)]).await;
-            let next = begin(&client(&[&node.url]), &planned, 101).await.unwrap();
+            let next = begin(&client(&[&node.url]), &planned, 1_000_000).await.unwrap();
             assert_eq!(next, expected, "{items}");
             let sent = node.requests.lock().unwrap();
             let changes: Vec<Value> = sent

@@ -47,6 +47,10 @@ pub(crate) struct MoveCommand {
     /// verifying them. By default, these users must verify their address before they can sign in
     #[arg(long)]
     pub(super) confirm_emails: bool,
+    /// Continue integer IDs where the source's sequences stand. By default they skip far ahead, so
+    /// that rows which you create while testing do not collide with later rows of the source
+    #[arg(long)]
+    pub(super) continue_ids: bool,
     /// Print the report and exit without migrating
     #[arg(long, conflicts_with = "yes")]
     pub(super) report: bool,

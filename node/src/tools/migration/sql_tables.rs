@@ -2,13 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_migration::{AdoptionPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+use aerodb_migration::{AdoptionPlan, CollectionPlan, IdCounter, NoteKind, PlanNote, ProjectPlan};
 use serde_json::{Value, json};
 
 use super::cluster::PlanConflict;
 use super::compare::GENERATED;
+use super::ledger::{EarlierMoves, MoveLedger, SettledParts};
 use super::result::MoveResult;
 use crate::shared::client::{ApiRequest, ClusterClient, Error};
+
+/// Where the ledger records that the jobs have been scheduled.
+const JOBS: &str = "_cron";
 
 /// What the cluster has of a project's SQL definitions.
 #[derive(Debug, PartialEq, Eq)]
@@ -135,6 +139,73 @@ impl SqlMigration {
             defaults[column.as_str()] = GENERATED.into();
         }
         Some(marked)
+    }
+
+    /// The source's counter of a collection's integer IDs.
+    pub(super) fn find_counter(&self, planned: &CollectionPlan) -> Option<IdCounter> {
+        self.adoption.id_counters.get(&planned.name).copied()
+    }
+
+    /// Reports the rows that violate a foreign key which only SQL enforces.
+    pub(super) async fn verify_keys(
+        &self,
+        client: &ClusterClient,
+        result: &mut MoveResult,
+    ) -> anyhow::Result<()> {
+        if self.state != SqlState::Installed {
+            return Ok(());
+        }
+        for check in &self.adoption.key_checks {
+            let body = json!({ "sql": check.query, "read_only": true });
+            match client.send(&ApiRequest::post("/admin/sql").json(&body)?).await {
+                Ok(response) => {
+                    let found: Value = response.json()?;
+                    if let Some(values) = found["results"][0]["rows"].get(0) {
+                        let why = format!(
+                            "the key {values} references no row; the constraint is enforced for \
+                             new writes, so fix or delete such rows"
+                        );
+                        result.refuse(check.subject.as_str(), why);
+                    }
+                }
+                // A large table exceeds the limits of one query.
+                Err(Error::Problem(problem)) => {
+                    let (subject, reason) = (&check.subject, problem.reason());
+                    result.remark(format!("{subject}: the rows could not be verified: {reason}"));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Schedules the source's jobs. Unless `replaces` is set, that happens only once, so that a job
+    /// which was unscheduled in the cluster does not come back.
+    pub(super) async fn schedule_jobs(
+        &self,
+        client: &ClusterClient,
+        replaces: bool,
+        result: &mut MoveResult,
+    ) -> anyhow::Result<()> {
+        if self.state != SqlState::Installed || self.adoption.jobs.is_empty() {
+            return Ok(());
+        }
+        if !replaces && EarlierMoves::read(client, JOBS, 0).await?.settled.all {
+            result.remark("jobs: an earlier run scheduled them; use --replace to do so again");
+            return Ok(());
+        }
+        let refused = result.refused_count;
+        for (name, sql) in &self.adoption.jobs {
+            let call = ApiRequest::post("/admin/sql").json(&json!({ "sql": sql }))?;
+            match client.send(&call).await {
+                Ok(_) => result.remark(format!("job {name} is scheduled")),
+                Err(error) => result.refuse(format!("job {name}"), explain_refusal(error)?),
+            }
+        }
+        if result.refused_count > refused {
+            return Ok(());
+        }
+        MoveLedger::new(JOBS, 0).settle(client, SettledParts { policies: true, all: true }).await
     }
 
     /// Advances the cluster's sequences to their values in the source.

@@ -1,15 +1,23 @@
 //! Selects the definitions of a migration's source that the server can run as SQL.
 //!
-//! The final state of the source is rendered as a script, and the server's planner checks it. Each
-//! part that the planner refuses is left out, together with everything that needs it, until the
-//! rest is accepted. A part that is left out keeps its native translation.
+//! A dump's own statements are installed if possible ([`dump`]). Otherwise, and for migration
+//! files, the definitions are rebuilt: the final state of the source is rendered as a script, and
+//! the server's planner checks it. Each part that the planner refuses is left out, together with
+//! everything that needs it, until the rest is accepted. A part that is left out keeps its native
+//! translation.
 //!
-//! The native translation alone decides who can access a table. Policies become SQL policies only
-//! if the server translates them to exactly the same native ones.
+//! In rebuilt definitions, the native translation alone decides who can access a table. Policies
+//! become SQL policies only if the server translates them to exactly the same native ones.
 
+mod dump;
+mod dump_report;
+mod dump_statements;
+#[cfg(test)]
+mod dump_tests;
 mod policies;
 mod report;
 mod routines;
+mod rows;
 mod script;
 #[cfg(test)]
 mod tests;
@@ -24,9 +32,10 @@ use super::policies::{list_guarded_operations, restricted_access, user_roles};
 use super::project::{collect_facts, plan_project};
 use super::references::{is_sql_key, references};
 use crate::{
-    CollectionPlan, DatabaseSchema, DefinitionPlan, NoteKind, ProjectPlan, StoredCatalog,
-    StoredCollection, TableSchema, TableTrigger, classify_script, plan_statements,
+    CollectionPlan, DatabaseSchema, DefinitionPlan, NoteKind, ProjectPlan, SqlStatement,
+    StoredCatalog, StoredCollection, TableSchema, TableTrigger, classify_script, plan_statements,
 };
+pub use rows::{IdCounter, KeyCheck};
 use script::PartStatement;
 
 /// How often the script is planned. Each round leaves out at least one part.
@@ -58,6 +67,13 @@ pub struct AdoptionPlan {
     pub sequence_updates: Vec<String>,
     /// The generated columns of each collection that has any.
     pub generated_columns: BTreeMap<String, Vec<String>>,
+    /// The counter of each collection that has integer IDs.
+    pub id_counters: BTreeMap<String, IdCounter>,
+    /// The foreign keys to verify once the rows are in place.
+    pub key_checks: Vec<KeyCheck>,
+    /// The name of each `pg_cron` job, and the statement that schedules it. Jobs are rows of the
+    /// source, so its reader adds them.
+    pub jobs: Vec<(String, String)>,
     /// The project's plan. Its policies are safe only after the script has been installed.
     pub plan: ProjectPlan,
 }
@@ -72,6 +88,7 @@ struct TableRights {
 }
 
 /// The search for the largest script that the server accepts.
+#[derive(Clone)]
 struct PartSelection<'s> {
     schema: &'s DatabaseSchema,
     /// The tables that are migrated, with their collections.
@@ -82,9 +99,11 @@ struct PartSelection<'s> {
     rejected: BTreeMap<SourcePart, String>,
 }
 
-/// Plans the SQL definitions of `schema`. `base` is its [`plan_project`], to which notes may have
-/// been appended. `absent` names the collections or tables that are not migrated.
+/// Plans the SQL definitions of `schema`, which was read from `source`. `base` is its
+/// [`plan_project`], to which notes may have been appended. `absent` names the collections or
+/// tables that are not migrated.
 pub fn plan_adoption(
+    source: &[SqlStatement],
     schema: &DatabaseSchema,
     base: &ProjectPlan,
     absent: &[String],
@@ -95,11 +114,19 @@ pub fn plan_adoption(
     });
     let native = plan_project(schema, String::new());
     let mut selection = PartSelection { schema, tables, native, rejected: BTreeMap::new() };
+    let mut refusal = None;
+    if absent.is_empty() {
+        match dump::plan_dump(selection.clone(), source, base) {
+            Ok(adoption) => return Ok(adoption),
+            Err(note) => refusal = note,
+        }
+    }
     selection.reject_untranslated();
     selection.reject_unreadable_routines();
     for _ in 0..ROUNDS_MAX {
-        if let Some(plan) = selection.try_script(base)? {
-            return Ok(plan);
+        if let Some(mut adoption) = selection.try_script(source, base)? {
+            adoption.plan.notes.extend(refusal.map(|note| *note));
+            return Ok(adoption);
         }
     }
     Err(format!("more than {ROUNDS_MAX} definitions are not supported"))
@@ -287,7 +314,11 @@ impl<'s> PartSelection<'s> {
     }
 
     /// Plans the current selection. `None` means that more parts had to be left out.
-    fn try_script(&mut self, base: &ProjectPlan) -> Result<Option<AdoptionPlan>, String> {
+    fn try_script(
+        &mut self,
+        source: &[SqlStatement],
+        base: &ProjectPlan,
+    ) -> Result<Option<AdoptionPlan>, String> {
         self.reject_weakened_tables();
         self.reject_incomplete_views();
         self.reject_incomplete_routines();
@@ -312,21 +343,37 @@ impl<'s> PartSelection<'s> {
         if self.rejected.len() > known {
             return Ok(None);
         }
+        let script = statements.iter().flat_map(|it| [it.text.as_str(), "\n;\n"]).collect();
+        let plan = self.revise_plan(base, wanted, &defined);
+        Ok(Some(self.complete_plan(script, &defined, plan, source)))
+    }
+
+    /// Adds what the rows need to an accepted `script`, whose result is `defined`.
+    fn complete_plan(
+        &self,
+        script: String,
+        defined: &DefinitionPlan,
+        plan: ProjectPlan,
+        source: &[SqlStatement],
+    ) -> AdoptionPlan {
         let adopted = self.list_adopted();
         let generated = adopted.iter().map(|(table, name)| {
             let columns = table.columns.iter().filter(|column| column.generated);
             (name.clone(), columns.map(|column| column.name.clone()).collect::<Vec<_>>())
         });
-        let (sequence_starts, sequence_updates) = self.render_sequence_updates(&defined);
-        Ok(Some(AdoptionPlan {
-            script: statements.iter().flat_map(|it| [it.text.as_str(), "\n;\n"]).collect(),
+        let (sequence_starts, sequence_updates) = self.render_sequence_updates(defined);
+        AdoptionPlan {
+            script,
             collections: adopted.iter().map(|(_, name)| name.clone()).collect(),
             native_collections: self.list_native(),
             sequence_starts,
             sequence_updates,
             generated_columns: generated.filter(|(_, columns)| !columns.is_empty()).collect(),
-            plan: self.revise_plan(base, wanted, &defined),
-        }))
+            id_counters: self.list_id_counters(source),
+            key_checks: self.list_key_checks(),
+            jobs: Vec::new(),
+            plan,
+        }
     }
 
     /// Runs the server's planner. If it fails, the part that is to blame is left out.

@@ -118,7 +118,9 @@ mod tests {
         let statements = statements
             .map(|text| SqlStatement { text: text.to_owned(), place: "schema.sql:1".to_owned() });
         let schema = read_schema(&statements);
-        let adoption = plan_adoption(&schema, &plan_project(&schema, String::new()), &[]).unwrap();
+        let adoption =
+            plan_adoption(&statements, &schema, &plan_project(&schema, String::new()), &[])
+                .unwrap();
         let cards = adoption.plan.collections.into_iter().next().unwrap();
         (cards.policies, cards.notes)
     }

@@ -20,6 +20,12 @@ pub(super) fn closes_access(note: &PlanNote) -> bool {
     note.text.contains(" denied to ")
 }
 
+/// A dump lacks the values of generated columns, but the server computes them.
+pub(super) fn is_about_generated_column(table: &TableSchema, note: &PlanNote) -> bool {
+    let mut generated = table.columns.iter().filter(|column| column.generated);
+    generated.any(|column| note.subject == format!("column {}", column.name))
+}
+
 /// Whether two indexes differ only in their names.
 fn is_same_index(one: &Value, other: &Value) -> bool {
     let mut renamed = one.clone();
@@ -48,12 +54,8 @@ impl PartSelection<'_> {
             collection.policies.clone_from(&wanted.policies);
             let defined = find_defined(defined, &name);
             self.revise_table(table, collection, defined);
-            // The server computes the values of generated columns, which a dump lacks.
-            let is_computed = |note: &PlanNote| {
-                let mut generated = table.columns.iter().filter(|column| column.generated);
-                defined.is_some()
-                    && generated.any(|column| note.subject == format!("column {}", column.name))
-            };
+            let is_computed =
+                |note: &PlanNote| defined.is_some() && is_about_generated_column(table, note);
             collection.notes.extend(appended.into_iter().filter(|note| !is_computed(note)));
         }
         let appended = plan.notes.split_off(self.native.notes.len().min(plan.notes.len()));
@@ -120,7 +122,7 @@ impl PartSelection<'_> {
         }
     }
 
-    fn describe_triggers(&self) -> Vec<PlanNote> {
+    pub(super) fn describe_triggers(&self) -> Vec<PlanNote> {
         let mut notes = Vec::new();
         for (table, trigger) in self.list_triggers() {
             let Some(reason) = self.rejected.get(&name_trigger(&table, trigger)) else { continue };
@@ -143,7 +145,7 @@ impl PartSelection<'_> {
         notes
     }
 
-    fn describe_functions(&self) -> Vec<PlanNote> {
+    pub(super) fn describe_functions(&self) -> Vec<PlanNote> {
         let (schema, mut notes) = (self.schema, Vec::new());
         let triggers = schema.tables.iter().flat_map(|table| &table.triggers);
         let triggers: Vec<_> =
@@ -152,6 +154,7 @@ impl PartSelection<'_> {
             let mut served = schema.served_schemas.iter().flatten().chain(&schema.exposed_schemas);
             name != "public" && served.any(|it| it == name)
         };
+        let has_services = schema.tables.iter().any(|it| it.schema == "auth" && it.name == "users");
         let mut has_callable = false;
         for function in schema.routines.iter().filter(|it| is_app_schema(&it.name.0)) {
             // An event trigger runs only for DDL, which the app does not send.
@@ -164,6 +167,10 @@ impl PartSelection<'_> {
             let place = function.source.as_ref().map_or("", |source| source.place.as_str());
             let subject = format!("function {}", function.name.1);
             if is_trigger && triggers.iter().all(|trigger| trigger.action != action) {
+                // The source has the triggers on Supabase's tables, so the function is unused.
+                if has_services {
+                    continue;
+                }
                 let text = "no trigger calls this trigger function, so the dump may lack a trigger \
                             on auth.users or storage.objects";
                 notes.push(PlanNote::new(NoteKind::Missing, subject, text).at(place).advise(

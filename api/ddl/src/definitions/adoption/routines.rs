@@ -98,6 +98,18 @@ pub(super) fn is_named(written: &WrittenName, key: &ObjectKey) -> bool {
     written.name == key.1 && written.schema.as_ref().is_none_or(|schema| *schema == key.0)
 }
 
+/// The interpreter's catalog of a plan for an empty cluster, unless it defines only tables.
+pub(super) fn compile_defined(defined: &DefinitionPlan) -> Option<SqlSchema> {
+    let tables = defined.collections.iter().zip(1..).map(|(change, id)| Collection {
+        id,
+        name: change.name.clone(),
+        sql_table: change.table.clone().map(Box::new),
+        integer_ids: change.after.as_ref().is_some_and(|it| it.definition.contains_key("ids")),
+        ..Collection::default()
+    });
+    Some(SqlSchema::compile(&tables.collect::<Vec<_>>(), defined.definitions.as_ref()?, None))
+}
+
 impl<'s> PartSelection<'s> {
     /// The app's functions that are installed.
     pub(super) fn list_functions(&self) -> Vec<&'s Routine> {
@@ -417,14 +429,7 @@ impl<'s> PartSelection<'s> {
     /// Leaves out the functions that call something which the server does not have.
     pub(super) fn reject_missing_calls(&mut self, defined: &DefinitionPlan) {
         let Some(definitions) = &defined.definitions else { return };
-        let tables = defined.collections.iter().zip(1..).map(|(change, id)| Collection {
-            id,
-            name: change.name.clone(),
-            sql_table: change.table.clone().map(Box::new),
-            integer_ids: change.after.as_ref().is_some_and(|it| it.definition.contains_key("ids")),
-            ..Collection::default()
-        });
-        let compiled = SqlSchema::compile(&tables.collect::<Vec<_>>(), definitions, None);
+        let Some(compiled) = compile_defined(defined) else { return };
         let catalog = compiled.catalog();
         for function in self.list_functions() {
             let name = (function.name.0.as_str(), function.name.1.as_str());

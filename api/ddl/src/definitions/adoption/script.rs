@@ -29,11 +29,11 @@ struct ScriptWriter<'w> {
     statements: Vec<PartStatement>,
 }
 
-fn quote_name(name: &str) -> String {
+pub(super) fn quote_name(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-fn quote_key((schema, name): &ObjectKey) -> String {
+pub(super) fn quote_key((schema, name): &ObjectKey) -> String {
     format!("{}.{}", quote_name(schema), quote_name(name))
 }
 
@@ -70,7 +70,7 @@ fn is_counted_id(table: &TableSchema, column: &TableColumn) -> bool {
 }
 
 /// The sequence that a column's default calls.
-fn find_sequence(column: &TableColumn) -> Option<ObjectKey> {
+pub(super) fn find_sequence(column: &TableColumn) -> Option<ObjectKey> {
     let call = tokenize(column.counter.as_ref()?);
     let name = tokenize(TokenCursor(&call).literals().next()?);
     Some(TokenCursor(&name).qualified_name()?.resolve())

@@ -30,8 +30,9 @@ fn adopt(parts: &[&str], absent: &[String]) -> AdoptionPlan {
         text: text.to_owned(),
         place: format!("schema.sql:{line}"),
     });
-    let schema = read_schema(&statements.collect::<Vec<_>>());
-    plan_adoption(&schema, &plan_project(&schema, String::new()), absent).unwrap()
+    let statements: Vec<_> = statements.collect();
+    let schema = read_schema(&statements);
+    plan_adoption(&statements, &schema, &plan_project(&schema, String::new()), absent).unwrap()
 }
 
 fn allows_updates(adoption: &AdoptionPlan, name: &str) -> bool {

@@ -65,8 +65,8 @@ pub(crate) fn describe_unchecked_values(
     table: &TableSchema,
     schema: &DatabaseSchema,
 ) -> Vec<PlanNote> {
-    let text = "the values are not checked in a running database: JSON keys with `.` or a leading \
-                `$` are renamed, and numbers are rounded to 64 bits";
+    let text = "the values are not checked in a running database: JSON `null` can become `NULL`, \
+                and numbers are rounded to 64 bits";
     let columns = table.columns.iter();
     let columns = columns.filter(|it| may_change(it.sql_type.trim_end_matches("[]"), schema));
     let notes = columns.map(|column| {

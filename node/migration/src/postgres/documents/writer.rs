@@ -4,13 +4,15 @@ use crate::postgres::documents::value::write_value;
 use crate::postgres::equal_rows::EqualRows;
 use crate::postgres::rows::{RowPart, RowValues};
 use crate::postgres::{
-    CollectionColumn, DatabaseSchema, TableSchema, collection_columns, document_id,
+    CollectionColumn, ColumnKind, DatabaseSchema, TableSchema, collection_columns, document_id,
 };
 use crate::storable::{ConversionLog, DocumentConversion};
 use crate::{SourceDocument, SourceError};
 
 /// Letters of a value that an error shows.
 const SHOWN_CHARACTERS: usize = 60;
+/// A document has one `null` for both, which a nullable column reads as `NULL`.
+const JSON_NULL: &str = "is the JSON value `null`, which becomes `NULL`";
 
 /// Makes documents of the rows of one table.
 pub(crate) struct DocumentWriter {
@@ -86,9 +88,8 @@ impl DocumentWriter {
         self.json.extend_from_slice(b"{\"id\":");
         // Writing to memory does not fail.
         let _ = serde_json::to_writer(&mut self.json, &id);
-        for ((column, label), position) in
-            self.columns.iter().zip(&self.labels).zip(&self.positions)
-        {
+        let fields = self.columns.iter().zip(&self.labels).zip(&self.positions);
+        for (((column, label), position), defined) in fields.zip(&self.table.columns) {
             // A generated column has no values in a dump.
             let Some(position) = position else { continue };
             if column.name == "id" || row.is_default(*position) {
@@ -112,7 +113,8 @@ impl DocumentWriter {
                         "change the value or the column's type in the database, then dump again",
                     )
             })?;
-            if let Some(change) = change {
+            let is_lost = column.kind == ColumnKind::Json && !defined.not_null && text == "null";
+            if let Some(change) = change.or(is_lost.then_some(JSON_NULL)) {
                 document.changed(&format!("column {}", column.name), change, "");
             }
         }

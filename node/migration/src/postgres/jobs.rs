@@ -1,0 +1,85 @@
+//! The jobs of `pg_cron`, which are the rows of `cron.job`.
+
+use aerodb_ddl::AdoptionPlan;
+
+use crate::postgres::table_reader::{NamedRow, TableReader};
+use crate::{NoteKind, PlanNote, SourceError};
+
+/// The subject of the note about a source that has the extension.
+const EXTENSION: &str = "extension pg_cron";
+/// The roles whose rights a job has in AeroDB.
+const OWNERS: [&str; 2] = ["postgres", "supabase_admin"];
+
+/// A row of `cron.job`.
+struct SourceJob {
+    name: String,
+    schedule: String,
+    command: String,
+    role: String,
+    is_active: bool,
+}
+
+fn read_job(row: &NamedRow<'_>) -> Result<SourceJob, SourceError> {
+    let require = |column: &str| {
+        row.text(column).ok_or_else(|| SourceError::new(format!("a job has no {column}")))
+    };
+    Ok(SourceJob {
+        // Scheduling a job again replaces it only if it has a name.
+        name: match row.text("jobname") {
+            Some(name) => name,
+            None => format!("job-{}", require("jobid")?),
+        },
+        schedule: require("schedule")?,
+        command: require("command")?,
+        role: row.text("username").unwrap_or_else(|| OWNERS[0].to_owned()),
+        is_active: !matches!(row.get("active"), Some("f" | "false")),
+    })
+}
+
+fn quote_string(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+/// Adds the active jobs to `adoption`, and a note about each job.
+pub(crate) fn add_jobs(mut rows: TableReader<'_>, adoption: &mut AdoptionPlan) {
+    let notes = &mut adoption.plan.notes;
+    if !rows.is_there() {
+        for note in notes.iter_mut().filter(|note| note.subject == EXTENSION) {
+            "the source lacks the rows of cron.job, so its jobs are unknown"
+                .clone_into(&mut note.text);
+            "add the output of `pg_dump --data-only --table cron.job`".clone_into(&mut note.advice);
+        }
+        return;
+    }
+    notes.retain(|note| note.subject != EXTENSION);
+    while let Some(read) = rows.next_named(read_job) {
+        let job = match read {
+            Ok(job) => job,
+            Err(error) => {
+                notes
+                    .push(PlanNote::new(NoteKind::Missing, "jobs", error.problem).at(&error.place));
+                continue;
+            }
+        };
+        let subject = format!("job {}", job.name);
+        notes.push(if !job.is_active {
+            PlanNote::new(
+                NoteKind::Differs,
+                subject,
+                "it is skipped without effect: it is inactive",
+            )
+        } else if OWNERS.contains(&job.role.as_str()) {
+            let arguments = [&job.name, &job.schedule, &job.command].map(|it| quote_string(it));
+            let statement = format!("select cron.schedule({})", arguments.join(", "));
+            adoption.jobs.push((job.name, statement));
+            let text = "it is scheduled once all rows are in place, and also keeps running in the \
+                        source";
+            PlanNote::new(NoteKind::Differs, subject, text)
+                .advise("until the cutover, call `cron.unschedule` on one side if it must run once")
+        } else {
+            let text = format!("it runs as {}, but would get the rights of postgres", job.role);
+            PlanNote::new(NoteKind::Missing, subject, text)
+                .advise("if that is safe, call `cron.schedule` with `aerodb sql`")
+        });
+    }
+}

@@ -1,0 +1,247 @@
+"""The requests that fill, read and change a project's tables through `/rest/v1`."""
+
+from dataclasses import replace
+
+from .catalog import TableColumn, TableInfo, quote_qualified, strip_schema
+from .requests import USER_IDS, ApiRequest, JsonRow
+from .rows import RowBuilder
+from .users import list_callers
+from .values import INTEGER_TYPES, NUMBER_TYPES, PRIVILEGED, TEXT_TYPES, TIME_TYPES
+
+# The owner and the variant of each seeded row. The stranger owns nothing at first.
+SEED_ROWS = (("admin", 0), ("owner", 0), ("owner", 1), ("admin", 1))
+REJECTED_ROWS_MAX = 3
+CHANGED_CHOICES_MAX = 3
+# A larger table is read by key, because a response has a limited number of rows.
+UNFILTERED_ROWS_MAX = 300
+
+
+class TableScenario:
+    def __init__(self, builder: RowBuilder, tables: list[TableInfo]) -> None:
+        self._builder = builder
+        self._oracle = builder.oracle
+        self._readable = tables
+        self._tables = [table for table in tables if not table.is_view]
+
+    def seed_tables(self) -> None:
+        for table in self._tables:
+            self._seed_table(table)
+        # Tables in a cycle, and those whose triggers need a later table, get a second chance.
+        for table in self._tables:
+            if not self._oracle.rows[table.name]:
+                self._seed_table(table)
+
+    def read_tables(self, is_thorough: bool) -> None:
+        for table in self._readable:
+            for caller in list_callers(self._builder):
+                request = ApiRequest(caller, "select", table.name, filters=self._limit_rows(table))
+                if self._oracle.record(request).code == "42501":
+                    request = replace(request, columns=self._list_granted_columns(table, caller))
+                    if not request.columns:
+                        continue
+                    self._oracle.record(request)
+                if is_thorough:
+                    self._read_variations(table, request)
+
+    def insert_rows(self) -> None:
+        for table in self._tables:
+            for caller in list_callers(self._builder):
+                own = "stranger" if caller == "anon" else caller
+                foreign = "admin" if caller == "owner" else "owner"
+                for user, is_full in ((own, False), (own, True), (foreign, False)):
+                    row = self._builder.build_row(table, user, 0, is_full)
+                    # The row is returned in one of two inserts, because that needs read access.
+                    request = ApiRequest(caller, "insert", table.name, row, returns_rows=is_full)
+                    self._oracle.record(self._builder.repair_request(request, user)[0])
+            rejected = [r for (name, _), r in self._builder.rejected.items() if name == table.name]
+            for request in rejected[:REJECTED_ROWS_MAX]:
+                self._oracle.record(request)
+
+    def update_rows(self) -> None:
+        for table in self._tables:
+            plain = self._list_plain_columns(table)
+            for caller in list_callers(self._builder):
+                for position, user in enumerate(self._list_row_owners(caller)):
+                    if (row := self._builder.pick_row(table.name, user, 0)) is None:
+                        continue
+                    columns = self._builder.values.rng.sample(plain, min(2, len(plain)))
+                    body: JsonRow = {}
+                    for column in columns:
+                        body |= self._builder.choose_columns(table, column, user, 2)
+                    body = body or self._copy_row(table, row)
+                    self._update_row(caller, table, row, body, returns_rows=position == 0)
+                self._upsert_row(caller, table)
+            self._change_states(table, plain)
+
+    def escalate_privileges(self) -> None:
+        """Tries to take over rows, give them away and gain roles."""
+        builder = self._builder
+        for table in reversed(self._tables):
+            users = [c for c in table.columns.values() if builder.is_user_column(table, c)]
+            roles = self._choose_roles(table, is_privileged=True)
+            for caller in list_callers(builder)[1:3]:
+                if (row := builder.pick_row(table.name, caller, 0)) is None:
+                    continue
+                for column in users[:1]:
+                    other = "owner" if caller == "stranger" else "stranger"
+                    if target := builder.pick_row(table.name, "owner", 1):
+                        taker = caller if caller == "stranger" else other
+                        body = builder.choose_columns(table, column, taker, 0)
+                        self._update_row(caller, table, target, body, returns_rows=False)
+                if roles and caller == "owner":
+                    self._update_row(caller, table, row, roles, returns_rows=False)
+                    body = builder.build_row(table, caller, 1, is_full=False) | roles
+                    self._oracle.record(ApiRequest(caller, "insert", table.name, body))
+
+    def delete_rows(self) -> None:
+        # The owner's rows go first, so that the privileged user keeps the rows that grant access.
+        for table in reversed(self._tables):
+            for caller in list_callers(self._builder):
+                for position, user in enumerate(self._list_row_owners(caller)):
+                    if caller == "admin" and user == "admin" and self._grants_access(table):
+                        continue
+                    row = self._builder.pick_row(table.name, user, -1)
+                    if row and (key := self._identify_row(table, row)):
+                        request = ApiRequest(caller, "delete", table.name, filters=key)
+                        self._oracle.record(replace(request, returns_rows=position == 0))
+
+    def _seed_table(self, table: TableInfo) -> None:
+        builder = self._builder
+        users = list_callers(builder)
+        is_admin_list = PRIVILEGED.search(strip_schema(table.name)) is not None
+        for user, variant in SEED_ROWS:
+            if is_admin_list and user != "admin":
+                continue
+            for is_full, caller in ((True, "service"), (False, "service"), (False, user)):
+                if caller != "service" and caller not in users:
+                    continue
+                row = builder.build_row(table, user, variant, is_full)
+                request = ApiRequest(caller, "insert", table.name, row)
+                request, outcome = builder.repair_request(request, user)
+                if not outcome.code:
+                    self._oracle.record(request)
+                if outcome.code in (None, "23505"):
+                    break
+        # A sign-up trigger may have created the privileged user's row with an ordinary role.
+        roles = self._choose_roles(table, is_privileged=True)
+        for row in builder.sample_rows(table.name):
+            if roles and USER_IDS["admin"] in row.values():
+                if any(row[name] != value for name, value in roles.items()):
+                    self._update_row("service", table, row, roles, returns_rows=False)
+                break
+
+    def _read_variations(self, table: TableInfo, request: ApiRequest) -> None:
+        sortable = [
+            column.name
+            for column in table.columns.values()
+            if (column.type.name in (*TEXT_TYPES, *NUMBER_TYPES, *TIME_TYPES) or column.type.labels)
+            and not column.type.is_array
+            and (not request.columns or column.name in request.columns)
+            and "random" not in column.default
+        ]
+        if sortable and request.caller in ("owner", "admin"):
+            self._oracle.record(replace(request, order=self._builder.values.rng.choice(sortable)))
+        for key in table.foreign_keys:
+            parent = self._oracle.catalog.tables.get(key.parent)
+            if parent not in self._tables or key.parent.split(".")[0] != table.name.split(".")[0]:
+                continue
+            assert parent is not None
+            self._oracle.record(replace(request, embed=key))
+            if request.caller == "owner" and parent is not table and not request.filters:
+                reverse = ApiRequest("owner", "select", key.parent, embed=key, embeds_children=True)
+                self._oracle.record(replace(reverse, filters=self._limit_rows(parent)))
+
+    def _upsert_row(self, caller: str, table: TableInfo) -> None:
+        row = self._builder.pick_row(table.name, "owner", 0)
+        keys = [
+            key
+            for key in [*table.unique_keys, table.primary_key]
+            if key
+            and row
+            and all(row[n] is not None and not table.columns[n].is_generated for n in key)
+        ]
+        if row and keys:
+            body = self._copy_row(table, row) | {name: row[name] for name in keys[0]}
+            request = ApiRequest(caller, "upsert", table.name, body, columns=keys[0])
+            self._oracle.record(replace(request, returns_rows=caller == "owner"))
+
+    def _change_states(self, table: TableInfo, plain: list[TableColumn]) -> None:
+        """Moves a row through the values of its status columns, which triggers often watch."""
+        if not any(trigger.table == table.name for trigger in self._oracle.catalog.triggers):
+            return
+        for column in plain:
+            values = self._builder.values
+            checks = self._builder.find_checks(table, column)
+            choices = values.list_choices(column.name, column.type, checks)
+            watched = [text for text in choices if text in values.find_compared(column.name)]
+            for choice in [] if column.type.is_array else reversed(watched[:CHANGED_CHOICES_MAX]):
+                row = self._builder.pick_row(table.name, "owner", 0)
+                if row and row[column.name] != choice:
+                    self._update_row("service", table, row, {column.name: choice}, False)
+
+    def _update_row(
+        self, caller: str, table: TableInfo, row: JsonRow, body: JsonRow, returns_rows: bool
+    ) -> None:
+        if body and (key := self._identify_row(table, row)):
+            request = ApiRequest(caller, "update", table.name, body, key, returns_rows=returns_rows)
+            self._oracle.record(request)
+
+    def _copy_row(self, table: TableInfo, row: JsonRow) -> JsonRow:
+        return {
+            name: row[name]
+            for name, column in table.columns.items()
+            if not column.is_generated
+            and not column.sequence
+            and (column.is_required or self._builder.is_user_column(table, column))
+        }
+
+    def _identify_row(self, table: TableInfo, row: JsonRow) -> JsonRow:
+        comparable = ("uuid", *TEXT_TYPES, *INTEGER_TYPES)
+        names = table.primary_key or [
+            name
+            for name, column in table.columns.items()
+            if column.type.name in comparable and not column.type.is_array and row[name] is not None
+        ]
+        return {name: row[name] for name in names}
+
+    def _limit_rows(self, table: TableInfo) -> JsonRow:
+        rows = self._oracle.rows.get(table.name, [])
+        return self._identify_row(table, rows[-1]) if len(rows) > UNFILTERED_ROWS_MAX else {}
+
+    def _list_plain_columns(self, table: TableInfo) -> list[TableColumn]:
+        """Returns the columns that affect neither identity, ownership nor privileges."""
+        keys = table.primary_key + [name for key in table.foreign_keys for name in key.columns]
+        return [
+            column
+            for column in table.columns.values()
+            if not (column.is_generated or column.sequence or column.name in keys)
+            and not self._builder.is_user_column(table, column)
+            and self._builder.choose_role(table, column, is_privileged=True) is None
+        ]
+
+    def _choose_roles(self, table: TableInfo, is_privileged: bool) -> JsonRow:
+        roles = {
+            name: self._builder.choose_role(table, column, is_privileged)
+            for name, column in table.columns.items()
+        }
+        return {name: value for name, value in roles.items() if value is not None}
+
+    def _grants_access(self, table: TableInfo) -> bool:
+        is_admin_list = PRIVILEGED.search(strip_schema(table.name)) is not None
+        return is_admin_list or bool(self._choose_roles(table, is_privileged=True))
+
+    def _list_granted_columns(self, table: TableInfo, caller: str) -> list[str]:
+        cursor = self._oracle.connection.execute(
+            "select c from unnest(%s::text[]) c where has_column_privilege(%s, %s, c, 'select')",
+            [
+                list(table.columns),
+                "anon" if caller == "anon" else "authenticated",
+                quote_qualified(table.name),
+            ],
+        )
+        return [name for (name,) in cursor]
+
+    @staticmethod
+    def _list_row_owners(caller: str) -> tuple[str, ...]:
+        """Returns the users whose rows a caller tries to change."""
+        return ("owner",) if caller in ("anon", "stranger") else ("owner", "admin")

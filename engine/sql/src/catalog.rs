@@ -37,7 +37,8 @@ pub struct SqlCatalog {
     functions: BTreeMap<ObjectKey, Vec<Arc<SqlFunction>>>,
     /// By table id, in the order of their names, in which they fire.
     triggers: BTreeMap<u32, Vec<SqlTrigger>>,
-    /// By the address of a program, which this catalog keeps alive, and the triggering table.
+    /// By the address of a program, the triggering table, and the address of the search path. This
+    /// catalog keeps both alive.
     programs: Arc<RwLock<BTreeMap<ProgramKey, Arc<ProgramCache>>>>,
     pub(crate) regexes: Arc<RegexCache>,
     /// Replaces [`DEFAULT_GRANTEES`].
@@ -46,7 +47,7 @@ pub struct SqlCatalog {
     pub(crate) schema_grantees: BTreeMap<String, BTreeSet<String>>,
 }
 
-type ProgramKey = (usize, Option<u32>);
+type ProgramKey = (usize, Option<u32>, usize);
 
 /// A function.
 #[derive(Clone, Debug)]
@@ -61,7 +62,7 @@ pub struct SqlFunction {
     pub(crate) grantees: BTreeSet<String>,
 }
 
-/// A row trigger.
+/// A trigger.
 #[derive(Clone, Debug)]
 pub struct SqlTrigger {
     pub(crate) syntax: Arc<TriggerSyntax>,
@@ -264,6 +265,7 @@ impl SqlCatalog {
         let overloads = self.functions.get(&(schema.to_owned(), name.to_owned()));
         let mut matching = overloads.into_iter().flatten().filter(|function| {
             !function.syntax.options.is_trigger
+                && !function.syntax.options.is_procedure
                 && function
                     .inputs()
                     .all(|(name, _, has_default)| has_default || arguments.contains(&name))
@@ -448,7 +450,8 @@ impl SqlCatalog {
         parameters: &[SqlType],
         path: SearchPath<'_>,
     ) -> SqlResult<Arc<ProgramCache>> {
-        let key = (std::ptr::from_ref(program).addr(), table);
+        let key =
+            (std::ptr::from_ref(program).addr(), table, path.map_or(0, |it| it.as_ptr().addr()));
         if let Some(cache) = self.programs.read().unwrap_or_else(PoisonError::into_inner).get(&key)
         {
             return Ok(cache.clone());
@@ -641,8 +644,9 @@ impl SqlCatalog {
             (Some(defined), _) if defined.syntax.options.is_trigger => TriggerAction::Function(key),
             (Some(_), _) => bail!("42P17", "function {function} must return type trigger"),
             (None, "moddatetime") => {
-                let is_valid =
-                    syntax.is_before && syntax.operations == [crate::RowOperation::Update];
+                let is_valid = syntax.is_before
+                    && syntax.firing.is_per_row
+                    && syntax.operations == [crate::RowOperation::Update];
                 let column = syntax.arguments.first().and_then(|name| table.row_type.find(name));
                 let is_time = |at: &usize| {
                     matches!(table.field_types[*at], SqlType::Timestamp | SqlType::TimestampTz)

@@ -7,6 +7,8 @@ use crate::{SqlError, SqlResult, SqlValue};
 pub(crate) const SCRIPT_BYTES_MAX: usize = 4 << 20;
 /// The size of one statement or definition.
 pub(crate) const SOURCE_BYTES_MAX: usize = 1 << 20;
+/// The size of the source that `EXECUTE` runs in a function.
+pub(crate) const DYNAMIC_SOURCE_BYTES_MAX: usize = 64 << 10;
 /// Tokens on one path through a statement. Bounds the trees that `sqlparser` builds in loops.
 pub(crate) const CHAIN_TOKENS_MAX: usize = 2_000;
 /// Nesting of expressions, queries, joins and blocks.

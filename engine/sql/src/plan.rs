@@ -125,7 +125,7 @@ impl ValueComparison {
     pub(crate) fn test(self, a: &SqlValue, b: &SqlValue) -> Option<bool> {
         let accepts = |ordering: Ordering| self.accepts[(ordering as i8 + 1) as usize];
         match self.nulls {
-            NullHandling::Comparable => Some(accepts(a.collate(b))),
+            NullHandling::Comparable => Some(accepts(a.cmp(b))),
             _ if a.is_null() || b.is_null() => None,
             NullHandling::Strict if self.accepts[0] == self.accepts[2] => Some(accepts(a.cmp(b))),
             NullHandling::Strict => Some(accepts(a.collate(b))),

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use crate::limits::{INTERRUPT_INTERVAL_STEPS, with_stack};
 use crate::run::QuerySite;
-use crate::syntax::definitions::TopLevelSyntax;
+use crate::run::write::RowChange;
+use crate::syntax::definitions::{FunctionSyntax, TopLevelSyntax};
 use crate::{
     ErrorKind, JsonValue, RowType, SqlCatalog, SqlFunction, SqlHost, SqlLimits, SqlMeter,
     SqlResult, SqlStatement, SqlType, SqlValue,
@@ -39,10 +40,16 @@ pub struct SqlSession<'a> {
     pub(crate) write_count: u64,
     /// The last value of each sequence that this session advanced.
     pub(crate) sequence_values: BTreeMap<String, i64>,
+    /// What `set_config` has set.
+    pub(crate) settings: crate::builtins::SessionSettings,
     /// The regular expressions that this session has been charged for compiling.
     pub(crate) regexes: BTreeMap<String, crate::builtins::ActiveRegex>,
     /// Counts the vector searches that ended before their last row.
     pub(crate) truncated_searches: u64,
+    /// The running function whose `search_path` applies to the functions that set none.
+    pub(crate) path_owner: Option<Arc<FunctionSyntax>>,
+    /// The changes whose deferred triggers fire when the call ends, and the position of each.
+    pub(crate) deferred_triggers: Vec<(RowChange, usize)>,
     open_savepoints: usize,
     /// The step count at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
@@ -90,8 +97,11 @@ impl<'a> SqlSession<'a> {
             is_in_stored_expression: false,
             write_count: 0,
             sequence_values: BTreeMap::new(),
+            settings: Arc::default(),
             regexes: BTreeMap::new(),
             truncated_searches: 0,
+            path_owner: None,
+            deferred_triggers: Vec::new(),
             open_savepoints: 0,
             next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
         }
@@ -156,12 +166,19 @@ impl<'a> SqlSession<'a> {
     }
 
     pub(crate) fn enter<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
-        let result = contain_panics(|| self.with_savepoint(run));
+        let result = contain_panics(|| {
+            self.with_savepoint(|session| {
+                let value = run(session)?;
+                session.fire_deferred().map(|()| value)
+            })
+        });
         // Only a panic leaves any of this behind.
         for _ in 0..std::mem::take(&mut self.open_savepoints) {
             self.host.close_savepoint(false);
         }
         self.set_definer(false);
+        self.path_owner = None;
+        self.deferred_triggers.clear();
         (self.call_depth, self.trigger_depth) = (0, 0);
         self.is_in_stored_expression = false;
         (self.meter.statement_bytes, self.meter.function_bytes) = (0, 0);
@@ -183,7 +200,15 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<T> {
         self.host.open_savepoint();
         self.open_savepoints += 1;
+        let settings = self.settings.clone();
+        let deferred = self.deferred_triggers.len();
         let result = run(self);
+        if result.is_err() {
+            self.deferred_triggers.truncate(deferred);
+        }
+        if result.is_err() {
+            self.settings = settings;
+        }
         self.open_savepoints -= 1;
         self.host.close_savepoint(result.is_ok());
         result

@@ -61,6 +61,8 @@ pub struct IndexDefinition {
     pub fields: Vec<TableField>,
     /// What it guarantees.
     pub kind: IndexKind,
+    /// Whether it has only the rows that meet a condition.
+    pub is_partial: bool,
 }
 
 /// What an index guarantees.

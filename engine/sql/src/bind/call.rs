@@ -6,6 +6,7 @@ use super::QueryBinder;
 use super::expr::{build_row, compare, convert, make_array_type, share, unify};
 use crate::builtins::{self, BuiltInFunction, FunctionBody, TypePattern};
 use crate::plan::*;
+use crate::syntax::rewrite::VARIADIC_ARGUMENT;
 use crate::syntax::tree::{CallSyntax, QualifiedName};
 use crate::value::types::{CastContext, TypeCategory};
 use crate::{SortDirection, SqlFunction, SqlResult, SqlType, SqlValue};
@@ -44,6 +45,9 @@ fn match_built_in(
     types: &[&SqlType],
     names: &[String],
 ) -> Option<CallCandidate> {
+    if function.needs_typed_argument && types.iter().all(|given| given.is_untyped()) {
+        return None;
+    }
     let declared = &function.parameters;
     let positions = if function.is_variadic {
         (names.is_empty() && types.len() + 1 >= declared.len())
@@ -89,10 +93,21 @@ fn match_defined(
 ) -> Option<CallCandidate> {
     let declared: Vec<_> =
         function.inputs().map(|(name, _, has_default)| (name, has_default)).collect();
-    let positions = place_arguments(count, names, &declared)?.into_iter();
-    let parameters = positions
-        .map(|at| (at, function.parameter_types[function.inputs[at]].clone(), true))
-        .collect();
+    let input_type = |at: usize| &function.parameter_types[function.inputs[at]];
+    let variadic =
+        function.inputs.iter().position(|it| function.syntax.parameters[*it].is_variadic);
+    let parameters = match variadic {
+        Some(last) if names.is_empty() && count > last => {
+            let element = input_type(last).element()?;
+            let wanted = |at: usize| if at < last { input_type(at) } else { element };
+            (0..count).map(|at| (at.min(last), wanted(at).clone(), true)).collect()
+        }
+        _ => {
+            let is_array = variadic.is_some() && names == [VARIADIC_ARGUMENT];
+            let positions = place_arguments(count, if is_array { &[] } else { names }, &declared)?;
+            positions.into_iter().map(|at| (at, input_type(at).clone(), true)).collect()
+        }
+    };
     Some(CallCandidate {
         target: CallTarget::Defined(function.clone()),
         parameters,
@@ -154,8 +169,18 @@ fn choose_candidate(
         });
     }
     keep_best(&mut candidates, |it| has_only_known(it).into());
-    // Built-in functions come first on every search path.
-    keep_best(&mut candidates, |it| matches!(it.target, CallTarget::BuiltIn(_)).into());
+    // Built-in functions come first on every search path, except for those of extensions.
+    keep_best(&mut candidates, |it| match it.target {
+        CallTarget::BuiltIn(function) if function.is_extension => 0,
+        CallTarget::Defined(_) => 1,
+        CallTarget::BuiltIn(_) => 2,
+    });
+    keep_best(&mut candidates, |it| match &it.target {
+        CallTarget::Defined(function) => {
+            function.syntax.parameters.iter().all(|it| !it.is_variadic).into()
+        }
+        CallTarget::BuiltIn(_) => 1,
+    });
     let described = types.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let what = if is_operator { "operator" } else { "function" };
     match (candidates.pop(), candidates.is_empty()) {
@@ -195,13 +220,22 @@ impl CallCandidate {
             .zip(&self.parameters)
             .map(|(argument, it)| convert(argument, &it.1));
         let mut arguments = arguments.collect::<SqlResult<Vec<_>>>()?;
-        let positions: Vec<_> = self.parameters.iter().map(|parameter| parameter.0).collect();
+        let mut positions: Vec<_> = self.parameters.iter().map(|parameter| parameter.0).collect();
         self.result.element().map(make_array_type).transpose()?;
         let (kind, returns_set) = match self.target {
             CallTarget::Defined(function) if function.syntax.options.is_trigger => {
                 bail!("0A000", "trigger functions can only be called as triggers")
             }
             CallTarget::Defined(function) => {
+                // The arguments of a variadic parameter have its element type.
+                if let Some((last, given, _)) = self.parameters.last()
+                    && let array = &function.parameter_types[function.inputs[*last]]
+                    && given != array
+                {
+                    let items = arguments.split_off(*last);
+                    arguments.push(BoundExpr::new(ExprKind::Array, items, array.clone()));
+                    positions.truncate(last + 1);
+                }
                 (ExprKind::Call(ByIdentity(function.clone()), positions), function.returns_set())
             }
             CallTarget::BuiltIn(function) => {
@@ -291,6 +325,15 @@ impl QueryBinder<'_> {
     pub(super) fn resolve_call(&mut self, call: &CallSyntax) -> SqlResult<(BoundExpr, bool)> {
         let mut arguments = self.bind_all(&call.arguments)?;
         let QualifiedName { schema, name } = &call.name;
+        if name == "overlaps" && arguments.len() == 4 {
+            // A period can be given by its length.
+            for end in [1, 3] {
+                if arguments[end].result == SqlType::Interval {
+                    arguments[end] =
+                        self.bind_built_in_operator("+", arguments[end - 1..=end].to_vec())?;
+                }
+            }
+        }
         if schema.is_none() && call.argument_names.is_empty() {
             match (name.as_str(), arguments.len()) {
                 ("row", _) => return Ok((build_row(arguments)?, false)),
@@ -327,6 +370,11 @@ impl QueryBinder<'_> {
                 }
                 _ => {}
             }
+        }
+        if call.argument_names == [VARIADIC_ARGUMENT]
+            && !builtins::find_function(&call.name).is_empty()
+        {
+            refuse!(format!("VARIADIC in a call of {name}"), "List the arguments.");
         }
         let (types, names) = (list_types(&arguments), &call.argument_names);
         let built_in = builtins::find_function(&call.name)

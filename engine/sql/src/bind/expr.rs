@@ -252,7 +252,9 @@ impl QueryBinder<'_> {
             }
             SyntaxExpr::Array(items) => {
                 let (items, element) = unify(self.bind_all(items)?, "ARRAY")?;
-                Ok(BoundExpr::new(ExprKind::Array, items, make_array_type(&element)?))
+                // The number of dimensions is not part of the type.
+                let result = element.element().unwrap_or(&element).to_array();
+                Ok(BoundExpr::new(ExprKind::Array, items, result))
             }
             SyntaxExpr::Row(fields) => build_row(self.bind_all(fields)?),
             SyntaxExpr::Field(row, name) => read_field(self.bind_expr(row)?, name),
@@ -279,6 +281,8 @@ impl QueryBinder<'_> {
 
     fn bind_cast(&mut self, operand: &SyntaxExpr, target: &SqlType) -> SqlResult<BoundExpr> {
         if let (SyntaxExpr::Array(items), Some(element)) = (operand, target.element()) {
+            let is_nested = items.iter().any(|item| matches!(item, SyntaxExpr::Array(_)));
+            let element = if is_nested { target } else { element };
             let items =
                 items.iter().map(|item| self.bind_cast(item, element)).collect::<SqlResult<_>>()?;
             return Ok(BoundExpr::new(ExprKind::Array, items, target.clone()));
@@ -287,7 +291,9 @@ impl QueryBinder<'_> {
         if !operand.result.casts_to(target, CastContext::Explicit) {
             bail!("42846", "cannot cast type {} to {target}", operand.result);
         }
-        if let SqlType::Varchar(length) = target {
+        if let SqlType::Varchar(length)
+        | SqlType::Structured(crate::StructuredType::Char(Some(length))) = target
+        {
             // An explicit cast truncates, where an assignment fails.
             let length = BoundExpr::constant(SqlValue::Int((*length).into()), SqlType::Int4);
             operand =
@@ -423,6 +429,9 @@ impl QueryBinder<'_> {
                     to_conditions(operands)?.remove(0),
                     BoundExpr::constant(value, SqlType::Bool),
                 )
+            }
+            "[row]" if operands[0].result.element().is_none() => {
+                self.bind_built_in_operator("[]", operands)
             }
             "in" => bind_in_list(operands),
             "between" => {

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use super::expr::{compare, unify};
+use super::expr::{compare, read_field, unify};
+use super::system_columns::SystemColumn;
 use super::{BoundRelation, NameScope, QueryBinder, describe_columns, find_column};
 use crate::builtins::{FunctionBody, text_query_type};
 use crate::limits::with_stack;
 use crate::plan::*;
+use crate::syntax::program::TRANSITION_TABLES;
 use crate::syntax::tree::{
     AliasSyntax, CallSyntax, FromSyntax, JoinKind, QualifiedName, SyntaxExpr,
 };
@@ -141,7 +143,7 @@ impl QueryBinder<'_> {
                 self.bind_functions(calls, alias.as_ref(), *has_ordinality)
             }
             FromSyntax::Join { sides, kind, on, using } => {
-                self.bind_join(sides, *kind, on.as_ref(), using, floor)
+                self.bind_join(sides, *kind, on.as_ref(), using.as_deref(), floor)
             }
         })
     }
@@ -195,24 +197,51 @@ impl QueryBinder<'_> {
                 alias,
             );
         }
+        if let Some(transition) = self.bind_transition_table(name, alias)? {
+            return Ok(transition);
+        }
         let catalog = self.catalog;
         if let Some(view) = catalog.find_view(name, self.path) {
             return self.bind_view(view, alias);
         }
         let table = self.catalog.find_table(name, self.path)?;
-        self.read_tables.push(table.definition.id);
+        self.check_unwritten(table)?;
         let mut relation =
             self.allocate_table(table, alias.map_or(&name.name, |alias| &alias.name))?;
         relation.row_type = rename_fields(relation.row_type, alias)?;
+        self.system_columns.push((relation.marker, SystemColumn::RowKey));
+        let is_locked =
+            self.locks.iter().any(|of| of.as_ref().is_none_or(|of| *of == relation.name));
         Ok((
             scan_table(
                 table,
                 relation.base,
-                self.is_locking.then_some(RowOperation::Update),
+                is_locked.then_some(RowOperation::Update),
                 self.view.as_owner,
             ),
             NameScope::from_relation(relation),
         ))
+    }
+
+    /// Binds `name` if the `REFERENCING` clause of the running trigger has it.
+    fn bind_transition_table(
+        &mut self,
+        name: &QualifiedName,
+        alias: Option<&AliasSyntax>,
+    ) -> SqlResult<Option<BoundFrom>> {
+        let variable = self.program.find_variable(self.variable_scope, None, TRANSITION_TABLES);
+        let Some(variable) = variable.filter(|_| name.schema.is_none()) else { return Ok(None) };
+        let Ok(mut call) = read_field(self.bind_variable(variable), &name.name) else {
+            return Ok(None);
+        };
+        let Some(SqlType::Row(row_type)) = call.result.element().cloned() else { return Ok(None) };
+        call.result = SqlType::Row(row_type.clone());
+        let base = self.allocate_slots(row_type.fields.len() + 1)?;
+        let ordinal_slot = base + row_type.fields.len();
+        let calls =
+            vec![SetCall { call, returns_set: true, slots: base..ordinal_slot, is_spread: true }];
+        let plan = PlanNode::Expand { input: Box::new(PlanNode::Unit), calls, ordinal_slot };
+        self.name_relation(plan, row_type, base, &name.name, alias).map(Some)
     }
 
     fn bind_functions(
@@ -291,7 +320,7 @@ impl QueryBinder<'_> {
         sides: &[FromSyntax; 2],
         kind: JoinKind,
         on: Option<&SyntaxExpr>,
-        using: &[String],
+        using: Option<&[String]>,
         floor: usize,
     ) -> SqlResult<BoundFrom> {
         let (left_plan, left_scope) = self.bind_from(&sides[0], floor)?;
@@ -303,7 +332,16 @@ impl QueryBinder<'_> {
             bail!("42P10", "the combining JOIN type must be INNER or LEFT for a LATERAL reference");
         }
         let (mut conditions, mut merged) = (Vec::new(), Vec::new());
-        for name in using {
+        let common = || {
+            let names = left.1.columns.iter().map(|(name, _)| name);
+            names.filter(|name| right.1.columns.iter().any(|it| it.0 == **name)).cloned().collect()
+        };
+        if using.is_none() && self.edits.is_some() {
+            // A column that is added later would change the condition.
+            refuse!("NATURAL JOIN in a view", "Use USING (columns).");
+        }
+        let using: Vec<String> = using.map_or_else(common, <[String]>::to_vec);
+        for name in &using {
             let mut take = |scope: &mut NameScope| {
                 let column = find_column(&scope.columns, name)?.cloned();
                 scope.columns.retain(|(other, _)| other != name);

@@ -10,6 +10,7 @@ mod optimize;
 mod pinning;
 mod query;
 mod search;
+mod system_columns;
 mod view;
 
 use std::sync::Arc;
@@ -83,13 +84,15 @@ struct QueryBinder<'a> {
     pending: PendingCalls,
     /// Every slot that a name resolved to, which shows what a subquery is correlated with.
     read_slots: Vec<usize>,
-    /// The ids of the tables in `FROM` clauses, and of those that are written.
-    read_tables: Vec<u32>,
+    /// The ids of the tables whose writes are bound. They run in this order.
     written_tables: Vec<u32>,
     field_uses: field_uses::FieldUses,
+    /// The marker slots that a system column can read.
+    system_columns: Vec<(usize, system_columns::SystemColumn)>,
     calls_writer: bool,
     volatile_calls: usize,
-    is_locking: bool,
+    /// The locking clauses of the innermost query.
+    locks: Vec<Option<String>>,
     slot_count: usize,
     buffer_count: usize,
     node_count: usize,
@@ -124,19 +127,6 @@ fn finish_query(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlResult
         }
         plan => (plan, columns.into_iter().map(|(_, column)| column).collect()),
     };
-    let writing_ctes =
-        syntax.ctes.iter().filter(|(_, cte)| matches!(cte.body, QueryBody::Modify(_))).count();
-    let written = &binder.written_tables;
-    let is_reused = |id: &u32| {
-        binder.read_tables.contains(id) || written.iter().filter(|it| *it == id).count() > 1
-    };
-    if written[..writing_ctes].iter().any(is_reused) {
-        // PostgreSQL would hide the CTE's changes from the rest of the statement.
-        refuse!(
-            "using a table elsewhere in a statement whose WITH clause modifies it",
-            "Use two statements."
-        );
-    }
     Ok(BoundQuery {
         plan,
         outputs,
@@ -145,7 +135,7 @@ fn finish_query(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlResult
             QueryBody::Modify(modify) => modify.returning.is_some(),
             _ => true,
         },
-        is_write: !written.is_empty(),
+        is_write: !binder.written_tables.is_empty(),
         writes_while_reading: binder.calls_writer,
         slot_count: binder.slot_count,
         buffer_count: binder.buffer_count,
@@ -247,12 +237,12 @@ impl<'a> QueryBinder<'a> {
             ctes: Vec::new(),
             pending: PendingCalls::default(),
             read_slots: Vec::new(),
-            read_tables: Vec::new(),
             written_tables: Vec::new(),
             field_uses: field_uses::FieldUses::default(),
+            system_columns: Vec::new(),
             calls_writer: false,
             volatile_calls: 0,
-            is_locking: false,
+            locks: Vec::new(),
             slot_count: 0,
             buffer_count: 0,
             node_count: 0,
@@ -260,6 +250,14 @@ impl<'a> QueryBinder<'a> {
             views: Vec::new(),
             edits: None,
         }
+    }
+
+    /// Fails if a CTE has already written `table`. PostgreSQL would hide those changes.
+    fn check_unwritten(&self, table: &SqlTable) -> SqlResult<()> {
+        if self.written_tables.contains(&table.definition.id) {
+            refuse!("using a table after a WITH clause that modifies it", "Use two statements.");
+        }
+        Ok(())
     }
 
     fn count_nodes(&mut self, count: usize) -> SqlResult<()> {
@@ -366,6 +364,12 @@ impl<'a> QueryBinder<'a> {
         if (variable.is_none() || conflict != NameConflict::UseVariable)
             && let Some(column) = self.find_in_scopes(path)?
         {
+            // As in PostgreSQL, the field of a variable must exist even if a column is meant.
+            if let (NameConflict::Error, Some((slot, [field]))) = (conflict, variable)
+                && self.variable_types[slot].is_row()
+            {
+                expr::read_field(self.bind_variable(slot), field)?;
+            }
             // `a.b` cannot mean a variable `a` that has no fields.
             let is_possible = |(slot, fields): (usize, &[String])| {
                 fields.is_empty() || self.variable_types[slot].is_row()
@@ -378,6 +382,9 @@ impl<'a> QueryBinder<'a> {
         if let Some((slot, fields)) = variable {
             let variable = self.bind_variable(slot);
             return fields.iter().try_fold(variable, |row, field| expr::read_field(row, field));
+        }
+        if let Some(column) = self.bind_system_column(path)? {
+            return Ok(column);
         }
         match path {
             [_] => self.bind_undeclared(&name),

@@ -2,8 +2,10 @@
 
 use super::expr::assign;
 use super::from::{join, scan_table};
+use super::system_columns::SystemColumn;
 use super::{NameScope, QueryBinder, QueryOutput};
 use crate::plan::*;
+use crate::syntax::program::NameConflict;
 use crate::syntax::tree::*;
 use crate::{IndexKind, RowOperation, SqlResult, SqlTable, SqlType, TableField};
 
@@ -44,7 +46,7 @@ fn find_fields<'n>(
 impl QueryBinder<'_> {
     pub(super) fn bind_modify(&mut self, modify: &ModifySyntax) -> SqlResult<QueryOutput> {
         let table = self.catalog.find_table(&modify.table, self.path)?;
-        self.written_tables.push(table.definition.id);
+        self.check_unwritten(table)?;
         let target =
             self.allocate_table(table, modify.alias.as_ref().unwrap_or(&modify.table.name))?;
         let mut plan = ModifyPlan {
@@ -57,7 +59,7 @@ impl QueryBinder<'_> {
             conflict: None,
             is_returned: modify.returning.is_some(),
         };
-        let scope = NameScope::from_relation(target);
+        let (marker, scope) = (target.marker, NameScope::from_relation(target));
         match &modify.action {
             ModifyAction::Insert { columns, source, overrides_identity, conflict } => {
                 self.bind_insert_source(&mut plan, columns, source.as_ref(), *overrides_identity)?;
@@ -65,6 +67,10 @@ impl QueryBinder<'_> {
                     .as_ref()
                     .map(|it| self.bind_conflict(&plan, it, &scope))
                     .transpose()?;
+                // A conflict target reads its columns, so the new row must be readable.
+                plan.is_returned |= conflict
+                    .as_ref()
+                    .is_some_and(|it| it.constraint.is_some() || !it.columns.is_empty());
                 self.scopes.push(scope);
             }
             ModifyAction::Change { change, from } => {
@@ -73,6 +79,8 @@ impl QueryBinder<'_> {
                 } else {
                     RowOperation::Update
                 };
+                let first_read = self.read_slots.len();
+                self.system_columns.push((marker, SystemColumn::RowKey));
                 let mut input = (scan_table(table, plan.base, Some(plan.operation), false), scope);
                 if let Some(from) = from {
                     let joined = self.bind_from(from, self.scopes.len())?;
@@ -86,11 +94,18 @@ impl QueryBinder<'_> {
                     self.bind_condition(change.filter.as_ref(), "argument of WHERE")?,
                 );
                 plan.rows.push(self.bind_assignments(table, change)?);
+                // An update that reads the row must leave it readable.
+                plan.is_returned |= self.read_slots[first_read..]
+                    .iter()
+                    .any(|slot| (plan.base..=marker).contains(slot));
             }
         }
         self.record_writes(&plan);
+        self.system_columns.retain(|(slot, _)| *slot != marker);
+        self.system_columns.push((marker, SystemColumn::WasUpdated));
         let outputs = self.bind_items(modify.returning.as_deref().unwrap_or_default())?;
         self.scopes.pop();
+        self.written_tables.push(table.definition.id);
         let visible = outputs.len();
         Ok(self.project(PlanNode::Modify(Box::new(plan)), outputs, visible)?.0)
     }
@@ -162,6 +177,21 @@ impl QueryBinder<'_> {
         Ok(())
     }
 
+    /// The index field that `name` stands for in `ON CONFLICT`. It is resolved as in an expression,
+    /// so it can collide with a variable.
+    fn find_conflict_key(&self, table: &SqlTable, name: &str) -> SqlResult<TableField> {
+        if name.contains(".$") {
+            return Ok(TableField::Undeclared(name.to_owned()));
+        }
+        let field = table.find_field(name)?;
+        if self.program.name_conflict == NameConflict::Error
+            && self.program.find_variable(self.variable_scope, None, name).is_some()
+        {
+            bail!("42702", "column reference \"{name}\" is ambiguous: it is also a variable");
+        }
+        Ok(field)
+    }
+
     fn bind_conflict(
         &mut self,
         plan: &ModifyPlan,
@@ -172,7 +202,7 @@ impl QueryBinder<'_> {
         let fields = conflict
             .columns
             .iter()
-            .map(|name| table.find_field(name))
+            .map(|name| self.find_conflict_key(table, name))
             .collect::<SqlResult<Vec<_>>>()?;
         let unique = table
             .definition
@@ -186,6 +216,7 @@ impl QueryBinder<'_> {
                 fields.is_empty()
                     || fields.iter().all(|it| index.fields.contains(it))
                         && index.fields.iter().all(|it| fields.contains(it))
+                        && (conflict.has_predicate || !index.is_partial)
             }
         });
         let indexes: Vec<_> = matching.map(|(at, _)| at).collect();

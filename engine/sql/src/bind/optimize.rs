@@ -105,7 +105,12 @@ fn reaches_index(plan: &PlanNode, condition: &BoundExpr) -> bool {
     with_stack(|| match plan {
         PlanNode::Scan(scan) => scan.narrow_by(condition).is_some_and(|(field, operator, _)| {
             matches!(operator, ScanOperator::Equal | ScanOperator::In)
-                && scan.table.definition.indexes.iter().any(|it| it.fields.first() == Some(&field))
+                && scan
+                    .table
+                    .definition
+                    .indexes
+                    .iter()
+                    .any(|it| !it.is_partial && it.fields.first() == Some(&field))
         }),
         PlanNode::Filter(input, _) => reaches_index(input, condition),
         PlanNode::Project(input, outputs, base) => {
@@ -205,9 +210,23 @@ fn request_order(
     })
 }
 
+/// Whether `condition` removes the rows in which all of `slots` are null.
+fn rejects_nulls(condition: &BoundExpr, slots: &[usize]) -> bool {
+    matches!(condition.kind, ExprKind::Compare(ValueComparison { nulls: NullHandling::Strict, .. }))
+        && condition
+            .operands
+            .iter()
+            .filter_map(BoundExpr::as_slot)
+            .any(|slot| slots.contains(&slot))
+}
+
 fn optimize_join(mut join: JoinPlan, mut above: Vec<BoundExpr>) -> PlanNode {
     let mut on = split_conjunction(std::mem::take(&mut join.conditions));
     let mut to_left = Vec::new();
+    // Only an inner join can start from its right side.
+    if join.kind == JoinKind::Left && above.iter().any(|it| rejects_nulls(it, &join.slots[1])) {
+        join.kind = JoinKind::Inner;
+    }
     if join.kind == JoinKind::Inner {
         on.append(&mut above);
         let is_selective = |side: usize| {

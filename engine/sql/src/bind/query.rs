@@ -151,8 +151,8 @@ impl QueryBinder<'_> {
             &mut self.pending,
             PendingCalls { first_slot: self.slot_count, ..Default::default() },
         );
-        let (visible, was_locking) =
-            (self.ctes.len(), std::mem::replace(&mut self.is_locking, query.is_locking));
+        let (visible, outer_locks) =
+            (self.ctes.len(), std::mem::replace(&mut self.locks, query.locks.clone()));
         let mut ctes = Vec::new();
         for (alias, body) in &query.ctes {
             ctes.push(self.bind_cte(alias, body, query.is_recursive, can_write)?);
@@ -198,7 +198,7 @@ impl QueryBinder<'_> {
             output.plan = PlanNode::With(ctes, Box::new(output.plan));
         }
         self.ctes.truncate(visible);
-        (self.pending, self.is_locking) = (pending, was_locking);
+        (self.pending, self.locks) = (pending, outer_locks);
         Ok(output)
     }
 

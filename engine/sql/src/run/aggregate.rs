@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::rows::compare_rows;
+use super::rows::{compare_rows, count_collation_steps};
 use super::{QueryFrame, RowList, RowSink, count_row_bytes};
 use crate::builtins::{AggregateKind, CallContext, FunctionBody, WindowKind, add_values};
 use crate::limits::BYTES_PER_STEP;
@@ -17,6 +17,15 @@ struct AggregateState {
     collected: Vec<SqlValue>,
     /// Inputs that wait for `DISTINCT` or `ORDER BY`.
     deferred: RowList,
+}
+
+/// The result of `ntile` for one of `count` rows. The first tiles have one more row than the rest.
+fn find_tile(row: i64, count: i64, tiles: i64) -> SqlResult<i64> {
+    if tiles <= 0 {
+        bail!("22014", "argument of ntile must be greater than zero");
+    }
+    let (size, larger) = (count / tiles, count % tiles);
+    Ok(1 + if row < larger * (size + 1) { row / (size + 1) } else { (row - larger) / size })
 }
 
 impl<'a> SqlSession<'a> {
@@ -68,6 +77,7 @@ impl<'a> SqlSession<'a> {
                     if state.count == 1 { value } else { add_values(&state.value, &value)? };
             }
             AggregateKind::Extreme(wanted) => {
+                self.meter.spend(count_collation_steps(&value))?;
                 if state.count == 1 || value.collate(&state.value) != wanted.reverse() {
                     self.meter.retain(value.measure().0.saturating_sub(state.value.measure().0))?;
                     state.value = value;
@@ -89,8 +99,10 @@ impl<'a> SqlSession<'a> {
             let mut seen = BTreeSet::new();
             inputs.retain(|input| seen.insert(input[arguments.clone()].to_vec()));
             let first = arguments.start;
+            self.charge_collation(&[(first, Default::default())], &inputs)?;
             inputs.sort_by(|a, b| SqlValue::collate_lists(&a[first..], &b[first..]));
         }
+        self.charge_collation(&call.directions, &inputs)?;
         inputs.sort_by(|a, b| compare_rows(&call.directions, a, b));
         inputs.iter().try_for_each(|input| self.accumulate(call, state, input))?;
         let value = match (call.function.body, &state.value) {
@@ -188,6 +200,7 @@ impl<'a> SqlSession<'a> {
                 inputs.len(),
                 inputs.iter().map(|input| count_row_bytes(input)).sum(),
             )?;
+            self.charge_collation(&call.directions, inputs)?;
             order.sort_by(|a, b| compare_rows(&call.directions, &inputs[*a], &inputs[*b]));
             let width = call.window.map_or(0, |(width, _)| width);
             for partition in order.chunk_by(|a, b| inputs[*a][..width] == inputs[*b][..width]) {
@@ -240,6 +253,19 @@ impl<'a> SqlSession<'a> {
                             _ => SqlValue::Null,
                         }
                     }
+                    FunctionBody::Window(WindowKind::Tile) => match argument(0, 0) {
+                        Some(SqlValue::Int(tiles)) => SqlValue::Int(find_tile(row, count, tiles)?),
+                        _ => SqlValue::Null,
+                    },
+                    FunctionBody::Window(WindowKind::Nth) => match argument(row, 1) {
+                        Some(SqlValue::Int(..=0)) => {
+                            bail!("22016", "argument of nth_value must be greater than zero")
+                        }
+                        Some(SqlValue::Int(nth)) if start + nth <= end => {
+                            argument(start + nth - 1, 0).unwrap_or_default()
+                        }
+                        _ => SqlValue::Null,
+                    },
                     FunctionBody::Window(WindowKind::First) => {
                         argument(start, 0).filter(|_| start < end).unwrap_or_default()
                     }

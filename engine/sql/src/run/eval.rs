@@ -81,6 +81,9 @@ impl SqlSession<'_> {
         b: &SqlValue,
     ) -> SqlResult<Option<bool>> {
         self.meter.spend(1 + a.measure().0.max(b.measure().0) / (4 * BYTES_PER_STEP))?;
+        if comparison.accepts[0] != comparison.accepts[2] {
+            self.meter.spend(super::rows::count_collation_steps(a))?;
+        }
         Ok(comparison.test(a, b))
     }
 
@@ -173,7 +176,12 @@ impl SqlSession<'_> {
                     .unwrap_or_default()
             }
             ExprKind::Array => {
-                let array = SqlValue::array(self.eval_all(frame, operands)?);
+                let items = self.eval_all(frame, operands)?;
+                let array = if items.iter().any(|item| matches!(item, SqlValue::Array(_))) {
+                    SqlValue::build_rectangular(items)?
+                } else {
+                    SqlValue::array(items)
+                };
                 self.meter.admit(array)?
             }
             ExprKind::Row(row_type) => {

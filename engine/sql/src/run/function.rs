@@ -1,9 +1,11 @@
 //! Calls of defined functions and triggers: rights, depth, arguments and results.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::program::{ControlFlow, ProgramRun};
 use super::write::RowChange;
+use crate::syntax::definitions::FunctionSyntax;
 use crate::syntax::program::ProgramSyntax;
 use crate::{
     RowOperation, SqlError, SqlFunction, SqlResult, SqlSession, SqlTrigger, SqlType, SqlValue,
@@ -29,6 +31,17 @@ impl SqlSession<'_> {
                 && caller.claims.as_ref().is_some_and(|claims| claims.get("sub").is_some())
     }
 
+    /// The function whose `search_path` applies to `function`, unless that path is the default.
+    fn find_path_owner(&self, function: &SqlFunction) -> Option<Arc<FunctionSyntax>> {
+        let syntax = &function.syntax;
+        let Some(path) = &syntax.options.search_path else {
+            return self.path_owner.clone().filter(|_| !syntax.program.is_resolved_early);
+        };
+        let is_empty = |schema: &&String| ["pg_catalog", "pg_temp"].contains(&schema.as_str());
+        let is_default = path.iter().filter(|schema| !is_empty(schema)).eq(["public"]);
+        (!is_default).then(|| syntax.clone())
+    }
+
     /// Calls `function`. An input that is `None` takes its default.
     pub(crate) fn call_function(
         &mut self,
@@ -48,13 +61,12 @@ impl SqlSession<'_> {
         if syntax.options.is_definer && !self.is_definer {
             self.host.authorize_definer()?;
         }
-        let cache = self.catalog.load_program(
-            &syntax.program,
-            None,
-            &function.parameter_types,
-            syntax.options.search_path.as_deref(),
-        )?;
+        let owner = self.find_path_owner(function);
+        let path = owner.as_ref().and_then(|owner| owner.options.search_path.as_deref());
+        let cache =
+            self.catalog.load_program(&syntax.program, None, &function.parameter_types, path)?;
         let mut run = ProgramRun::new(&syntax.program, &cache, Some(function), &function.result);
+        run.path = path;
         for (&slot, input) in function.inputs.iter().zip(inputs) {
             let parameter = &syntax.parameters[slot];
             run.values[slot] = match (input, &parameter.default) {
@@ -87,17 +99,18 @@ impl SqlSession<'_> {
         function: &SqlFunction,
         trigger: &SqlTrigger,
         change: &RowChange,
+        transitions: SqlValue,
     ) -> SqlResult<SqlValue> {
         let (syntax, table) = (&function.syntax, &change.table.definition);
-        let cache = self.catalog.load_program(
-            &syntax.program,
-            Some(table.id),
-            &[],
-            syntax.options.search_path.as_deref(),
-        )?;
+        let owner = self.find_path_owner(function);
+        let path = owner.as_ref().and_then(|owner| owner.options.search_path.as_deref());
+        let cache = self.catalog.load_program(&syntax.program, Some(table.id), &[], path)?;
         let row_type = SqlType::Row(change.table.row_type.clone());
-        let result = if trigger.syntax.is_before { &row_type } else { &SqlType::Void };
+        let is_per_row = trigger.syntax.firing.is_per_row;
+        let result =
+            if trigger.syntax.is_before && is_per_row { &row_type } else { &SqlType::Void };
         let mut run = ProgramRun::new(&syntax.program, &cache, Some(function), result);
+        run.path = path;
         let arguments = &trigger.syntax.arguments;
         let first = syntax.program.found + 1;
         // In the order of `TRIGGER_VARIABLES`.
@@ -107,7 +120,7 @@ impl SqlSession<'_> {
             SqlValue::text(name_operation(change.operation)),
             SqlValue::text(trigger.name()),
             SqlValue::text(if trigger.syntax.is_before { "BEFORE" } else { "AFTER" }),
-            SqlValue::text("ROW"),
+            SqlValue::text(if is_per_row { "ROW" } else { "STATEMENT" }),
             SqlValue::text(&*table.name),
             SqlValue::text(&*table.name),
             SqlValue::text(&*table.schema),
@@ -117,7 +130,11 @@ impl SqlSession<'_> {
             } else {
                 SqlValue::array(arguments.iter().map(|it| SqlValue::text(&**it)).collect())
             },
+            transitions,
         ];
+        if let [.., SqlValue::Row(tables, _)] = &values {
+            run.types[first + values.len() - 1] = SqlType::Row(tables.clone());
+        }
         run.values.splice(first..first + values.len(), values);
         run.types[first..first + 2].fill(row_type.clone());
         self.trigger_depth += 1;
@@ -162,8 +179,11 @@ impl SqlSession<'_> {
         self.meter.function_bytes += SqlValue::count_bytes(&run.values);
         let was_definer = self.set_definer(self.is_definer || options.is_definer);
         let was_stored = std::mem::take(&mut self.is_in_stored_expression);
+        let owner = self.find_path_owner(function);
+        let outer_owner = std::mem::replace(&mut self.path_owner, owner);
         let flow =
             self.descend(|session| session.run_statements(&mut run, &function.syntax.program.body));
+        self.path_owner = outer_owner;
         self.is_in_stored_expression = was_stored;
         self.set_definer(was_definer);
         self.meter.function_bytes = held;

@@ -3,6 +3,7 @@
 mod aggregate;
 pub(crate) mod condition;
 mod domain;
+mod dynamic;
 mod eval;
 mod function;
 mod program;
@@ -78,7 +79,7 @@ impl SqlSession<'_> {
         id: QueryId,
         run: impl FnOnce(&mut Self, &BoundQuery, &mut QueryFrame<'_>) -> SqlResult<T>,
     ) -> SqlResult<T> {
-        let variants = &site.cache.plans[id];
+        let variants = site.cache.plans.get(id).map_or(&[][..], |variants| &variants[..]);
         let holds = |query: &&BoundQuery| {
             query.assumptions.iter().all(|(slot, assumed)| site.types[*slot] == *assumed)
         };

@@ -1,9 +1,10 @@
 //! Runs the statements of a function body.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::QuerySite;
-use crate::catalog::ProgramCache;
+use crate::catalog::{ProgramCache, SearchPath};
 use crate::limits::with_stack;
 use crate::syntax::conditions::find_sqlstate;
 use crate::syntax::program::*;
@@ -25,6 +26,15 @@ pub(super) struct ProgramRun<'p> {
     row_count: u64,
     /// The error that the innermost running handler caught.
     caught: Option<SqlError>,
+    pub(super) path: SearchPath<'p>,
+    /// The open cursors, by their variables.
+    cursors: BTreeMap<usize, OpenCursor>,
+}
+
+struct OpenCursor {
+    row_type: Arc<RowType>,
+    rows: std::vec::IntoIter<Vec<SqlValue>>,
+    held_bytes: usize,
 }
 
 pub(super) enum ControlFlow<'p> {
@@ -53,15 +63,13 @@ impl<'p> ProgramRun<'p> {
             results: Vec::new(),
             row_count: 0,
             caught: None,
+            path: None,
+            cursors: BTreeMap::new(),
         }
     }
 
     fn site(&self) -> QuerySite<'_> {
-        let options = self.function.map(|function| &function.syntax.options);
-        let (path, is_stable) = (
-            options.and_then(|it| it.search_path.as_deref()),
-            options.is_some_and(|it| it.is_stable),
-        );
+        let (path, is_stable) = (self.path, self.function.is_some_and(SqlFunction::is_stable));
         QuerySite {
             program: self.program,
             cache: self.cache,
@@ -86,6 +94,37 @@ impl<'p> ProgramRun<'p> {
     fn set_found(&mut self, is_found: bool) {
         self.values[self.program.found] = SqlValue::Bool(is_found);
     }
+}
+
+fn report_closed_cursor() -> SqlError {
+    error!("34000", "the cursor is not open")
+}
+
+/// Fails unless the columns of `RETURN QUERY` have exactly the declared types. Unlike the last
+/// statement of an SQL function, they are not converted.
+fn check_returned_types(function: &SqlFunction, given: &RowType) -> SqlResult<()> {
+    let wanted: Vec<_> = match &function.result {
+        SqlType::Row(row_type) => row_type.fields.iter().map(|field| &field.1).collect(),
+        other => vec![other],
+    };
+    let is_loose = |it: &SqlType| it.is_untyped() || it.is_row();
+    for (at, ((_, given), wanted)) in given.fields.iter().zip(wanted).enumerate() {
+        // `varchar` without a length has the same representation as `text`.
+        let is_text =
+            function.outputs.get(at).is_some_and(|it| function.syntax.parameters[*it].is_text);
+        let differs =
+            given.base() != wanted.base() || is_text && matches!(given, SqlType::Varchar(_));
+        if differs && !is_loose(given) && !is_loose(wanted) {
+            let mut error =
+                error!("42804", "structure of query does not match function result type");
+            let column = at + 1;
+            error.detail = Some(format!(
+                "Returned type {given} does not match expected type {wanted} in column {column}."
+            ));
+            return Err(error);
+        }
+    }
+    Ok(())
 }
 
 fn is_caught_by(codes: &[String], error: &SqlError) -> bool {
@@ -168,11 +207,23 @@ impl SqlSession<'_> {
                 let value = value.unwrap_or_else(|| run.read_outputs());
                 self.push_result(run, value)?;
             }
-            StatementKind::ReturnQuery(query) => self.return_query(run, *query)?,
+            StatementKind::ReturnQuery(query) => self.return_query(run, query)?,
+            StatementKind::Open(cursor, query) => self.open_cursor(run, *cursor, query)?,
+            StatementKind::Fetch(cursor, targets) => {
+                let cursor = run.cursors.get_mut(cursor).ok_or_else(report_closed_cursor)?;
+                let (row_type, row) = (cursor.row_type.clone(), cursor.rows.next());
+                run.row_count = row.is_some().into();
+                run.set_found(row.is_some());
+                self.assign_row(run, targets, &row_type, row.unwrap_or_default())?;
+            }
+            StatementKind::Close(cursor) => {
+                let cursor = run.cursors.remove(cursor).ok_or_else(report_closed_cursor)?;
+                self.meter.function_bytes -= cursor.held_bytes;
+            }
             StatementKind::Query { query, into, is_strict, discards_rows } => {
-                let (mut result, returns_rows, is_write) = self.run_query(
+                let (mut result, returns_rows, is_write) = self.run_command(
                     &run.site(),
-                    *query,
+                    query,
                     if into.is_empty() { 0 } else { 1 + usize::from(*is_strict) },
                 )?;
                 if !discards_rows && returns_rows == into.is_empty() {
@@ -187,7 +238,9 @@ impl SqlSession<'_> {
                     );
                 }
                 run.row_count = result.row_count;
-                run.set_found(result.row_count > 0);
+                if matches!(query, RowCommand::Static(_)) {
+                    run.set_found(result.row_count > 0);
+                }
                 match result.row_count {
                     _ if into.is_empty() => {}
                     0 if *is_strict => bail!("P0002", "query returned no rows"),
@@ -231,6 +284,11 @@ impl SqlSession<'_> {
                         ("pg_exception_detail", Some(error)) => {
                             error.detail.clone().unwrap_or_default()
                         }
+                        ("pg_exception_context", Some(error)) => {
+                            let name = run.function.map_or("inline_code_block", |it| it.name().1);
+                            let line = error.position.map_or(0, |position| position.line);
+                            format!("PL/pgSQL function {name} line {line}")
+                        }
                         ("constraint_name", Some(error)) => {
                             error.constraint.clone().unwrap_or_default()
                         }
@@ -250,10 +308,28 @@ impl SqlSession<'_> {
         self.meter.reserve(0)
     }
 
-    fn return_query(&mut self, run: &mut ProgramRun<'_>, query: QueryId) -> SqlResult<()> {
+    /// Reads all rows at once, so that the cursor does not see later writes.
+    fn open_cursor(
+        &mut self,
+        run: &mut ProgramRun<'_>,
+        variable: usize,
+        query: &RowCommand,
+    ) -> SqlResult<()> {
+        if run.cursors.contains_key(&variable) {
+            bail!("42P03", "cursor \"{}\" already in use", run.program.variables[variable].name);
+        }
+        let (result, ..) = self.run_command(&run.site(), query, usize::MAX)?;
+        let held_bytes = result.rows.iter().map(|row| SqlValue::count_bytes(row)).sum();
+        self.meter.function_bytes += held_bytes;
+        let (row_type, rows) = (result.row_type, result.rows.into_iter());
+        run.cursors.insert(variable, OpenCursor { row_type, rows, held_bytes });
+        Ok(())
+    }
+
+    fn return_query(&mut self, run: &mut ProgramRun<'_>, query: &RowCommand) -> SqlResult<()> {
         let rows_max =
             if run.function.is_some_and(SqlFunction::returns_set) { usize::MAX } else { 1 };
-        let (result, returns_rows, _) = self.run_query(&run.site(), query, rows_max)?;
+        let (result, returns_rows, _) = self.run_command(&run.site(), query, rows_max)?;
         let (fields, wanted) = (&result.row_type.fields, run.result_type);
         let is_single = matches!(&fields[..], [(_, only)] if !wanted.is_row() || only.is_row() && only.casts_to(wanted, crate::value::types::CastContext::Assignment));
         let source =
@@ -270,6 +346,9 @@ impl SqlSession<'_> {
                 if is_sql { "42P13" } else { "42804" },
                 "structure of query does not match function result type"
             );
+        }
+        if let Some(function) = run.function.filter(|it| !it.syntax.options.is_sql) {
+            check_returned_types(function, &result.row_type)?;
         }
         run.row_count = result.row_count;
         run.set_found(result.row_count > 0);
@@ -392,7 +471,7 @@ impl SqlSession<'_> {
                 })
             }
             LoopSource::Rows(targets, query) => {
-                let (result, ..) = self.run_query(&run.site(), *query, usize::MAX)?;
+                let (result, ..) = self.run_command(&run.site(), query, usize::MAX)?;
                 if result.rows.is_empty() {
                     self.assign_row(run, targets, &result.row_type, Vec::new())?;
                 }
@@ -409,7 +488,7 @@ impl SqlSession<'_> {
                 self.meter.function_bytes -= bytes;
                 flow
             }
-            LoopSource::Elements(target, array) => {
+            LoopSource::Elements(target, array, is_sliced) => {
                 let (mut array, mut array_type) = self.evaluate(&run.site(), *array)?;
                 if array_type == SqlType::Dynamic {
                     array_type = array_type.to_array();
@@ -421,7 +500,12 @@ impl SqlSession<'_> {
                 let element = array_type
                     .element()
                     .ok_or_else(|| error!("42804", "FOREACH expression must yield an array"))?;
-                array.require_one_dimension()?;
+                let element = if *is_sliced { &array_type } else { element };
+                if !is_sliced {
+                    array.require_one_dimension()?;
+                } else if !array.is_multidimensional() {
+                    array = SqlValue::array(vec![array]);
+                }
                 let mut items = array.items().iter();
                 repeat(self, run, &mut |session, run| {
                     Ok(items
@@ -462,6 +546,8 @@ impl SqlSession<'_> {
                 "detail" => error.detail = Some(text),
                 "constraint" => error.constraint = Some(text),
                 "hint" => error.hint = Some(text),
+                // Neither a response nor a handler can read these.
+                "column" | "table" | "schema" | "datatype" => {}
                 _ => {
                     error.code = find_sqlstate(&text)?.to_owned();
                     if !has_message {

@@ -10,6 +10,7 @@ use crate::limits::{
 };
 use crate::plan::*;
 use crate::syntax::tree::{JoinKind, SetOperator};
+use crate::value::collation::COLLATED_BYTES_MAX;
 use crate::{
     ScanCondition, ScanRequest, SearchKind, SortDirection, SqlResult, SqlSession, SqlType, SqlValue,
 };
@@ -28,6 +29,17 @@ pub(crate) fn compare_rows(
         if is_reversed { b[at].collate(&a[at]) } else { a[at].collate(&b[at]) }
     };
     keys.iter().map(compare).find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
+}
+
+/// The steps that comparing `value` linguistically adds to a plain comparison.
+pub(super) fn count_collation_steps(value: &SqlValue) -> usize {
+    match value {
+        SqlValue::Text(text) => 1 + text.len().min(COLLATED_BYTES_MAX) / BYTES_PER_STEP,
+        SqlValue::Citext(_) | SqlValue::Array(_) | SqlValue::Row(..) => {
+            1 + value.measure().0 / BYTES_PER_STEP
+        }
+        _ => 0,
+    }
 }
 
 /// The rows of a join's right side.
@@ -117,7 +129,9 @@ impl<'a> SqlSession<'a> {
             }
             PlanNode::With(ctes, input) => {
                 ctes.iter().for_each(|cte| frame.buffers[cte.buffer] = None);
-                for cte in ctes.iter().filter(|cte| cte.is_write) {
+                // The CTEs that precede a write must not see it.
+                let eager = ctes.iter().rposition(|cte| cte.is_write).map_or(0, |last| last + 1);
+                for cte in &ctes[..eager] {
                     self.load_cte(frame, cte)?;
                 }
                 self.run_plan(frame, input, sink)
@@ -185,6 +199,17 @@ impl<'a> SqlSession<'a> {
 
     pub(super) fn charge_sort(&mut self, count: usize, bytes: usize) -> SqlResult<()> {
         self.meter.spend((count + bytes / (16 * BYTES_PER_STEP)) * count.max(1).ilog2() as usize)
+    }
+
+    /// Charges for the text among the `keys` of a sort.
+    pub(super) fn charge_collation(
+        &mut self,
+        keys: &[(usize, SortDirection)],
+        rows: &[Vec<SqlValue>],
+    ) -> SqlResult<()> {
+        let values = rows.iter().flat_map(|row| keys.iter().map(move |(at, _)| &row[*at]));
+        let steps: usize = values.map(count_collation_steps).sum();
+        self.meter.spend(steps * rows.len().max(1).ilog2() as usize)
     }
 
     /// Adds `row` to `seen`, and returns whether it is new.
@@ -395,6 +420,7 @@ impl<'a> SqlSession<'a> {
         let (mut rows, rows_max) = (RowList::new(), rows_max.unwrap_or(usize::MAX));
         let shrink = |session: &mut Self, rows: &mut RowList| {
             session.charge_sort(rows.len(), rows.iter().map(|row| count_row_bytes(row)).sum())?;
+            session.charge_collation(&sort.keys, rows)?;
             rows.sort_by(|a, b| compare_rows(&sort.keys, a, b));
             let dropped: usize =
                 rows.drain(rows_max.min(rows.len())..).map(|row| count_row_bytes(&row)).sum();

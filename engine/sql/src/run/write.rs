@@ -2,6 +2,7 @@
 //! the write. For the statement: cascades, unique and foreign keys, and AFTER triggers.
 
 pub(crate) mod phases;
+mod statements;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,9 +18,9 @@ use crate::{
 /// Values for fields. `None` is `DEFAULT`.
 type FieldValues<'f> = Vec<(&'f TableField, Option<SqlValue>)>;
 
-/// A change of one row, as triggers see it.
+/// A change of one row, as triggers see it. A statement trigger sees neither version.
 #[derive(Clone)]
-pub(super) struct RowChange {
+pub(crate) struct RowChange {
     pub(super) table: Arc<SqlTable>,
     pub(super) operation: RowOperation,
     pub(super) old: SqlValue,
@@ -37,7 +38,7 @@ struct PendingWrite<'w> {
     /// The fields that `SET` names, for `UPDATE OF`.
     assigned: Vec<&'w TableField>,
     is_returned: bool,
-    /// A cascade is not subject to policies, but its triggers run with the caller's rights.
+    /// A cascade is not subject to policies, and its BEFORE triggers run with the owner's rights.
     is_cascade: bool,
 }
 
@@ -64,16 +65,26 @@ impl PendingWrite<'_> {
     }
 
     fn is_watched_by(&self, trigger: &SqlTrigger, is_before: bool) -> bool {
-        let (syntax, operation) = (&trigger.syntax, self.operation());
-        let is_assigned = |name: &String| {
-            self.table.find_field(name).is_ok_and(|field| self.assigned.contains(&&field))
-        };
-        syntax.is_before == is_before
-            && syntax.operations.contains(&operation)
-            && (operation != RowOperation::Update
-                || syntax.columns.is_empty()
-                || syntax.columns.iter().any(is_assigned))
+        trigger.syntax.firing.is_per_row
+            && trigger.syntax.is_before == is_before
+            && is_watching(trigger, self.table, self.operation(), &self.assigned)
     }
+}
+
+/// Whether the events of `trigger` include a write that assigns these fields.
+fn is_watching(
+    trigger: &SqlTrigger,
+    table: &SqlTable,
+    operation: RowOperation,
+    assigned: &[&TableField],
+) -> bool {
+    let columns = &trigger.syntax.columns;
+    let is_assigned =
+        |name: &String| table.find_field(name).is_ok_and(|field| assigned.contains(&&field));
+    trigger.fires_on(operation)
+        && (operation != RowOperation::Update
+            || columns.is_empty()
+            || columns.iter().any(is_assigned))
 }
 
 impl<'a> SqlSession<'a> {
@@ -154,7 +165,12 @@ impl<'a> SqlSession<'a> {
     }
 
     /// Runs a trigger, and returns the row that it returned.
-    fn fire_trigger(&mut self, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<SqlValue> {
+    fn fire_trigger(
+        &mut self,
+        trigger: &SqlTrigger,
+        change: &RowChange,
+        transitions: SqlValue,
+    ) -> SqlResult<SqlValue> {
         let unchanged = if change.new.is_null() { &change.old } else { &change.new };
         match &trigger.action {
             TriggerAction::Function(key) => {
@@ -162,7 +178,7 @@ impl<'a> SqlSession<'a> {
                     .catalog
                     .find_trigger_function(key)
                     .ok_or_else(|| error!("42883", "function {}() does not exist", key.1))?;
-                self.call_trigger(function, trigger, change)
+                self.call_trigger(function, trigger, change, transitions)
             }
             TriggerAction::Touch(column) => {
                 let (mut row, now) =
@@ -228,13 +244,20 @@ impl<'a> SqlSession<'a> {
 
     /// Returns false if a trigger skips the row.
     fn fire_before_triggers(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
+        let was_definer = self.set_definer(self.is_definer || write.is_cascade);
+        let is_kept = self.run_before_triggers(write);
+        self.set_definer(was_definer);
+        is_kept
+    }
+
+    fn run_before_triggers(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
         for trigger in self.catalog.triggers(write.table) {
             self.meter.spend(1)?;
             if write.is_watched_by(trigger, true)
                 && let change = write.describe()
                 && self.meets_condition(trigger, &change)?
             {
-                let returned = self.fire_trigger(trigger, &change)?;
+                let returned = self.fire_trigger(trigger, &change, SqlValue::Null)?;
                 if returned.is_null() {
                     return Ok(false);
                 }
@@ -308,7 +331,9 @@ impl<'a> SqlSession<'a> {
         )?;
         self.write_count += 1;
         *read_at += 1;
-        let mut event = None;
+        let mut firings = self.catalog.triggers(write.table).iter().map(|it| &it.syntax.firing);
+        let has_transitions = firings.any(|firing| !firing.transitions.is_empty());
+        let mut event = has_transitions.then(|| (write.describe(), Vec::new()));
         for (at, trigger) in self
             .catalog
             .triggers(write.table)
@@ -339,6 +364,13 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         let (table, slots) = (&modify.table, modify.base..modify.base + modify.table.width());
+        let update = modify.conflict.as_ref().and_then(|conflict| conflict.assignments.as_ref());
+        let parts = [(modify.operation, modify.rows.first()), (RowOperation::Update, update)];
+        for (operation, assignments) in parts {
+            let Some(assignments) = assignments else { continue };
+            let assigned: Vec<_> = assignments.iter().map(|(field, _)| field).collect();
+            self.begin_writes((table, operation), &assigned, &mut frame.events)?;
+        }
         let (mut inputs, mut seen, mut read_at) = (Vec::new(), BTreeSet::new(), self.write_count);
         // All input is read first, so that the statement does not see its own writes.
         frame.rows_wanted = None;
@@ -366,6 +398,8 @@ impl<'a> SqlSession<'a> {
                 (modify.operation != RowOperation::Delete).then_some(fields),
             )?;
             write.is_returned = modify.is_returned;
+            // `RETURNING xmax` reads this slot, which an update of a conflicting row sets to 1.
+            frame.slots[slots.end] = SqlValue::Int(0);
             let stored = match &modify.conflict {
                 None => self.perform_write(write, &mut read_at, &mut frame.events)?,
                 Some(conflict) => self.upsert_row(frame, modify, conflict, write, &mut touched)?,
@@ -374,7 +408,6 @@ impl<'a> SqlSession<'a> {
                 && wants_more
             {
                 frame.restore(modify.carried.iter().copied(), carried);
-                frame.slots[slots.end] = SqlValue::Bool(true);
                 wants_more = self.emit_rows(frame, [row], slots.clone(), sink)?;
             }
         }
@@ -410,7 +443,7 @@ impl<'a> SqlSession<'a> {
                 self.host.authorize_conflict(table, &existing, &mut self.meter)?;
                 frame.restore(
                     modify.base..,
-                    existing.values.iter().cloned().chain([SqlValue::Bool(true)]),
+                    existing.values.iter().cloned().chain([SqlValue::Int(1)]),
                 );
                 frame.restore(
                     conflict.excluded_base..,
@@ -447,13 +480,15 @@ impl<'a> SqlSession<'a> {
                 is_cascade: true,
                 ..self.prepare_write(&action.table, Some(action.row), fields)?
             };
+            self.begin_writes((write.table, write.operation()), &write.assigned, &mut events)?;
             self.perform_write(write, &mut read_at, &mut events)?;
         }
         self.host.check_constraints(mark, &mut self.meter)?;
-        for (change, triggers) in events {
-            for at in triggers {
-                self.fire_trigger(&self.catalog.triggers(&change.table)[at], &change)?;
-            }
+        for (change, triggers) in events.iter().filter(|event| !event.0.is_statement()) {
+            triggers.iter().try_for_each(|at| self.fire_after_row(change, *at))?;
+        }
+        for (statement, triggers) in events.iter().filter(|event| event.0.is_statement()) {
+            self.fire_for_statement(statement, triggers, &events)?;
         }
         Ok(())
     }

@@ -76,6 +76,9 @@ pub(crate) struct ParameterSyntax {
     pub(crate) declared: TypeSyntax,
     pub(crate) is_input: bool,
     pub(crate) is_output: bool,
+    pub(crate) is_variadic: bool,
+    /// Whether the type is written as `text`, and not as another string type.
+    pub(crate) is_text: bool,
     pub(crate) default: Option<ProgramSyntax>,
 }
 
@@ -94,6 +97,7 @@ pub(crate) struct FunctionSyntax {
 pub(crate) struct FunctionOptions {
     pub(crate) returns_set: bool,
     pub(crate) is_trigger: bool,
+    pub(crate) is_procedure: bool,
     pub(crate) is_sql: bool,
     pub(crate) is_definer: bool,
     pub(crate) is_strict: bool,
@@ -108,6 +112,7 @@ pub(crate) struct TriggerSyntax {
     pub(crate) name: String,
     pub(crate) table: QualifiedName,
     pub(crate) is_before: bool,
+    pub(crate) firing: super::firing::TriggerFiring,
     pub(crate) operations: Vec<RowOperation>,
     /// The columns of `UPDATE OF`.
     pub(crate) columns: Vec<String>,
@@ -177,9 +182,10 @@ impl SqlStatement {
 fn read_statement(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TopLevelSyntax> {
     if let Some(verb) = cursor.eat_any(&["create or replace", "create"]) {
         let replaces = verb != "create";
-        return Ok(match cursor.eat_any(&["function", "trigger"]) {
-            Some("function") => TopLevelSyntax::CreateFunction {
-                function: Arc::new(read_function(cursor, source)?),
+        let kinds = ["function", "procedure", "trigger", "constraint trigger"];
+        return Ok(match cursor.eat_any(&kinds) {
+            Some(kind @ ("function" | "procedure")) => TopLevelSyntax::CreateFunction {
+                function: Arc::new(read_function(cursor, source, kind == "procedure")?),
                 replaces,
             },
             Some(_) => TopLevelSyntax::CreateTrigger {
@@ -187,12 +193,13 @@ fn read_statement(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TopLe
                 replaces,
             },
             None => {
-                refuse!(format!("CREATE {}", cursor.peek()), "Define a function or a row trigger.")
+                refuse!(format!("CREATE {}", cursor.peek()), "Define a function or a trigger.")
             }
         });
     }
-    Ok(match cursor.eat_any(&["drop function", "drop trigger", "grant", "revoke", "do"]) {
-        Some("drop function") => {
+    let verbs = ["drop function", "drop procedure", "drop trigger", "grant", "revoke", "do"];
+    Ok(match cursor.eat_any(&verbs) {
+        Some("drop function" | "drop procedure") => {
             let (is_optional, functions) =
                 (cursor.eat("if exists"), cursor.read_list(",", read_selector)?);
             let cascades = cursor.eat_any(&["cascade", "restrict"]) == Some("cascade");
@@ -234,7 +241,7 @@ fn read_statement(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TopLe
 fn read_grant(cursor: &mut TokenCursor<'_>, is_granted: bool) -> SqlResult<TopLevelSyntax> {
     let (mut functions, mut schemas) = (Vec::new(), Vec::new());
     let has_privilege = cursor.eat_any(&["execute on", "all privileges on", "all on"]).is_some();
-    if has_privilege && cursor.eat_any(&["function", "routine"]).is_some() {
+    if has_privilege && cursor.eat_any(&["function", "procedure", "routine"]).is_some() {
         functions = cursor.read_list(",", read_selector)?;
     } else if has_privilege
         && cursor.eat_any(&["all functions in schema", "all routines in schema"]).is_some()
@@ -265,15 +272,17 @@ fn read_parameter(cursor: &mut TokenCursor<'_>) -> SqlResult<ParameterSyntax> {
         ahead.read_type().is_ok() && ahead.eat_any(&[",", ")", "default", "="]).is_some();
     let name = if is_unnamed { String::new() } else { cursor.read_name()? };
     mode = mode.or_else(|| cursor.eat_any(&MODES));
-    if mode == Some("variadic") {
-        refuse!("VARIADIC", "Take an array.");
+    let is_text = cursor.clone().read_name().is_ok_and(|name| name == "text");
+    let (is_variadic, declared) = (mode == Some("variadic"), cursor.read_type()?);
+    if is_variadic && !matches!(declared, TypeSyntax::Array(_)) {
+        bail!("42P13", "VARIADIC parameter must be an array");
     }
-    let declared = cursor.read_type()?;
     let default = cursor
         .eat_any(&["default", "="])
         .map(|_| parse_standalone(cursor.take_until(&[",", ")"]), &[]));
-    let (is_input, is_output) = (mode != Some("out"), !matches!(mode, None | Some("in")));
-    Ok(ParameterSyntax { name, declared, is_input, is_output, default: default.transpose()? })
+    let (is_input, is_output) = (mode != Some("out"), mode.is_some_and(|it| it.ends_with("out")));
+    let default = default.transpose()?;
+    Ok(ParameterSyntax { name, declared, is_input, is_output, is_variadic, is_text, default })
 }
 
 /// The tokens in a string, with their positions in the whole statement.
@@ -293,7 +302,11 @@ fn read_word_or_string(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
         .or_else(|_| cursor.read_name())
 }
 
-fn read_function(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<FunctionSyntax> {
+fn read_function(
+    cursor: &mut TokenCursor<'_>,
+    source: &str,
+    is_procedure: bool,
+) -> SqlResult<FunctionSyntax> {
     let (name, mut parameters) = (cursor.read_qualified()?, cursor.read_group(read_parameter)?);
     let (mut options, mut returns, mut language, mut body) =
         (FunctionOptions::default(), None, None, None);
@@ -354,6 +367,12 @@ fn read_function(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Functi
         }
     }
     let has_outputs = parameters.iter().any(|parameter| parameter.is_output);
+    if is_procedure {
+        if has_outputs {
+            refuse!("an output parameter of a procedure", "Use a function.");
+        }
+        (options.is_procedure, returns) = (true, Some(TypeSyntax::BuiltIn(SqlType::Void)));
+    }
     let returns = returns.filter(|_| !has_outputs);
     let (Some(language), Some(body), true) = (language, body, has_outputs || returns.is_some())
     else {
@@ -369,7 +388,8 @@ fn read_function(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Functi
     let is_visible = |parameter: &ParameterSyntax| parameter.is_input || !options.is_sql;
     let names: Vec<_> =
         parameters.iter().map(|it| if is_visible(it) { it.name.as_str() } else { "" }).collect();
-    let parser = ProgramParser::new(&body, &name.name, &names, rules)?;
+    let mut parser = ProgramParser::new(&body, &name.name, &names, rules)?;
+    parser.is_stable = options.is_stable;
     let mut program = if options.is_sql {
         parser.parse_sql(!is_void)?
     } else {
@@ -385,23 +405,27 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
         refuse!("this timing of a trigger", "Use BEFORE or AFTER.");
     };
     let mut columns = Vec::new();
-    let operations =
-        cursor.read_list("or", |cursor| match cursor.eat_any(&["insert", "update", "delete"]) {
-            Some("insert") => Ok(RowOperation::Insert),
-            Some("delete") => Ok(RowOperation::Delete),
+    let events = ["insert", "update", "delete", "truncate"];
+    let operations: Vec<_> = cursor
+        .read_list("or", |cursor| match cursor.eat_any(&events) {
+            Some("insert") => Ok(Some(RowOperation::Insert)),
+            Some("delete") => Ok(Some(RowOperation::Delete)),
+            // No function or request can truncate a table.
+            Some("truncate") => Ok(None),
             Some(_) => {
                 if cursor.eat("of") {
                     columns = cursor.read_list(",", TokenCursor::read_name)?;
                 }
-                Ok(RowOperation::Update)
+                Ok(Some(RowOperation::Update))
             }
-            None => refuse!("this trigger event", "Use INSERT, UPDATE or DELETE."),
-        })?;
+            None => Err(cursor.reject("INSERT, UPDATE, DELETE or TRUNCATE")),
+        })?
+        .into_iter()
+        .flatten()
+        .collect();
     cursor.expect("on")?;
     let table = cursor.read_qualified()?;
-    if cursor.eat_any(&["for each row", "for row"]).is_none() {
-        refuse!("a statement-level, deferred or transition-table trigger", "Use FOR EACH ROW.");
-    }
+    let firing = super::firing::read_firing(cursor, timing == "before")?;
     let condition = cursor
         .eat("when")
         .then(|| parse_standalone(cursor.take_until(&["execute"]), &["new", "old"]))
@@ -416,6 +440,7 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
         name,
         table,
         is_before,
+        firing,
         operations,
         columns,
         condition,

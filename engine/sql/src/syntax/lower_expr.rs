@@ -1,11 +1,15 @@
 //! Lowers `sqlparser`'s expressions. Every node is destructured without `..`, so a clause that a
 //! new version of `sqlparser` adds fails to compile instead of being ignored.
 
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
 use sqlparser::ast::{self, Expr, Spanned};
 
+use super::rewrite::ALL_PATTERNS;
 use super::tokens::{TokenCursor, locate, tokenize, with_parser_stack};
 use super::tree::*;
-use crate::limits::{COLUMNS_MAX, check_syntax_depth, too_complex, with_stack};
+use crate::limits::{COLUMNS_MAX, PLAN_NODES_MAX, check_syntax_depth, too_complex, with_stack};
 use crate::{ExactDecimal, SourcePosition, SqlError, SqlResult, SqlType, SqlValue};
 
 pub(super) const FOREIGN_SYNTAX: &str = "Use PostgreSQL's syntax.";
@@ -16,6 +20,10 @@ pub(super) struct TreeLowering<'a> {
     /// The position of the last name or literal, for nodes that have none.
     pub(super) position: SourcePosition,
     pub(super) relations: usize,
+    /// The `WINDOW` clause of the innermost `SELECT`.
+    pub(super) windows: BTreeMap<String, Rc<ast::WindowSpec>>,
+    /// Each use of a named window lowers it again, so the tree can outgrow its source.
+    nodes: usize,
     depth: usize,
 }
 
@@ -67,7 +75,7 @@ pub(super) fn lower_type(data_type: &ast::DataType) -> SqlResult<TypeSyntax> {
 
 impl<'a> TreeLowering<'a> {
     pub(super) fn new(summary: &'a mut SyntaxSummary, position: SourcePosition) -> Self {
-        Self { summary, position, relations: 0, depth: 0 }
+        Self { summary, position, relations: 0, windows: BTreeMap::new(), nodes: 0, depth: 0 }
     }
 
     pub(super) fn descend<T>(
@@ -76,6 +84,10 @@ impl<'a> TreeLowering<'a> {
     ) -> SqlResult<T> {
         self.depth += 1;
         check_syntax_depth(self.depth)?;
+        self.nodes += 1;
+        if self.nodes > PLAN_NODES_MAX {
+            return Err(too_complex("plan_nodes_max", PLAN_NODES_MAX));
+        }
         let result = with_stack(|| lower(self));
         self.depth -= 1;
         result
@@ -218,7 +230,25 @@ impl<'a> TreeLowering<'a> {
             Some(escape) => self.lower_built_in("like_escape", [pattern, escape])?,
             None => self.lower_expr(pattern)?,
         };
-        Ok(self.apply(operator, vec![text, pattern]))
+        Ok(match pattern {
+            SyntaxExpr::Call(mut call)
+                if call.name.name == ALL_PATTERNS && call.arguments.len() == 1 =>
+            {
+                self.summary.calls.remove(&call.name);
+                let (left, right) = (Box::new(text), Box::new(call.arguments.remove(0)));
+                SyntaxExpr::Quantified { left, operator: operator.to_owned(), is_all: true, right }
+            }
+            pattern => self.apply(operator, vec![text, pattern]),
+        })
+    }
+
+    /// Whether `collation` sorts by code point. Otherwise it is the one that all text has.
+    fn is_binary_collation(&mut self, collation: &ast::ObjectName) -> SqlResult<bool> {
+        match self.lower_name(collation)?.name.as_str() {
+            "C" | "POSIX" | "ucs_basic" => Ok(true),
+            "default" | "unicode" | "und-x-icu" | "en-x-icu" | "en-US-x-icu" => Ok(false),
+            other => refuse!(format!("the collation \"{other}\""), "Omit it, or use \"C\"."),
+        }
     }
 
     fn lower_value(&mut self, value: &ast::ValueWithSpan) -> SqlResult<SyntaxExpr> {
@@ -255,7 +285,13 @@ impl<'a> TreeLowering<'a> {
             (Dot(Expr::Identifier(field)), base) => {
                 SyntaxExpr::Field(Box::new(base), self.lower_ident(field)?)
             }
-            (Subscript(Index { index }), base) => {
+            (Subscript(Index { index }), mut base) => {
+                if let SyntaxExpr::Operator(symbol, ..) = &mut base
+                    && symbol == "[]"
+                    && !before.is_empty()
+                {
+                    *symbol = "[row]".to_owned();
+                }
                 let index = self.lower_expr(index)?;
                 self.apply("[]", vec![base, index])
             }
@@ -332,6 +368,12 @@ impl<'a> TreeLowering<'a> {
                     operands.into_iter().rev(),
                 )?
             }
+            Expr::BinaryOp { left, op: Binary::Overlaps, right } => match (&**left, &**right) {
+                (Expr::Tuple(a), Expr::Tuple(b)) if a.len() == 2 && b.len() == 2 => {
+                    self.lower_built_in("overlaps", a.iter().chain(b))?
+                }
+                _ => bail!("42601", "each side of OVERLAPS must have two values"),
+            },
             Expr::BinaryOp { left, op, right } => {
                 let left = self.lower_expr(left)?;
                 let (symbol, right) = (self.lower_symbol(op)?, self.lower_expr(right)?);
@@ -357,6 +399,18 @@ impl<'a> TreeLowering<'a> {
                 let operator =
                     if *negated { Binary::PGNotILikeMatch } else { Binary::PGILikeMatch };
                 self.lower_quantified(expr, &operator, false, pattern)?
+            }
+            Expr::SimilarTo { negated, expr, pattern, escape_char } => {
+                let text = self.lower_expr(expr)?;
+                let arguments = [&**pattern].into_iter().chain(escape_char.as_deref());
+                let pattern = self.lower_built_in("similar_to_escape", arguments)?;
+                self.apply(if *negated { "!~" } else { "~" }, vec![text, pattern])
+            }
+            Expr::Collate { expr, collation } => {
+                if self.is_binary_collation(collation)? {
+                    refuse!("this collation outside ORDER BY", "Compare convert_to(text, 'UTF8').");
+                }
+                self.lower_expr(expr)?
             }
             Expr::AnyOp { left, compare_op, right, is_some: _ } => {
                 self.lower_quantified(left, compare_op, false, right)?
@@ -477,17 +531,14 @@ impl<'a> TreeLowering<'a> {
             }
             Expr::Subquery(query) => self.lower_subquery(SubqueryKind::Scalar, query)?,
             Expr::Tuple(fields) => SyntaxExpr::Row(self.lower_all(fields, Self::lower_expr)?),
-            Expr::Array(ast::Array { elem, named: true }) => {
+            Expr::Array(ast::Array { elem, named: _ }) => {
                 SyntaxExpr::Array(self.lower_all(elem, Self::lower_expr)?)
             }
             other => {
                 let (what, alternative) = match other {
-                    Expr::SimilarTo { .. } => ("SIMILAR TO", "Use ~ or LIKE."),
-                    Expr::Collate { .. } => ("COLLATE", "Omit it; text sorts linguistically."),
                     Expr::GroupingSets(_) | Expr::Cube(_) | Expr::Rollup(_) => {
                         ("a grouping set", "Combine queries with UNION ALL.")
                     }
-                    Expr::Array(_) => ("a multidimensional array", "Use jsonb."),
                     _ => ("this form of expression", "Use a function or an operator."),
                 };
                 let position = with_parser_stack(|| locate(other.span()));
@@ -575,10 +626,17 @@ impl<'a> TreeLowering<'a> {
                 call
             }
         };
-        refuse_clauses(
-            &[(!within_group.is_empty(), "WITHIN GROUP")],
-            "Use array_agg with ORDER BY.",
-        )?;
+        let is_ordered_set =
+            ["percentile_cont", "percentile_disc", "mode"].contains(&&*call.name.name);
+        match &within_group[..] {
+            [] => {}
+            // The sorted value becomes the first argument of an ordinary aggregate.
+            [order] if is_ordered_set => {
+                call.arguments.insert(0, self.lower_expr(&order.expr)?);
+                call.order = vec![self.lower_order(order)?];
+            }
+            _ => refuse!("WITHIN GROUP for this function", "Use a window function."),
+        }
         refuse_clauses(
             &[
                 (*uses_odbc_syntax, "an ODBC escape"),
@@ -588,22 +646,30 @@ impl<'a> TreeLowering<'a> {
             FOREIGN_SYNTAX,
         )?;
         call.filter = self.lower_optional(filter.as_deref())?;
-        call.window = over.as_ref().map(|window| self.lower_window(window)).transpose()?;
+        call.window = match over {
+            Some(ast::WindowType::WindowSpec(window)) => Some(self.lower_window(window)?),
+            Some(ast::WindowType::NamedWindow(name)) => Some(self.lower_named_window(name)?),
+            None => None,
+        };
         Ok(SyntaxExpr::Call(Box::new(call)))
     }
 
-    fn lower_window(&mut self, window: &ast::WindowType) -> SqlResult<WindowSyntax> {
-        use ast::WindowFrameBound::*;
-        let ast::WindowType::WindowSpec(ast::WindowSpec {
-            window_name: None,
-            partition_by,
-            order_by,
-            window_frame,
-        }) = window
-        else {
-            refuse!("a named window", "Write the definition after OVER.");
+    fn lower_named_window(&mut self, name: &ast::Ident) -> SqlResult<WindowSyntax> {
+        let name = self.lower_ident(name)?;
+        let Some(window) = self.windows.get(&name).cloned() else {
+            bail!("42704", "window \"{name}\" does not exist");
         };
+        self.descend(|this| this.lower_window(&window))
+    }
+
+    fn lower_window(&mut self, window: &ast::WindowSpec) -> SqlResult<WindowSyntax> {
+        use ast::WindowFrameBound::*;
+        let ast::WindowSpec { window_name, partition_by, order_by, window_frame } = window;
         let mut frame = WindowFrame { start: None, end: Some(0), includes_peers: true };
+        let (mut partition, mut order) = (Vec::new(), Vec::new());
+        if let Some(name) = window_name {
+            WindowSyntax { partition, order, frame } = self.lower_named_window(name)?;
+        }
         if let Some(ast::WindowFrame { units, start_bound, end_bound }) = window_frame {
             frame.includes_peers = *units != ast::WindowFrameUnits::Rows;
             let mut lower_bound = |bound: &ast::WindowFrameBound| match bound {
@@ -629,8 +695,9 @@ impl<'a> TreeLowering<'a> {
                 lower_bound(end_bound.as_ref().unwrap_or(&CurrentRow))?,
             );
         }
-        let partition = self.lower_all(partition_by, Self::lower_expr)?;
-        Ok(WindowSyntax { partition, order: self.lower_all(order_by, Self::lower_order)?, frame })
+        partition.extend(self.lower_all(partition_by, Self::lower_expr)?);
+        order.extend(self.lower_all(order_by, Self::lower_order)?);
+        Ok(WindowSyntax { partition, order, frame })
     }
 
     pub(super) fn lower_order(&mut self, order: &ast::OrderByExpr) -> SqlResult<OrderSyntax> {
@@ -639,7 +706,13 @@ impl<'a> TreeLowering<'a> {
             options: ast::OrderByOptions { sort, nulls_first },
             with_fill,
         } = order;
-        let expr = self.lower_expr(expr)?;
+        let expr = match expr {
+            Expr::Collate { expr, collation } if self.is_binary_collation(collation)? => {
+                let arguments = vec![self.lower_expr(expr)?, make_literal("UTF8")];
+                self.call_built_in("convert_to", arguments)
+            }
+            other => self.lower_expr(other)?,
+        };
         refuse_clauses(&[(with_fill.is_some(), "WITH FILL")], FOREIGN_SYNTAX)?;
         let is_descending = match sort {
             None | Some(ast::OrderBySort::Asc) => false,

@@ -1,6 +1,8 @@
 //! Lowers `sqlparser`'s statements and queries. As in `lower_expr`, no node that is accepted is
 //! destructured with `..`.
 
+use std::rc::Rc;
+
 use sqlparser::ast;
 
 use super::lower_expr::{FOREIGN_SYNTAX, TreeLowering, lower_type, refuse_clauses};
@@ -21,7 +23,7 @@ fn cross_join(left: FromSyntax, right: FromSyntax) -> FromSyntax {
         sides: Box::new([left, right]),
         kind: JoinKind::Inner,
         on: None,
-        using: Vec::new(),
+        using: Some(Vec::new()),
     }
 }
 
@@ -52,6 +54,7 @@ impl TreeLowering<'_> {
             pipe_operators,
         } = query;
         refuse_foreign!(for_clause, settings, format_clause, pipe_operators);
+        let outer_windows = std::mem::take(&mut self.windows);
         let mut lowered = self.lower_body(body)?;
         if let Some(ast::With { with_token: _, recursive, cte_tables }) = with {
             lowered.is_recursive = *recursive;
@@ -93,9 +96,13 @@ impl TreeLowering<'_> {
             Some(_) => refuse!("this form of FETCH", "Use LIMIT, or filter on rank()."),
         }
         // Writes are serial, so no row is ever locked by another transaction.
-        lowered.is_locking = !locks.is_empty();
+        lowered.locks =
+            self.lower_all(locks, |this, ast::LockClause { lock_type: _, of, nonblock: _ }| {
+                of.as_ref().map(|table| this.lower_column(table)).transpose()
+            })?;
+        self.windows = outer_windows;
         let has_tail = order_by.is_some() || limit_clause.is_some() || fetch.is_some();
-        if matches!(lowered.body, QueryBody::Modify(_)) && (has_tail || lowered.is_locking) {
+        if matches!(lowered.body, QueryBody::Modify(_)) && (has_tail || !locks.is_empty()) {
             refuse!("ORDER BY or LIMIT in a write", "Select the keys in a subquery.");
         }
         Ok(lowered)
@@ -194,10 +201,14 @@ impl TreeLowering<'_> {
             FOREIGN_SYNTAX,
         )?;
         refuse_clauses(&[(into.is_some(), "SELECT INTO a table")], "Use INSERT ... SELECT.")?;
-        refuse_clauses(
-            &[(!named_window.is_empty(), "WINDOW")],
-            "Write the definition after OVER.",
-        )?;
+        self.windows.clear();
+        for ast::NamedWindowDefinition(name, definition) in named_window {
+            let ast::NamedWindowExpr::WindowSpec(definition) = definition else {
+                refuse!("a window without parentheses", FOREIGN_SYNTAX);
+            };
+            let name = self.lower_ident(name)?;
+            self.windows.insert(name, Rc::new(definition.clone()));
+        }
         let ast::GroupByExpr::Expressions(group, modifiers) = group_by else {
             refuse!("GROUP BY ALL", "List the expressions.");
         };
@@ -291,12 +302,15 @@ impl TreeLowering<'_> {
                 _ => refuse!("this kind of join", "Use an inner, outer or cross join."),
             };
             let (on, using) = match constraint {
-                JoinConstraint::On(condition) => (Some(self.lower_expr(condition)?), Vec::new()),
+                JoinConstraint::On(condition) => {
+                    (Some(self.lower_expr(condition)?), Some(Vec::new()))
+                }
                 JoinConstraint::Using(columns) => {
-                    (None, self.lower_all(columns, Self::lower_column)?)
+                    (None, Some(self.lower_all(columns, Self::lower_column)?))
                 }
                 JoinConstraint::None => bail!("42601", "syntax error: JOIN needs ON or USING"),
-                JoinConstraint::Natural | JoinConstraint::UsingAlias(_, _) => {
+                JoinConstraint::Natural => (None, None),
+                JoinConstraint::UsingAlias(_, _) => {
                     refuse!("this join condition", "Use ON or USING (columns).")
                 }
             };
@@ -386,6 +400,39 @@ impl TreeLowering<'_> {
         }
     }
 
+    /// The value of `column` in `SET (columns) = (query)`. The query runs once for each column.
+    fn lower_subquery_column(
+        &mut self,
+        query: &ast::Query,
+        columns: &[String],
+        column: &str,
+    ) -> SqlResult<SyntaxExpr> {
+        self.count_relation()?;
+        let mut calls = std::mem::take(&mut self.summary.calls);
+        let query = Box::new(self.lower_query(query)?);
+        if self
+            .summary
+            .calls
+            .iter()
+            .flat_map(crate::builtins::find_function)
+            .any(|it| it.is_volatile)
+        {
+            refuse!("a volatile subquery for several columns", "Use UPDATE ... FROM.");
+        }
+        calls.extend(std::mem::take(&mut self.summary.calls));
+        self.summary.calls = calls;
+        let (name, columns) = ("assigned row", columns.iter().map(|it| (it.clone(), None)));
+        let alias = Some(AliasSyntax { name: name.to_owned(), columns: columns.collect() });
+        let value = SyntaxExpr::Name(vec![name.to_owned(), column.to_owned()], self.position);
+        let select = SelectSyntax {
+            items: vec![SelectItem::Expr(value, None)],
+            from: Some(FromSyntax::Subquery { query, alias, is_lateral: false }),
+            ..Default::default()
+        };
+        let query = QuerySyntax::from(QueryBody::Select(Box::new(select)));
+        Ok(SyntaxExpr::Subquery(SubqueryKind::Scalar, Box::new(query)))
+    }
+
     fn lower_change(
         &mut self,
         assignments: &[ast::Assignment],
@@ -393,7 +440,25 @@ impl TreeLowering<'_> {
     ) -> SqlResult<ChangeSyntax> {
         let mut lowered = Vec::new();
         for ast::Assignment { target, value } in assignments {
-            match (target, self.lower_expr(value)?) {
+            if let (ast::AssignmentTarget::Tuple(names), ast::Expr::Subquery(query)) =
+                (target, value)
+            {
+                let names = self.lower_all(names, Self::lower_column)?;
+                for name in &names {
+                    lowered.push((name.clone(), self.lower_subquery_column(query, &names, name)?));
+                }
+                continue;
+            }
+            let value = match self.lower_expr(value)? {
+                SyntaxExpr::Call(call)
+                    if call.name.name == "row"
+                        && matches!(target, ast::AssignmentTarget::Tuple(_)) =>
+                {
+                    SyntaxExpr::Row(call.arguments)
+                }
+                other => other,
+            };
+            match (target, value) {
                 (ast::AssignmentTarget::ColumnName(name), value) => {
                     lowered.push((self.lower_column(name)?, value))
                 }
@@ -423,16 +488,15 @@ impl TreeLowering<'_> {
         let ast::OnInsert::OnConflict(ast::OnConflict { conflict_target, action }) = on else {
             refuse!("ON DUPLICATE KEY", "Use ON CONFLICT.");
         };
+        let mut has_predicate = false;
         let (columns, constraint) = match conflict_target {
             None => (Vec::new(), None),
-            Some(ast::ConflictTarget::Columns { columns, predicate: None }) => {
+            Some(ast::ConflictTarget::Columns { columns, predicate }) => {
+                has_predicate = predicate.is_some();
                 (self.lower_all(columns, Self::lower_ident)?, None)
             }
             Some(ast::ConflictTarget::OnConstraint(name)) => {
                 (Vec::new(), Some(self.lower_column(name)?))
-            }
-            Some(_) => {
-                refuse!("a conflict target with WHERE", "Name the index with ON CONSTRAINT.")
             }
         };
         let update = match action {
@@ -444,7 +508,7 @@ impl TreeLowering<'_> {
                 Some(self.lower_change(assignments, selection.as_ref())?)
             }
         };
-        Ok(ConflictSyntax { columns, constraint, update })
+        Ok(ConflictSyntax { columns, constraint, has_predicate, update })
     }
 
     fn lower_insert(&mut self, insert: &ast::Insert) -> SqlResult<ModifySyntax> {

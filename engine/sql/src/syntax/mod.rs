@@ -4,9 +4,11 @@
 pub(crate) mod conditions;
 pub(crate) mod definitions;
 mod dialect;
+mod firing;
 mod lower_expr;
 mod lower_query;
 pub(crate) mod plpgsql;
 pub(crate) mod program;
+pub(crate) mod rewrite;
 pub(crate) mod tokens;
 pub(crate) mod tree;

@@ -1,13 +1,29 @@
 //! Parses function bodies: PL/pgSQL, and lists of SQL statements.
 
+mod cursors;
+
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::conditions::find_sqlstate;
 use super::program::*;
-use super::tokens::{TokenCursor, is_token, parse_expression, parse_query};
+use super::tokens::{TokenCursor, is_token, parse_expression, parse_query, tokenize};
 use super::tree::TypeSyntax;
 use crate::limits::{COLUMNS_MAX, check_syntax_depth, too_complex, with_stack};
 use crate::{SqlResult, SqlType};
+
+/// Prefixes of the settings that tune PostgreSQL and cannot change a result.
+const TUNING_SETTINGS: [&str; 10] = [
+    "statement_timeout",
+    "lock_timeout",
+    "work_mem",
+    "jit",
+    "enable_",
+    "plan_cache_mode",
+    "client_min_messages",
+    "synchronous_commit",
+    "hnsw.",
+    "ivfflat.",
+];
 
 /// Which forms of `RETURN` a body can use.
 #[derive(Clone, Copy, Default)]
@@ -25,6 +41,9 @@ pub(crate) struct ProgramParser<'a> {
     /// The labels of the enclosing blocks and loops, and whether each is a loop.
     enclosing: Vec<(Option<String>, bool)>,
     depth: usize,
+    cursors: Vec<cursors::BoundCursor>,
+    /// Whether the function is declared not to write, so that `EXECUTE` cannot either.
+    pub(crate) is_stable: bool,
 }
 
 impl<'a> ProgramParser<'a> {
@@ -36,8 +55,16 @@ impl<'a> ProgramParser<'a> {
         rules: ReturnRules,
     ) -> SqlResult<Self> {
         let (cursor, program) = (TokenCursor::new(tokens), ProgramSyntax::default());
-        let mut parser =
-            Self { cursor, program, scope: None, rules, enclosing: Vec::new(), depth: 0 };
+        let mut parser = Self {
+            cursor,
+            program,
+            scope: None,
+            rules,
+            enclosing: Vec::new(),
+            depth: 0,
+            cursors: Vec::new(),
+            is_stable: false,
+        };
         for parameter in parameters {
             let label = Some(name.to_owned());
             let slot = parser.declare(VariableSyntax {
@@ -57,11 +84,12 @@ impl<'a> ProgramParser<'a> {
         (self.scope, self.program.name_conflict) = (scope, NameConflict::UseColumn);
         while !self.cursor.is_done() {
             let position = self.cursor.position();
-            let query = if self.cursor.eat("return") {
+            let query = RowCommand::Static(if self.cursor.eat("return") {
+                self.program.is_resolved_early = true;
                 self.read_expression(&[])?
             } else {
                 self.read_query(&[])?
-            };
+            });
             while self.cursor.eat(";") {}
             let kind = if has_result && self.cursor.is_done() {
                 StatementKind::ReturnQuery(query)
@@ -82,7 +110,7 @@ impl<'a> ProgramParser<'a> {
         self.program.found = self.declare_typed("found", SqlType::Bool)?;
         for name in TRIGGER_VARIABLES.iter().filter(|_| is_trigger) {
             let declared = match *name {
-                "new" | "old" => SqlType::Record,
+                "new" | "old" | TRANSITION_TABLES => SqlType::Record,
                 "tg_nargs" => SqlType::Int4,
                 "tg_argv" => SqlType::Text.to_array(),
                 _ => SqlType::Text,
@@ -128,10 +156,6 @@ impl<'a> ProgramParser<'a> {
     }
 
     fn add_query(&mut self, tokens: Vec<TokenWithSpan>) -> SqlResult<QueryId> {
-        if TokenCursor::new(&tokens).is_at("execute") {
-            return Err(TokenCursor::new(&tokens)
-                .refuse("dynamic SQL (EXECUTE)", "Write a statement for each case."));
-        }
         let query = parse_query(tokens, &mut self.program.summary)?;
         self.program.queries.push((query, self.scope));
         Ok(self.program.queries.len() - 1)
@@ -155,6 +179,62 @@ impl<'a> ProgramParser<'a> {
         self.add_query(tokens.to_vec())
     }
 
+    /// Reads a query, or `EXECUTE` with its parameters.
+    fn read_command(&mut self, stops: &[&str]) -> SqlResult<RowCommand> {
+        if !self.cursor.eat("execute") {
+            return self.read_query(stops).map(RowCommand::Static);
+        }
+        let source = self.read_dynamic_source(stops)?;
+        Ok(RowCommand::Dynamic(source, self.read_using(stops)?))
+    }
+
+    fn read_dynamic_source(&mut self, stops: &[&str]) -> SqlResult<QueryId> {
+        self.program.summary.has_writes |= !self.is_stable;
+        self.read_expression(&[stops, &["using"]].concat())
+    }
+
+    fn read_using(&mut self, stops: &[&str]) -> SqlResult<Vec<QueryId>> {
+        let (stops, mut values) = ([stops, &[","]].concat(), Vec::new());
+        while self.cursor.eat(if values.is_empty() { "using" } else { "," }) {
+            values.push(self.read_expression(&stops)?);
+        }
+        Ok(values)
+    }
+
+    /// `INTO` and `USING` can follow in either order.
+    fn read_execute(&mut self) -> SqlResult<StatementKind> {
+        let source = self.read_dynamic_source(&["into"])?;
+        let (mut values, mut into, mut is_strict) =
+            (self.read_using(&["into"])?, Vec::new(), false);
+        if self.cursor.eat("into") {
+            is_strict = self.cursor.eat("strict");
+            into = self.read_targets()?;
+        }
+        if values.is_empty() {
+            values = self.read_using(&[])?;
+        }
+        let (query, discards_rows) = (RowCommand::Dynamic(source, values), into.is_empty());
+        Ok(StatementKind::Query { query, into, is_strict, discards_rows })
+    }
+
+    /// Skips a statement that has no effect here: writes are serial, plans use no statistics, and
+    /// no client can listen for notifications.
+    fn skip_inert_statement(&mut self) -> bool {
+        let mut ahead = self.cursor.clone();
+        let is_inert = match ahead.eat_any(&["lock", "notify", "analyze", "set local", "set"]) {
+            Some("set local" | "set") => {
+                ahead.read_list(".", TokenCursor::read_name).is_ok_and(|name| {
+                    TUNING_SETTINGS.iter().any(|prefix| name.join(".").starts_with(prefix))
+                })
+            }
+            other => other.is_some(),
+        };
+        if is_inert {
+            self.cursor.take_until(&[]);
+        }
+        is_inert
+    }
+
     fn read_label(&mut self) -> SqlResult<Option<String>> {
         if !self.cursor.eat("<<") {
             return Ok(None);
@@ -174,11 +254,14 @@ impl<'a> ProgramParser<'a> {
 
     fn read_declaration(&mut self, label: Option<&String>) -> SqlResult<()> {
         let name = self.cursor.read_name()?;
-        if ["cursor", "scroll", "no scroll"].iter().any(|word| self.cursor.is_at(word)) {
-            refuse!("a cursor", "Use FOR ... IN query LOOP.");
+        if self.cursor.eat_any(&["cursor", "scroll cursor", "no scroll cursor"]).is_some() {
+            return self.read_cursor_declaration(&name);
         }
-        if self.cursor.is_at("alias for") {
-            refuse!("ALIAS FOR", "Name the parameter.");
+        if self.cursor.eat("refcursor ;") {
+            return self.declare_typed(&name, SqlType::Text).map(drop);
+        }
+        if self.cursor.eat("alias for") {
+            return self.read_alias(name);
         }
         let is_constant = self.cursor.eat("constant");
         let (declared, is_not_null) = (Some(self.cursor.read_type()?), self.cursor.eat("not null"));
@@ -192,6 +275,19 @@ impl<'a> ProgramParser<'a> {
             is_constant,
             is_not_null,
         })?;
+        self.cursor.expect(";")
+    }
+
+    /// Names a parameter that has no name.
+    fn read_alias(&mut self, name: String) -> SqlResult<()> {
+        let written = self.cursor.peek().to_string();
+        let number = written.strip_prefix('$').and_then(|digits| digits.parse::<usize>().ok());
+        let slot = number.and_then(|number| self.program.positional.get(number.checked_sub(1)?));
+        let Some(&slot) = slot.filter(|slot| self.program.variables[**slot].name.is_empty()) else {
+            refuse!("ALIAS FOR a variable that has a name", "Use that name.");
+        };
+        self.program.variables[slot].name = name;
+        self.cursor.advance();
         self.cursor.expect(";")
     }
 
@@ -275,9 +371,12 @@ impl<'a> ProgramParser<'a> {
                 value.ok_or_else(|| self.cursor.reject(":="))?,
             ));
         }
+        if self.skip_inert_statement() {
+            return Ok(StatementKind::Block(Box::default()));
+        }
         let words = [
-            "if", "case", "exit", "continue", "return", "raise", "assert", "perform", "get",
-            "open", "fetch", "move", "close",
+            "execute", "if", "case", "exit", "continue", "return", "raise", "assert", "perform",
+            "get", "open", "fetch", "close",
         ];
         Ok(match self.cursor.eat_any(&words) {
             Some("if") => self.read_if()?,
@@ -291,7 +390,7 @@ impl<'a> ProgramParser<'a> {
                 self.read_expression_after(&[","], &[])?,
             ),
             Some("perform") => {
-                let query = self.read_expression(&[])?;
+                let query = RowCommand::Static(self.read_expression(&[])?);
                 StatementKind::Query {
                     query,
                     into: Vec::new(),
@@ -300,7 +399,11 @@ impl<'a> ProgramParser<'a> {
                 }
             }
             Some("get") => self.read_diagnostics()?,
-            Some(_) => refuse!("a cursor", "Use FOR ... IN query LOOP."),
+            Some("execute") => self.read_execute()?,
+            Some("open") => self.read_open()?,
+            Some("fetch") => self.read_fetch()?,
+            Some(_) => StatementKind::Close(self.read_cursor_name()?),
+            None if self.cursor.is_at("set local") => self.read_local_setting()?,
             None => self.read_sql()?,
         })
     }
@@ -334,7 +437,24 @@ impl<'a> ProgramParser<'a> {
         Ok(targets)
     }
 
+    /// Reads `SET LOCAL` of an application's own setting as a call of `set_config`.
+    fn read_local_setting(&mut self) -> SqlResult<StatementKind> {
+        self.cursor.expect("set local")?;
+        let name = self.cursor.read_list(".", TokenCursor::read_name)?.join(".");
+        if !name.contains('.') || self.cursor.eat_any(&["=", "to"]).is_none() {
+            refuse!(format!("SET LOCAL {name}"), "Set only names with a prefix, such as app.mode.");
+        }
+        let value = self.cursor.read_string().or_else(|_| self.cursor.read_name());
+        let value = value.or_else(|_| self.cursor.read_number().map(|it| it.to_string()))?;
+        let [name, value] = [name, value].map(|text| text.replace('\'', "''"));
+        let call = tokenize(&format!("pg_catalog.set_config('{name}', '{value}', true) is null"))?;
+        // Unlike `PERFORM`, a condition leaves `FOUND` as it is.
+        let arms = vec![(self.add_expression(&call)?, Vec::new())];
+        Ok(StatementKind::Branch { selector: None, arms, otherwise: Some(Vec::new()) })
+    }
+
     fn read_sql(&mut self) -> SqlResult<StatementKind> {
+        let discards_rows = self.cursor.is_at("call");
         let (mut tokens, mut into, mut is_strict) = (Vec::new(), Vec::new(), false);
         loop {
             tokens.extend_from_slice(self.cursor.take_until(&["into"]));
@@ -355,10 +475,10 @@ impl<'a> ProgramParser<'a> {
             }
         }
         Ok(StatementKind::Query {
-            query: self.add_query(tokens)?,
+            query: RowCommand::Static(self.add_query(tokens)?),
             into,
             is_strict,
-            discards_rows: false,
+            discards_rows,
         })
     }
 
@@ -412,7 +532,7 @@ impl<'a> ProgramParser<'a> {
         if !is_range {
             let targets = self.read_targets()?;
             self.cursor.expect("in")?;
-            return Ok(LoopSource::Rows(targets, self.read_query(&["loop"])?));
+            return Ok(LoopSource::Rows(targets, self.read_command(&["loop"])?));
         }
         let name = self.cursor.read_name()?;
         self.cursor.expect("in")?;
@@ -429,17 +549,24 @@ impl<'a> ProgramParser<'a> {
     }
 
     fn read_loop(&mut self, word: &str, label: Option<String>) -> SqlResult<StatementKind> {
-        let scope = self.scope;
+        let (scope, mut preparation) = (self.scope, Vec::new());
         let source = match word {
             "loop" => LoopSource::While(None),
             "while" => LoopSource::While(Some(self.read_expression(&["loop"])?)),
-            "for" => self.read_for(label.as_ref())?,
+            "for" => match self.read_cursor_loop(&mut preparation)? {
+                Some(source) => source,
+                None => self.read_for(label.as_ref())?,
+            },
             _ => {
                 let target = self.read_target()?;
+                let is_sliced = self.cursor.eat("slice 1");
                 if !self.cursor.eat("in array") {
-                    refuse!("this form of FOREACH", "Write FOREACH variable IN ARRAY value.");
+                    refuse!(
+                        "this form of FOREACH",
+                        "Write FOREACH variable [SLICE 1] IN ARRAY value."
+                    );
                 }
-                LoopSource::Elements(target, self.read_expression(&["loop"])?)
+                LoopSource::Elements(target, self.read_expression(&["loop"])?, is_sliced)
             }
         };
         if word != "loop" {
@@ -450,7 +577,7 @@ impl<'a> ProgramParser<'a> {
         self.read_end("end loop", label.as_ref())?;
         self.enclosing.pop();
         self.scope = scope;
-        Ok(StatementKind::Loop { label, source, body })
+        Ok(self.prepend(preparation, StatementKind::Loop { label, source, body }))
     }
 
     fn read_exit(&mut self, is_continue: bool) -> SqlResult<StatementKind> {
@@ -475,7 +602,7 @@ impl<'a> ProgramParser<'a> {
             bail!("42804", "cannot use RETURN NEXT or RETURN QUERY in a non-SETOF function");
         }
         if form == Some("query") {
-            return self.read_query(&[]).map(StatementKind::ReturnQuery);
+            return self.read_command(&[]).map(StatementKind::ReturnQuery);
         }
         let needs_value = self.rules.has_value && (form.is_some() || !self.rules.returns_set);
         if !needs_value && !self.cursor.is_at(";") {
@@ -519,13 +646,19 @@ impl<'a> ProgramParser<'a> {
             raise.code = Some(code);
         }
         while self.cursor.eat(if raise.options.is_empty() { "using" } else { "," }) {
-            let Some(option) =
-                self.cursor.eat_any(&["errcode", "message", "detail", "hint", "constraint"])
-            else {
-                refuse!(
-                    "this option of RAISE",
-                    "Use ERRCODE, MESSAGE, DETAIL, HINT or CONSTRAINT."
-                );
+            let options = [
+                "errcode",
+                "message",
+                "detail",
+                "hint",
+                "constraint",
+                "column",
+                "table",
+                "schema",
+                "datatype",
+            ];
+            let Some(option) = self.cursor.eat_any(&options) else {
+                return Err(self.cursor.reject("an option of RAISE"));
             };
             let value = self.read_expression_after(&["=", ":="], &[","])?;
             raise.options.push((option, value.ok_or_else(|| self.cursor.reject("="))?));
@@ -540,6 +673,7 @@ impl<'a> ProgramParser<'a> {
                 "message_text",
                 "pg_exception_detail",
                 "pg_exception_hint",
+                "pg_exception_context",
                 "constraint_name",
             ]
         } else {

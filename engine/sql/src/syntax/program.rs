@@ -6,7 +6,7 @@ use super::tree::{QuerySyntax, SyntaxSummary, TypeSyntax};
 use crate::SourcePosition;
 
 /// The variables that follow the parameters of a trigger function, after `found`.
-pub(crate) const TRIGGER_VARIABLES: [&str; 11] = [
+pub(crate) const TRIGGER_VARIABLES: [&str; 12] = [
     "new",
     "old",
     "tg_op",
@@ -18,7 +18,11 @@ pub(crate) const TRIGGER_VARIABLES: [&str; 11] = [
     "tg_table_schema",
     "tg_nargs",
     "tg_argv",
+    TRANSITION_TABLES,
 ];
+
+/// A record with one array of rows for each table of a trigger's `REFERENCING` clause.
+pub(crate) const TRANSITION_TABLES: &str = "transition tables";
 
 /// An index into [`ProgramSyntax::queries`]. An expression is a query with one column.
 pub(crate) type QueryId = usize;
@@ -44,6 +48,8 @@ pub(crate) struct ProgramSyntax {
     pub(crate) body: Vec<ProgramStatement>,
     pub(crate) name_conflict: NameConflict,
     pub(crate) summary: SyntaxSummary,
+    /// Whether PostgreSQL resolves the names at definition, as in `RETURN expression`.
+    pub(crate) is_resolved_early: bool,
 }
 
 impl ProgramSyntax {
@@ -102,6 +108,14 @@ impl From<usize> for AssignTarget {
     }
 }
 
+/// A statement that can produce rows.
+#[derive(Debug)]
+pub(crate) enum RowCommand {
+    Static(QueryId),
+    /// `EXECUTE`, with the expressions for its source and its parameters.
+    Dynamic(QueryId, Vec<QueryId>),
+}
+
 pub(crate) type StatementList = Vec<ProgramStatement>;
 
 #[derive(Debug)]
@@ -133,9 +147,13 @@ pub(crate) enum StatementKind {
     Return(Option<QueryId>),
     ReturnNext(Option<QueryId>),
     /// `RETURN QUERY`, or the last statement of an SQL function.
-    ReturnQuery(QueryId),
+    ReturnQuery(RowCommand),
+    /// Cursors are identified by their variables.
+    Open(usize, RowCommand),
+    Fetch(usize, Vec<AssignTarget>),
+    Close(usize),
     Query {
-        query: QueryId,
+        query: RowCommand,
         into: Vec<AssignTarget>,
         is_strict: bool,
         discards_rows: bool,
@@ -147,7 +165,7 @@ pub(crate) enum StatementKind {
     Diagnostics(Vec<(AssignTarget, &'static str)>),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct BlockSyntax {
     pub(crate) label: Option<String>,
     pub(crate) variables: Range<usize>,
@@ -161,9 +179,16 @@ pub(crate) struct BlockSyntax {
 #[derive(Debug)]
 pub(crate) enum LoopSource {
     While(Option<QueryId>),
-    Range { variable: usize, from: QueryId, to: QueryId, step: Option<QueryId>, is_reverse: bool },
-    Rows(Vec<AssignTarget>, QueryId),
-    Elements(AssignTarget, QueryId),
+    Range {
+        variable: usize,
+        from: QueryId,
+        to: QueryId,
+        step: Option<QueryId>,
+        is_reverse: bool,
+    },
+    Rows(Vec<AssignTarget>, RowCommand),
+    /// `FOREACH`, and whether it has `SLICE 1`.
+    Elements(AssignTarget, QueryId, bool),
 }
 
 #[derive(Debug, Default)]

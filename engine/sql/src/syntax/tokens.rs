@@ -14,6 +14,7 @@ use crate::limits::{
     CHAIN_TOKENS_MAX, NUMERIC_DIGITS_MAX, PARSE_ATTEMPTS_PER_TOKEN_MAX, SCRIPT_BYTES_MAX,
     SOURCE_BYTES_MAX, SYNTAX_DEPTH_MAX, too_complex,
 };
+use crate::value::structured::{PADDED_CHARS_MAX, StructuredType};
 use crate::{SourcePosition, SqlError, SqlResult, SqlType};
 
 /// Ordinary names in PostgreSQL, which `sqlparser` would read as the syntax of other dialects.
@@ -143,6 +144,13 @@ fn check_chain_length(tokens: &[TokenWithSpan]) -> SqlResult<()> {
     Ok(())
 }
 
+/// Whether a statement is one for [`parse_query`].
+fn starts_query(cursor: &TokenCursor<'_>) -> bool {
+    ["select", "with", "values", "insert", "update", "delete", "call", "("]
+        .iter()
+        .any(|it| cursor.is_at(it))
+}
+
 /// Parses `SELECT`, `VALUES`, `INSERT`, `UPDATE` or `DELETE`.
 pub(crate) fn parse_query(
     mut tokens: Vec<TokenWithSpan>,
@@ -150,23 +158,15 @@ pub(crate) fn parse_query(
 ) -> SqlResult<QuerySyntax> {
     let cursor = TokenCursor::new(&tokens);
     let start = cursor.position();
-    if !["select", "with", "values", "insert", "update", "delete", "("]
-        .iter()
-        .any(|it| cursor.is_at(it))
-    {
+    if !starts_query(&cursor) {
         let alternative = "Use SELECT, INSERT, UPDATE or DELETE.";
         return Err(cursor.refuse(&format!("the statement {}", cursor.peek()), alternative));
     }
     check_chain_length(&tokens)?;
-    // `sqlparser` lacks the weaker row locks. No lock does anything, so they need not differ.
-    let is_weak_lock = |at: &usize| {
-        ["for no key update", "for key share"]
-            .iter()
-            .any(|lock| TokenCursor::new(&tokens[*at..]).is_at(lock))
-    };
-    for at in (0..tokens.len()).rev().filter(is_weak_lock).collect::<Vec<_>>() {
-        let words = 1 + usize::from(is_token(&tokens[at + 1].token, "no"));
-        tokens.drain(at + 1..=at + words);
+    tokens = super::rewrite::rewrite_query(&tokens);
+    if is_token(&tokens[0].token, "call") {
+        // A procedure is a function without a result.
+        tokens[0].token = Token::make_keyword("SELECT");
     }
     for token in &mut tokens {
         if let Token::Word(word) = &mut token.token
@@ -394,7 +394,7 @@ impl<'a> TokenCursor<'a> {
         let is_system = matches!(name.name.as_str(), "vector" | "citext")
             || matches!(name.schema.as_deref(), None | Some("pg_catalog"));
         let built_in = match name.name.as_str() {
-            "tsvector" | "regconfig" => Some(SqlType::Text),
+            "tsvector" | "regconfig" | "regdictionary" => Some(SqlType::Text),
             // Dumps write the labels of `setweight` with this type.
             "char" if is_quoted => Some(SqlType::Text),
             "tsquery" => Some(crate::builtins::text_query_type()),
@@ -409,6 +409,10 @@ impl<'a> TokenCursor<'a> {
                 SqlType::Numeric(Some((precision, scale.first().copied().unwrap_or(0))))
             }
             (Some(SqlType::Text), &[length @ (1..)]) => SqlType::Varchar(length),
+            (
+                Some(SqlType::Structured(StructuredType::Char(_))),
+                &[length @ 1..=PADDED_CHARS_MAX],
+            ) => SqlType::Structured(StructuredType::Char(Some(length))),
             (Some(SqlType::Vector(_)), &[dimensions]) => SqlType::Vector(Some(dimensions)),
             (Some(time @ (SqlType::Time | SqlType::Timestamp | SqlType::TimestampTz)), [6]) => time,
             (Some(_), _) => {
@@ -416,13 +420,10 @@ impl<'a> TokenCursor<'a> {
             }
             (None, _) => {
                 let alternative = match name.name.as_str() {
-                    "char" | "character" | "bpchar" | "inet" | "cidr" | "xml" => "Use text.",
+                    "xml" => "Use text.",
                     "money" => "Use numeric.",
-                    "timetz" | "time with time zone" => "Use time or timestamptz.",
                     "refcursor" => "Use FOR ... IN query LOOP.",
                     "regclass" | "oid" | "jsonpath" => "Use text or jsonb.",
-                    "int4range" | "int8range" | "numrange" | "daterange" | "tsrange"
-                    | "tstzrange" => "Use two values for the bounds.",
                     "anyelement" | "anyarray" => "Define one overload for each type.",
                     _ if modifiers.is_empty() => return Ok(TypeSyntax::Named(name)),
                     _ => "Use a built-in type.",

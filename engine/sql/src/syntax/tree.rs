@@ -123,7 +123,8 @@ pub(crate) struct QuerySyntax {
     pub(crate) order: Vec<OrderSyntax>,
     pub(crate) limit: Option<SyntaxExpr>,
     pub(crate) offset: Option<SyntaxExpr>,
-    pub(crate) is_locking: bool,
+    /// The tables of `FOR UPDATE OF`. `None` stands for all.
+    pub(crate) locks: Vec<Option<String>>,
 }
 
 impl From<QueryBody> for QuerySyntax {
@@ -136,7 +137,7 @@ impl From<QueryBody> for QuerySyntax {
             order,
             limit: None,
             offset: None,
-            is_locking: false,
+            locks: Vec::new(),
         }
     }
 }
@@ -199,7 +200,8 @@ pub(crate) enum FromSyntax {
         sides: Box<[FromSyntax; 2]>,
         kind: JoinKind,
         on: Option<SyntaxExpr>,
-        using: Vec<String>,
+        /// `None` is `NATURAL`.
+        using: Option<Vec<String>>,
     },
 }
 
@@ -243,6 +245,8 @@ pub(crate) struct ChangeSyntax {
 pub(crate) struct ConflictSyntax {
     pub(crate) columns: Vec<String>,
     pub(crate) constraint: Option<String>,
+    /// Whether the target has a `WHERE` clause, which a partial index needs.
+    pub(crate) has_predicate: bool,
     /// `None` is `DO NOTHING`.
     pub(crate) update: Option<ChangeSyntax>,
 }

@@ -122,6 +122,7 @@ impl TableReader {
             name: format!("{}_key{}", table.name, table.indexes.len()),
             fields,
             kind,
+            is_partial: false,
         });
         Ok(true)
     }

@@ -296,24 +296,79 @@ fn a_trigger_cannot_cause_a_lost_update() {
 }
 
 #[test]
+fn dynamic_sql_has_the_rights_and_limits_of_its_function() {
+    let db = &mut set_up(BOOKINGS);
+    db.run(&format!(
+        "insert into bookings values (1, '{ADA}'), (2, '{BEN}');
+         create function ask(source text) returns text language plpgsql stable as $$
+           declare reply text; begin execute source into reply; return reply; end $$;
+         create function spin() returns void language plpgsql as $$
+           begin for i in 1..2000 loop execute 'select 1'; end loop; end $$"
+    ))
+    .unwrap();
+    let can_write = |name| db.catalog.can_statement_write(&SqlStatement::parse(name).unwrap());
+    assert!(can_write("select spin()") && !can_write("select ask('')"));
+    restrict_to_owner(db, "bookings");
+    db.host.sign_in(Some(ADA));
+    check(db, "select ask('select count(*) from bookings')", "(1)");
+    check(db, "select ask('delete from bookings returning 1')", "0A000");
+    check(db, "select ask('drop table bookings')", "0A000");
+    check(db, "select ask(repeat(' ', 70000))", "54001");
+    check(db, "select spin()", "54000");
+}
+
+#[test]
+fn deferred_triggers_fire_when_the_call_ends() {
+    let db = &mut set_up(
+        "create table entries (amount int);
+         create function require_balance() returns trigger language plpgsql as $$ begin
+           if (select sum(amount) from entries) <> 0 then raise check_violation; end if; return null; end $$;
+         create constraint trigger balanced after insert on entries deferrable initially deferred
+           for each row execute function require_balance()",
+    );
+    check(
+        db,
+        "do $$ begin insert into entries values (5); insert into entries values (-5); end $$",
+        "",
+    );
+    check(
+        db,
+        "do $$ begin insert into entries values (1); exception when others then null; end $$",
+        "23514",
+    );
+    check(db, "select count(*) from entries", "(2)");
+}
+
+#[test]
+fn before_triggers_of_a_cascade_have_the_rights_of_the_owner() {
+    let db = &mut set_up(
+        "create table lists (id int primary key); create table archive (id int);
+         create table cards (id int primary key, list int references lists on delete cascade);
+         insert into lists values (1); insert into cards values (1, 1), (2, 1);
+         create function archive_card() returns trigger language plpgsql as $$
+           begin insert into archive values (old.id); return old; end $$;
+         create trigger a before delete on cards for each row execute function archive_card()",
+    );
+    db.host.policies.insert("archive".to_owned(), |_, operation, _| operation.is_none());
+    db.host.sign_in(Some(ADA));
+    check(db, "delete from cards", "42501");
+    check(db, "delete from lists; select count(*) from archive", "(2)");
+}
+
+#[test]
 fn unsupported_syntax_is_refused_at_definition_with_a_position() {
     for statement in [
-        "execute 'select 1'",
-        "return query execute 'select 1'",
-        "open c",
+        "fetch prior from c into found",
         "truncate t",
         "commit",
         "perform 1 from t group by rollup (a)",
-        "perform 'a' similar to 'b'",
-        "perform 1 from t natural join u",
         "perform 1 from t tablesample system (1)",
         "perform 1 from t fetch first 1 row with ties",
         "perform a collate \"C\" from t",
         "perform '[1,2)'::int4range",
-        "perform array[[1]]",
         "perform ts_headline('a', 'b')",
-        "perform percentile_cont(0.5) within group (order by a) from t",
-        "update t set (a, b) = (select 1, 2)",
+        "perform rank(1) within group (order by a) from t",
+        "update t set (a, b) = (select 1, random())",
         "delete from t limit 1",
     ] {
         let source = format!(

@@ -32,6 +32,10 @@ const SESSION_ROWS_MAX: usize = 32;
 pub(in crate::decide) struct NativeState {
     /// Stored rows whose AFTER triggers have not fired yet.
     queued: Vec<HostWrite>,
+    /// The tables and operations whose BEFORE statement triggers have fired.
+    started: Vec<(u32, RowOperation)>,
+    /// The actions of references are running.
+    pub(in crate::decide) is_cascading: bool,
     /// Writes whose foreign keys have not been checked yet.
     key_changes: Vec<KeyChange>,
     /// Those of them that the next SQL statement takes over.
@@ -51,6 +55,8 @@ impl NativeState {
     /// Drops the AFTER triggers of writes that were rolled back.
     pub(in crate::decide) fn discard_queued(&mut self) {
         self.queued.clear();
+        self.started.clear();
+        self.is_cascading = false;
         self.key_changes.clear();
         self.settling.clear();
     }
@@ -155,9 +161,18 @@ impl OverlayWriter<'_> {
         let key_changes = std::mem::take(&mut self.overlay.sql.native.key_changes);
         self.settle_keys(key_changes)?;
         let mut queued = std::mem::take(&mut self.overlay.sql.native.queued).into_iter();
+        let collect = |target| -> Vec<_> {
+            queued.as_slice().iter().filter(|write| write.target() == target).cloned().collect()
+        };
+        let statements: Vec<_> = self.overlay.sql.native.started.drain(..).map(collect).collect();
         while queued.len() > 0 {
             let writes = queued.by_ref().take(SESSION_ROWS_MAX).collect();
             self.run_for_rows(0, |session, regexes| session.fire_after_triggers(writes, regexes))?;
+        }
+        for writes in statements.iter().filter(|writes| !writes.is_empty()) {
+            self.run_for_rows(0, |session, regexes| {
+                session.fire_statement_triggers(writes, false, regexes)
+            })?;
         }
         Ok(())
     }

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::PendingWrite;
+use super::{PendingWrite, RowChange};
 use crate::builtins::ActiveRegex;
 use crate::{
-    ColumnSource, ErrorKind, SqlError, SqlResult, SqlSession, SqlTable, SqlValue, StoredRow,
-    TableField,
+    ColumnSource, ErrorKind, RowOperation, SqlError, SqlResult, SqlSession, SqlTable, SqlValue,
+    StoredRow, TableField,
 };
 
 /// A change of one row that does not come from SQL.
@@ -52,6 +52,17 @@ impl<'w> PendingWrite<'w> {
 }
 
 impl HostWrite {
+    /// The ID of the table and the operation, which the rows of one statement share.
+    pub fn target(&self) -> (u32, RowOperation) {
+        (self.table.definition.id, PendingWrite::classify(self.old.is_some(), self.new.is_some()))
+    }
+
+    /// Whether a statement trigger of `catalog` watches this operation.
+    pub fn has_statement_triggers(&self, catalog: &crate::SqlCatalog) -> bool {
+        let mut triggers = catalog.triggers(&self.table).iter();
+        triggers.any(|it| !it.syntax.firing.is_per_row && it.fires_on(self.target().1))
+    }
+
     /// Whether an AFTER trigger of `catalog` watches this change.
     pub fn has_after_triggers(&self, catalog: &crate::SqlCatalog) -> bool {
         let operation = PendingWrite::classify(self.old.is_some(), self.new.is_some());
@@ -66,12 +77,14 @@ impl SqlSession<'_> {
         &mut self,
         write: &mut HostWrite,
         fires_triggers: bool,
+        is_cascade: bool,
         regexes: &mut RequestRegexes,
     ) -> SqlResult<RowVerdict> {
         self.enter_with(regexes, |session| {
             session.fill_defaults(write)?;
             let (old, new) = (write.old.take(), write.new.take());
             let mut pending = PendingWrite::from_host((&write.table, &write.assigned), old, new);
+            pending.is_cascade = is_cascade;
             let is_kept = !fires_triggers || session.fire_before_triggers(&mut pending)?;
             (write.old, write.new) = (pending.old, pending.new);
             if !is_kept {
@@ -97,16 +110,40 @@ impl SqlSession<'_> {
             for HostWrite { table, old, new, assigned } in writes {
                 let write = PendingWrite::from_host((&table, &assigned), old, new);
                 let change = write.describe();
-                for trigger in session.catalog.triggers(&table) {
+                for (at, trigger) in session.catalog.triggers(&table).iter().enumerate() {
                     session.meter.spend(1)?;
                     if write.is_watched_by(trigger, false)
                         && session.meets_condition(trigger, &change)?
                     {
-                        session.fire_trigger(trigger, &change)?;
+                        session.fire_after_row(&change, at)?;
                     }
                 }
             }
             Ok(())
+        })
+    }
+
+    /// Fires the BEFORE or AFTER statement triggers for `writes`, which have the same
+    /// [`HostWrite::target`].
+    pub fn fire_statement_triggers(
+        &mut self,
+        writes: &[HostWrite],
+        is_before: bool,
+        regexes: &mut RequestRegexes,
+    ) -> SqlResult<()> {
+        let Some(first) = writes.first() else { return Ok(()) };
+        self.enter_with(regexes, |session| {
+            let statement = RowChange::of_statement(&first.table, first.target().1);
+            let assigned: Vec<_> = writes.iter().flat_map(|write| &write.assigned).collect();
+            let triggers = session.select_statement_triggers(&statement, &assigned, is_before)?;
+            let events = writes.iter().filter(|_| !is_before).map(|it| {
+                let (old, new) = (it.old.clone(), it.new.clone());
+                (
+                    PendingWrite::from_host((&first.table, &it.assigned), old, new).describe(),
+                    Vec::new(),
+                )
+            });
+            session.fire_for_statement(&statement, &triggers, &events.collect::<Vec<_>>())
         })
     }
 

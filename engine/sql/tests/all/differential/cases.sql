@@ -125,3 +125,78 @@ select j['b'][1], (j -> 'a')::int + 1, a[2:], encode(sha256('a'), 'hex'), decode
 select id from owners o where exists (select 1 from items where owner = o.id for key share) order by 1 for no key update;
 select 'con'
   'tinued', 'a b' ~* '^[\w\s]+$', 'A-' ~ '(?i)a\W';
+-- Dynamic SQL and cursors.
+create table parcels (id int primary key, depot text, grams int, code varchar(8) unique);
+insert into parcels values (1, 'north', 10, 'a'), (2, 'North', 30, 'b'), (3, 'south', 30, 'c'), (4, 'south', null, 'd') returning id;
+create function read_parcel(field text, wanted int) returns text language plpgsql stable as $$
+declare value text; begin
+  execute format('select %I from parcels where id = $1', field) into strict value using wanted;
+  return value; end $$;
+select read_parcel('depot', 3), read_parcel('grams', 4);
+select read_parcel('missing', 1);
+select read_parcel('depot', 9);
+create function run_source(source text) returns text language plpgsql as $$
+declare total int; begin execute source using 1, 'north'::text; get diagnostics total = row_count;
+  return total || ' ' || found; end $$;
+select run_source('update parcels set grams = grams where id > $1 or depot = $2'), run_source('select 1; select 1 from parcels');
+select run_source(null);
+select run_source('select total');
+create function list_parcels(int) returns setof text language plpgsql as $$
+declare least_grams alias for $1; heavy cursor (floor int) for select code from parcels where grams >= floor order by id;
+  other refcursor; r record; v text; begin
+  lock table parcels in exclusive mode;
+  set local lock_timeout = '5s';
+  for p in heavy(least_grams) loop return next p.code; end loop;
+  open heavy(0); fetch heavy into v; close heavy; return next v;
+  open other for execute 'select depot from parcels where id = $1' using 3;
+  loop fetch next from other into v; exit when not found; return next v; end loop;
+  for r in execute 'select id from parcels order by 1 limit $1' using 2 loop return next r.id; end loop;
+  return query execute 'select max(depot) from parcels';
+end $$;
+select list_parcels(20);
+-- Mistakes that PostgreSQL reports only when the function runs.
+create function count_parcels() returns table (total int) language plpgsql as $$ begin return query select count(*) from parcels; end $$;
+select * from count_parcels();
+create function list_codes() returns table (id int, label text) language plpgsql as $$ begin return query select 1, code from parcels where false; end $$;
+select * from list_codes();
+create function add_parcel() returns table (id int) language plpgsql as $$ begin insert into parcels values (1) on conflict (id) do nothing; end $$;
+select * from add_parcel();
+do $$ declare p record; begin for p in select p.id from parcels p loop end loop; end $$;
+create function count_unqualified() returns bigint language plpgsql as $$ begin return (select count(*) from parcels); end $$;
+create function count_without_path() returns bigint language plpgsql set search_path = '' as $$ begin return public.count_unqualified(); end $$;
+select count_unqualified();
+select count_without_path();
+-- Statement triggers.
+create table parcel_log (number int generated always as identity, line text);
+create function log_parcels() returns trigger language plpgsql as $$ begin
+  insert into parcel_log (line) values (concat_ws(' ', tg_when, tg_level, tg_op, new.id));
+  if tg_name = 'totals' then insert into parcel_log (line) select sum(b.grams - a.grams) from earlier a join later b using (id); end if;
+  return null; end $$;
+create trigger starts before insert or update of grams or truncate on parcels execute function log_parcels();
+create trigger totals after update on parcels referencing old table as earlier new table as later for each statement execute function log_parcels();
+create constraint trigger watches after update on parcels deferrable for each row execute function log_parcels();
+update parcels set grams = grams + 1 where id = 1 returning id;
+update parcels set depot = depot where false returning id;
+insert into parcels values (1, 'east', 5), (5, 'east', 5) on conflict (id) do update set grams = 12 returning id, xmax = 0;
+select line from parcel_log order by number;
+-- Syntax.
+with due as (select id from parcels order by id for no key update of parcels skip locked limit 1),
+  taken as (update parcels set (depot, grams) = (select 'west', max(qty) from items where items.id = parcels.id) where id in (select id from due) returning depot)
+  select * from taken;
+select count(*) from parcels a where exists (select from parcels b where b.depot = a.depot and b.ctid < a.ctid);
+select id, sum(grams) over w, ntile(3) over w, nth_value(id, 2) over (w rows 1 preceding) from parcels window w as (order by id) order by id;
+select percentile_cont(0.3) within group (order by grams), percentile_disc(0.5) within group (order by grams desc), mode() within group (order by depot) from parcels;
+select depot from parcels order by depot collate "C", id;
+select 'abc' similar to '(a|b)%', 'abc' not similar to 'a', 'abc' like all (array['a%', '%d']), 'abc' ilike all (array['A%']);
+select * from (values (1, 2)) a (x, y) natural join (values (1, 3), (2, 4)) b (x, z);
+select (date '2020-01-01', interval '2 days') overlaps (date '2020-01-03', date '2020-01-02'), (time '01:00', time '02:00') overlaps (time '02:00', time '03:00');
+select p.id from parcels p left join owners o on o.id = p.id where o.rank = 2 order by 1;
+create function join_words(glue text, variadic words text[]) returns text language sql return array_to_string(words, glue);
+select join_words('-', 'a', 'b'), join_words('-', 'a'), join_words('+', variadic array['c', 'd']);
+create function list_pairs() returns setof text language plpgsql as $$
+declare pairs text[][] := array[['a', 'b'], ['c', 'd']]; pair text[]; begin
+  foreach pair slice 1 in array pairs loop return next pair[2] || pairs[2][1]; end loop; end $$;
+select list_pairs();
+create procedure note_parcel(line text) language sql as $$ insert into parcel_log (line) values (line) $$;
+do $$ begin call note_parcel('called'); end $$;
+select count(*) from parcel_log where line = 'called';

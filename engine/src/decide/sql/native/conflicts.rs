@@ -28,6 +28,7 @@ impl OverlayWriter<'_> {
                 return index.kind == IndexKind::Primary;
             }
             index.kind != IndexKind::Plain
+                && !index.is_partial
                 && index.fields.len() == columns.len()
                 && index.fields.iter().all(|field| columns.contains(field))
         };

@@ -164,7 +164,7 @@ impl OverlayWriter<'_> {
         let has_id = !origin.is_id_generated() || is_counted || definition.is_schemaless;
         // Only an update of the primary key through `/rest/v1` has the ID among its fields.
         let id = fields.get("id").and_then(Value::as_str).unwrap_or(id);
-        let new = table.read_values(has_id.then_some(id), fields).map_err(refuse_sql)?;
+        let mut new = table.read_values(has_id.then_some(id), fields).map_err(refuse_sql)?;
         let mut assigned = match origin {
             // Without columns, there are no defaults for the named fields to override.
             WriteOrigin::Insert(_) if definition.is_schemaless => Ok(Vec::new()),
@@ -173,6 +173,9 @@ impl OverlayWriter<'_> {
             WriteOrigin::Internal => Ok(Vec::new()),
         }
         .map_err(refuse_sql)?;
+        // A migration copies rows that satisfied `NOT NULL` in its source.
+        let nulled = if self.overlay.sql.skips_triggers { &[] } else { assigned.as_slice() };
+        table.restore_json_nulls(&mut new, fields, nulled);
         let sent_id = table.id_column().filter(|_| has_id && old.is_none()).map(TableField::Column);
         if !self.overlay.sql.skips_triggers {
             // An integer ID may come from the counter, and `check_number` checks the others.
@@ -221,8 +224,18 @@ impl OverlayWriter<'_> {
         write: &mut HostWrite,
     ) -> Result<RowVerdict, DecideError> {
         let fires_triggers = !self.overlay.sql.skips_triggers;
+        let is_cascade = self.overlay.sql.native.is_cascading;
+        let is_first = fires_triggers
+            && write.has_statement_triggers(self.overlay.catalog().sql().catalog())
+            && !self.overlay.sql.native.started.contains(&write.target());
+        if is_first {
+            self.overlay.sql.native.started.push(write.target());
+        }
         let verdict = self.run_for_rows(1, |session, regexes| {
-            session.prepare_row(write, fires_triggers, regexes)
+            if is_first {
+                session.fire_statement_triggers(std::slice::from_ref(&*write), true, regexes)?;
+            }
+            session.prepare_row(write, fires_triggers, is_cascade, regexes)
         })?;
         if matches!(verdict, RowVerdict::Skipped) && table.kind != TableKind::Collection {
             // The service's other writes, such as sessions or file content, depend on the row.

@@ -1,0 +1,35 @@
+//! PostgreSQL's system columns, in the two idioms that applications use: `ctid` tells duplicate
+//! rows apart, and `RETURNING xmax = 0` tells whether an upsert inserted its row.
+
+use super::QueryBinder;
+use crate::plan::BoundExpr;
+use crate::{SqlResult, SqlType};
+
+/// What the marker slot of a table holds.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum SystemColumn {
+    /// The ID of the document, in a scan.
+    RowKey,
+    /// In `RETURNING`, 1 if `ON CONFLICT` updated the row, and otherwise 0.
+    WasUpdated,
+}
+
+impl QueryBinder<'_> {
+    /// Binds `path` if it names a system column of the nearest table that has it.
+    pub(super) fn bind_system_column(&mut self, path: &[String]) -> SqlResult<Option<BoundExpr>> {
+        let (column, result, qualifier) = match path {
+            [rest @ .., name] if name == "ctid" => (SystemColumn::RowKey, SqlType::Text, rest),
+            [rest @ .., name] if name == "xmax" => (SystemColumn::WasUpdated, SqlType::Int4, rest),
+            _ => return Ok(None),
+        };
+        let mut relations = self.scopes.iter().rev().flat_map(|scope| &scope.relations);
+        let relation = relations.find(|relation| {
+            qualifier.last().is_none_or(|name| *name == relation.name)
+                && self.system_columns.contains(&(relation.marker, column))
+        });
+        let Some(relation) = relation.cloned() else { return Ok(None) };
+        // As in PostgreSQL, it needs the privilege to read the whole table.
+        self.record_reads(&relation.build_row());
+        self.note_use(BoundExpr::slot(relation.marker, result)).map(Some)
+    }
+}

@@ -1,0 +1,57 @@
+//! Functions of a row's position in a sorted set. An ordered-set aggregate receives the sorted
+//! values that are not null, each followed by the fraction.
+
+use super::{AggregateKind, FunctionBody, FunctionRegistry, WindowKind, add_values};
+use crate::{SqlResult, SqlValue};
+
+fn read_fraction(pairs: &[SqlValue]) -> SqlResult<Option<f64>> {
+    match pairs[1] {
+        SqlValue::Float(fraction) if (0.0..=1.0).contains(&fraction) => Ok(Some(fraction)),
+        SqlValue::Null => Ok(None),
+        _ => bail!("22003", "percentile value {} is not between 0 and 1", pairs[1]),
+    }
+}
+
+fn interpolate_percentile(pairs: &[SqlValue]) -> SqlResult<SqlValue> {
+    let Some(fraction) = read_fraction(pairs)? else { return Ok(SqlValue::Null) };
+    let position = fraction * (pairs.len() / 2 - 1) as f64;
+    let (low, high) = (&pairs[2 * position.floor() as usize], &pairs[2 * position.ceil() as usize]);
+    match low {
+        _ if position.fract() == 0.0 => Ok(low.clone()),
+        SqlValue::Interval(start) => {
+            let distance = add_values(high, &SqlValue::Interval(start.scale(|part| -part)?))?;
+            let offset = distance.interval().scale(|part| part * position.fract())?;
+            add_values(low, &SqlValue::Interval(offset))
+        }
+        _ => Ok(SqlValue::Float(low.float() + position.fract() * (high.float() - low.float()))),
+    }
+}
+
+fn pick_percentile(pairs: &[SqlValue]) -> SqlResult<SqlValue> {
+    let Some(fraction) = read_fraction(pairs)? else { return Ok(SqlValue::Null) };
+    let rank = (fraction * (pairs.len() / 2) as f64).ceil() as usize;
+    Ok(pairs[2 * rank.saturating_sub(1)].clone())
+}
+
+/// The first of the most frequent values.
+fn find_mode(values: &[SqlValue]) -> SqlValue {
+    let longest = values.chunk_by(|a, b| a == b).rev().max_by_key(|run| run.len());
+    longest.map(|run| run[0].clone()).unwrap_or_default()
+}
+
+pub(super) fn register(registry: &mut FunctionRegistry) {
+    use AggregateKind::Collect;
+    registry.add_aggregate(
+        "percentile_cont",
+        "float8, float8 -> float8; interval, float8 -> interval",
+        Collect(|_, pairs| interpolate_percentile(pairs)),
+    );
+    registry.add_aggregate(
+        "percentile_disc",
+        "T, float8 -> T",
+        Collect(|_, pairs| pick_percentile(pairs)),
+    );
+    registry.add_aggregate("mode", "T -> T", Collect(|_, values| Ok(find_mode(values))));
+    registry.register("ntile", "int4 -> int4", FunctionBody::Window(WindowKind::Tile), |_| {});
+    registry.register("nth_value", "T, int4 -> T", FunctionBody::Window(WindowKind::Nth), |_| {});
+}

@@ -1,0 +1,110 @@
+//! Rewrites valid PostgreSQL that `sqlparser` rejects into forms that it reads.
+
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
+
+use super::tokens::TokenCursor;
+
+/// The name that marks the argument after `VARIADIC`.
+pub(crate) const VARIADIC_ARGUMENT: &str = "variadic argument";
+/// The function that marks the operand of `LIKE ALL`.
+pub(super) const ALL_PATTERNS: &str = "all patterns";
+const LOCK_STRENGTHS: [&str; 4] = ["for update", "for share", "for no key update", "for key share"];
+
+fn quote_name(name: &str) -> Token {
+    Token::make_word(name, Some('"'))
+}
+
+/// Rewrites one statement whose nesting has been checked. Each token is read at most twice.
+pub(super) fn rewrite_query(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
+    let (mut cursor, mut output) = (TokenCursor::new(tokens), Vec::with_capacity(tokens.len()));
+    // Locking clauses wait for the end of their query, because `sqlparser` wants them after
+    // `LIMIT`. Each has the depth of its parentheses.
+    let (mut locks, mut depth) = (Vec::<(usize, Vec<Token>)>::new(), 0_usize);
+    while let Some(next) = cursor.rest.first() {
+        let ends_query = next.token == Token::RParen
+            || !locks.is_empty() && (cursor.is_at("on conflict") || cursor.is_at("returning"));
+        while let Some((_, lock)) = locks.pop_if(|lock| ends_query && lock.0 == depth) {
+            append(&mut output, lock, next.span);
+        }
+        let is_word = matches!(next.token, Token::Word(_));
+        let follows_period = output.last().is_some_and(|last| last.token == Token::Period);
+        if is_word && !follows_period {
+            if let Some(lock) = read_lock(&mut cursor) {
+                locks.push((depth, lock));
+                continue;
+            }
+            if let Some(replacement) = read_replacement(&mut cursor) {
+                append(&mut output, replacement, next.span);
+                continue;
+            }
+        }
+        match next.token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        output.push(next.clone());
+        cursor.advance();
+    }
+    let end = tokens.last().map_or(Span::empty(), |last| last.span);
+    append(&mut output, locks.into_iter().flat_map(|(_, lock)| lock).collect(), end);
+    output
+}
+
+fn append(output: &mut Vec<TokenWithSpan>, tokens: Vec<Token>, span: Span) {
+    output.extend(tokens.into_iter().map(|token| TokenWithSpan::new(token, span)));
+}
+
+/// Reads a locking clause as one `FOR UPDATE` for each of its tables. No lock ever waits, so their
+/// strengths and options need not differ.
+fn read_lock(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
+    cursor.eat_any(&LOCK_STRENGTHS)?;
+    let (words, mut tokens) = (["FOR", "UPDATE", "OF"].map(Token::make_keyword), Vec::new());
+    while cursor.eat(if tokens.is_empty() { "of" } else { "," }) {
+        tokens.extend(words.iter().chain([cursor.peek()]).cloned());
+        cursor.advance();
+    }
+    cursor.eat_any(&["nowait", "skip locked"]);
+    Some(if tokens.is_empty() { words[..2].to_vec() } else { tokens })
+}
+
+fn read_replacement(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
+    if cursor.eat("variadic") {
+        return Some(vec![quote_name(VARIADIC_ARGUMENT), Token::RArrow]);
+    }
+    if let Some(phrase) = cursor.eat_any(&["like all", "ilike all"]) {
+        let operator = Token::make_keyword(if phrase == "like all" { "LIKE" } else { "ILIKE" });
+        return Some(vec![operator, quote_name(ALL_PATTERNS)]);
+    }
+    if !cursor.is_at("on conflict (") {
+        return None;
+    }
+    let mut ahead = cursor.clone();
+    ahead.eat("on conflict");
+    let keys = ahead.read_group(read_index_key).ok()?;
+    *cursor = ahead;
+    let mut tokens = vec![Token::make_keyword("ON"), Token::make_keyword("CONFLICT")];
+    for (at, key) in keys.iter().enumerate() {
+        tokens.extend([if at == 0 { Token::LParen } else { Token::Comma }, quote_name(key)]);
+    }
+    tokens.push(Token::RParen);
+    Some(tokens)
+}
+
+/// Reads a column, or `lower`, `upper` or `trim` of one, as the path of an index field such as
+/// `email.$lower`.
+fn read_index_key(cursor: &mut TokenCursor<'_>) -> crate::SqlResult<String> {
+    let mut openings = Vec::new();
+    while let Some(opening) = cursor.eat_any(&["(", "lower (", "upper (", "trim (", "btrim ("]) {
+        openings.push(opening.trim_end_matches(['(', ' ']).trim_start_matches('b'));
+    }
+    let mut path = cursor.read_name()?;
+    for function in openings.into_iter().rev() {
+        cursor.eat(":: text");
+        cursor.expect(")")?;
+        if !function.is_empty() {
+            path = format!("{path}.${function}");
+        }
+    }
+    Ok(path)
+}

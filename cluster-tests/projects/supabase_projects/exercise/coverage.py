@@ -8,7 +8,7 @@ from .requests import ApiRequest, JsonRow, RequestOutcome
 
 # The `pg_policy.polcmd` and the `pg_trigger.tgtype` bit of each action.
 POLICY_COMMANDS = {
-    "select": "r", "download": "r", "insert": "a", "upload": "a",
+    "select": "r", "download": "r", "list": "r", "insert": "a", "upload": "a",
     "update": "w", "overwrite": "w", "delete": "d", "remove": "d",
 }  # fmt: skip
 TRIGGER_EVENTS = {"insert": 4, "sign_up": 4, "delete": 8, "update": 16}
@@ -42,6 +42,15 @@ class CoverageTracker:
         if outcome.code:
             if outcome.code == "42501" or (table == OBJECTS_TABLE and outcome.code == "404"):
                 verdicts.add(False)
+            # PostgreSQL checks constraints only for a row that the policies have accepted.
+            elif outcome.code.startswith("23") and not outcome.is_raised:
+                verdicts.add(True)
+        elif request.action == "list":
+            files = [
+                row["name"] for row in rows_before[table] if row["bucket_id"] == request.target
+            ]
+            if any(name.startswith(request.body["name"]) for name in files):
+                verdicts.add(bool(outcome.body))
         elif request.action == "download":
             if not request.body["is_public"]:
                 verdicts.add(True)
@@ -54,14 +63,23 @@ class CoverageTracker:
                 verdicts.add(False)
 
     def observe_triggers(
-        self, request: ApiRequest, events: dict[str, int], called_functions: set[int]
+        self,
+        request: ApiRequest,
+        outcome: RequestOutcome,
+        events: dict[str, int],
+        called_functions: set[int],
     ) -> None:
         """Counts a trigger if its function ran in a request that had its event on its table."""
         for trigger in self._catalog.triggers:
             bits = events.get(trigger.table, 0)
             if trigger.table == request.subject:
                 bits |= TRIGGER_EVENTS.get(request.action, 0)
-            if bits & trigger.type_bits and trigger.function_oid in called_functions:
+            # The statistics omit a call that raised an error.
+            has_run = (
+                trigger.function_oid in called_functions
+                or f"{trigger.function}()" in outcome.context
+            )
+            if bits & trigger.type_bits and has_run:
                 self._fired_triggers.add((trigger.table, trigger.name))
 
     def summarize(self, exposed_schemas: list[str]) -> ProjectCoverage:

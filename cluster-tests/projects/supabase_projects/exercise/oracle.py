@@ -100,7 +100,9 @@ class PostgresOracle:
                     self.recording.fresh_values.setdefault(value, index)
         changed = {name: rows for name, rows in result.tables.items() if rows != self.rows[name]}
         self.coverage.observe(request, result.outcome, self.rows, result.events)
-        self.coverage.observe_triggers(request, result.events, result.called_functions)
+        self.coverage.observe_triggers(
+            request, result.outcome, result.events, result.called_functions
+        )
         self.rows.update(changed)
         if USERS_TABLE in changed:
             self._claims.clear()
@@ -206,6 +208,7 @@ class PostgresOracle:
                 message=details.message_primary or "",
                 is_raised=details.source_function == "exec_stmt_raise",
                 culprit=details.constraint_name or details.column_name or "",
+                context=details.context or "",
             )
         row = cursor.fetchone() if cursor.description else None
         if request.action == "download":

@@ -72,6 +72,8 @@ class RequestOutcome:
     is_raised: bool = False
     # The constraint or column that PostgreSQL's error names.
     culprit: str = ""
+    # The functions that were running when PostgreSQL's error occurred.
+    context: str = ""
 
     def __str__(self) -> str:
         return f"{self.code} {self.message}" if self.code else f"ok {encode_json(self.body)}"

@@ -154,15 +154,15 @@ class RowBuilder:
         named = find_words(table.constraints.get(outcome.culprit, outcome.culprit))
         columns = [c for c in table.columns.values() if not c.is_generated and not c.sequence]
         suspects = [column for column in columns if column.name.lower() in named]
-        if outcome.code == "23514" and len(suspects) > 1 and attempt > 3:
-            return suspects
         if outcome.code == "23502" and suspects:
             return suspects
         if not suspects:
             mentioned = find_words(outcome.message)
             sent = [column for column in columns if column.name in request.body]
             suspects = [c for c in sent if c.name.lower() in mentioned and attempt < 2] or sent
-        return [column for column in suspects if not self.is_user_column(table, column)]
+        # The first column that names a user decides who owns the row, so it stays.
+        first = next((column for column in columns if self.is_user_column(table, column)), None)
+        return [column for column in suspects if column is not first]
 
     def _choose_parent(self, key: ForeignKey, user: str, variant: int) -> JsonRow:
         parent = None
@@ -175,16 +175,15 @@ class RowBuilder:
         name, kind = column.name, column.type.name
         value = None
         if self.is_user_column(table, column):
-            value = USER_IDS[user]
+            value = USER_IDS[user] if variant < 3 else self.values.rng.choice(list(USERS_BY_ID))
         elif kind == "uuid" and name.endswith("_id") and table.primary_key != [name]:
             parent = self.guess_table(name)
             if parent and (row := self.pick_row(parent.name, user, variant)):
                 value = row[parent.primary_key[0]] if parent.primary_key else None
         elif "email" in name and kind in TEXT_TYPES and variant == 0:
             value = (self.pick_row(USERS_TABLE, user, 0) or {}).get("email")
-        elif kind in TIME_TYPES and NEGATIVE_FLAG.search(name) and column.is_nullable:
-            if variant != 1:
-                return None
+        elif kind in TIME_TYPES and NEGATIVE_FLAG.search(name) and variant != 1:
+            return None if column.is_nullable else self.values.choose_value(name, column.type, 0)
         if value is not None:
             return [value] if column.type.is_array else value
         if variant < 3 and (role := self.choose_role(table, column, user == "admin")) is not None:

@@ -12,6 +12,7 @@ from .values import INTEGER_TYPES, NUMBER_TYPES, PRIVILEGED, TEXT_TYPES, TIME_TY
 SEED_ROWS = (("admin", 0), ("owner", 0), ("owner", 1), ("admin", 1))
 REJECTED_ROWS_MAX = 3
 CHANGED_CHOICES_MAX = 3
+UPDATED_COLUMNS_MAX = 12
 # A larger table is read by key, because a response has a limited number of rows.
 UNFILTERED_ROWS_MAX = 300
 
@@ -69,8 +70,12 @@ class TableScenario:
                     for column in columns:
                         body |= self._builder.choose_columns(table, column, user, 2)
                     body = body or self._copy_row(table, row)
-                    self._update_row(caller, table, row, body, returns_rows=position == 0)
+                    is_refused = self._update_row(caller, table, row, body, position == 0)
+                    if is_refused and caller in ("owner", "admin"):
+                        self._update_any_column(caller, table, row, plain)
                 self._upsert_row(caller, table)
+            if row := self._builder.pick_row(table.name, "owner", 1):
+                self._update_any_column("service", table, row, plain)
             self._change_states(table, plain)
 
     def escalate_privileges(self) -> None:
@@ -83,10 +88,8 @@ class TableScenario:
                 if (row := builder.pick_row(table.name, caller, 0)) is None:
                     continue
                 for column in users[:1]:
-                    other = "owner" if caller == "stranger" else "stranger"
                     if target := builder.pick_row(table.name, "owner", 1):
-                        taker = caller if caller == "stranger" else other
-                        body = builder.choose_columns(table, column, taker, 0)
+                        body = builder.choose_columns(table, column, "stranger", 0)
                         self._update_row(caller, table, target, body, returns_rows=False)
                 if roles and caller == "owner":
                     self._update_row(caller, table, row, roles, returns_rows=False)
@@ -94,7 +97,7 @@ class TableScenario:
                     self._oracle.record(ApiRequest(caller, "insert", table.name, body))
 
     def delete_rows(self) -> None:
-        # The owner's rows go first, so that the privileged user keeps the rows that grant access.
+        """Deletes from children first. The privileged user keeps the rows that grant access."""
         for table in reversed(self._tables):
             for caller in list_callers(self._builder):
                 for position, user in enumerate(self._list_row_owners(caller)):
@@ -104,6 +107,12 @@ class TableScenario:
                     if row and (key := self._identify_row(table, row)):
                         request = ApiRequest(caller, "delete", table.name, filters=key)
                         self._oracle.record(replace(request, returns_rows=position == 0))
+            has_trigger = any(t.table == table.name for t in self._oracle.catalog.triggers)
+            row = self._builder.pick_row(table.name, "owner", -1)
+            if has_trigger and row and not self._grants_access(table):
+                key = self._identify_row(table, row)
+                if key:
+                    self._oracle.record(ApiRequest("service", "delete", table.name, filters=key))
 
     def _seed_table(self, table: TableInfo) -> None:
         builder = self._builder
@@ -165,6 +174,20 @@ class TableScenario:
             request = ApiRequest(caller, "upsert", table.name, body, columns=keys[0])
             self._oracle.record(replace(request, returns_rows=caller == "owner"))
 
+    def _update_any_column(
+        self, caller: str, table: TableInfo, row: JsonRow, plain: list[TableColumn]
+    ) -> None:
+        """Looks for one column that grants, checks and triggers let the caller change."""
+        key = self._identify_row(table, row)
+        for column in plain[:UPDATED_COLUMNS_MAX] if key else []:
+            body = self._builder.choose_columns(table, column, "owner", 2)
+            request = ApiRequest(caller, "update", table.name, body, key)
+            outcome = self._oracle.try_request(request)
+            if not outcome.code or (outcome.is_raised and column is plain[0]):
+                self._oracle.record(request)
+            if not outcome.code:
+                return
+
     def _change_states(self, table: TableInfo, plain: list[TableColumn]) -> None:
         """Moves a row through the values of its status columns, which triggers often watch."""
         if not any(trigger.table == table.name for trigger in self._oracle.catalog.triggers):
@@ -181,10 +204,12 @@ class TableScenario:
 
     def _update_row(
         self, caller: str, table: TableInfo, row: JsonRow, body: JsonRow, returns_rows: bool
-    ) -> None:
+    ) -> str | None:
+        """Returns the code of the error, if there is one."""
         if body and (key := self._identify_row(table, row)):
             request = ApiRequest(caller, "update", table.name, body, key, returns_rows=returns_rows)
-            self._oracle.record(request)
+            return self._oracle.record(request).code
+        return None
 
     def _copy_row(self, table: TableInfo, row: JsonRow) -> JsonRow:
         return {

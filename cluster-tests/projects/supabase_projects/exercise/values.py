@@ -46,14 +46,16 @@ class ValueSource:
         self._count = 0
 
     def find_compared(self, name: str) -> list[str]:
-        """Returns the strings that policies, views and functions compare `name` with."""
+        """Returns the strings that definitions compare with `name`, most frequent first."""
         if name not in self._compared:
             operand = r"(\(?\(?array\[[^\]]*\]|\([^()]*\)|'[^']*')"
             operator = r"""["')]*(?:::\w+\)?)?\s*(?:=\s*any|<>\s*all|=|<>|!=|not in|in)\s*"""
             found = re.findall(
                 rf"\b{re.escape(name)}{operator}{operand}", self._source, re.IGNORECASE
             )
-            self._compared[name] = find_literals(" ".join(found))
+            text = " ".join(found)
+            literals = find_literals(text)
+            self._compared[name] = sorted(literals, key=lambda literal: -text.count(f"'{literal}'"))
         return self._compared[name]
 
     def list_choices(self, name: str, value_type: ValueType, checks: str) -> list[str]:

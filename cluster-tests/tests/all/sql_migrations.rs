@@ -243,3 +243,50 @@ async fn an_unfinished_migration_refuses_what_would_reopen_or_corrupt_it() {
     assert_eq!(client.query_rows("select max(amount) from items").await.unwrap(), json!([["5"]]));
     assert_eq!(anonymous.call_rpc("count_items", &json!({})).await.unwrap().body, 5);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_mix_definitions_rows_and_buckets() {
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
+    let (project, client) = (TestProject::create(&cluster, 5).await, cluster.client(1));
+    project.write(
+        "20260301120000-1b9d-6bcd.sql",
+        "do $$ declare t text; begin
+           for t in select tablename from pg_tables where schemaname = 'public' loop
+             execute format('alter table %I add column origin text', t);
+             execute format('update %I set origin = %L', t, t);
+           end loop;
+           if not exists (select 1 from items where origin is null) then
+             alter table items alter column origin set not null;
+           end if;
+           update storage.buckets set public = false where id = 'covers';
+         end $$;",
+    );
+    let rows: Vec<_> = (6..=3_000).map(|id| format!("({id}, 'seed')")).collect();
+    let seed = format!("insert into items (id, origin) values {};", rows.join(", "));
+    project.write("20260302_first.sql", seed);
+    project.write("20260302_second.sql", "delete from items where id = 3000;");
+    project.run(&cluster, &["up"], 0, &["20260302, 20260302_second"]).await;
+    let counts = "select origin, count(*) from items group by origin order by origin";
+    assert_eq!(client.query_rows(counts).await.unwrap(), json!([["items", 5], ["seed", 2_994]]));
+    assert!(client.query_rows("insert into items (id) values (0)").await.is_err());
+    let bucket = client.get("/storage/v1/bucket/covers").await.unwrap().ok().unwrap();
+    assert_eq!(bucket.body["public"], false);
+
+    project.write(
+        "20260303_guarded.sql",
+        "do $$ begin if not exists (select 1 from items) then drop table items; end if; end $$;",
+    );
+    project.run(&cluster, &["up"], 1, &["depend on rows"]).await;
+    assert_eq!(client.query_rows("select count(*) from items").await.unwrap(), json!([[2_999]]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_stays_closed_while_its_new_unique_index_is_not_enforced() {
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
+    let (project, client) = (TestProject::create(&cluster, 5).await, cluster.client(1));
+    project.write("20_unique.sql", "create unique index items_hits on items (hits);");
+    project.run(&cluster, &["up"], 1, &["items_hits"]).await;
+    assert_eq!(count_visible_rows(&client, "items").await, 0);
+    check(&cluster, &["migration", "revert", "--yes"], 0, &["reverted 20"]).await;
+    assert_eq!(count_visible_rows(&client, "items").await, 5);
+}

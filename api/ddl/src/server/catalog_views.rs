@@ -1,230 +1,279 @@
-//! Evaluates the conditions of definition blocks over the parts of PostgreSQL's catalog that
-//! migrations use to test whether an object exists. An OID is the object's name.
+//! The parts of PostgreSQL's catalog that migrations read, as tables and functions that exist only
+//! while a block is planned. An OID is the object's name, as a cast to `regclass` prints it.
 
-use aerodb_engine::sql::SqlSchema;
-use aerodb_proto::{Collection, SqlDefinitions};
-use aerodb_sql::{SqlLimits, SqlResult, SqlValue};
+mod rows;
 
-use super::cursor::{StatementCursor, advise, refuse};
-use super::model::{ObjectKey, describe_key};
-use super::reader::DefinitionReader;
-use super::validate::run_probe_within;
-use crate::definitions::tokens::{TokenCursor, TokenKind, tokenize};
+use std::sync::{Arc, LazyLock};
 
-/// The work of one condition.
-const CONDITION_LIMITS: SqlLimits = SqlLimits { steps_max: 2_000_000, ..SqlLimits::READING };
-/// The steps of the planner that one condition counts as.
-const CONDITION_STEPS: usize = 5_000;
-const ALTERNATIVE: &str = "The condition can test only whether a definition exists. Use IF [NOT] \
-                           EXISTS in the statement, or remove the condition.";
+use aerodb_sql::{
+    ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, SqlCatalog, SqlResult,
+    SqlStatement, SqlTable, SqlType, TableDefinition, TableField, split_script,
+};
 
-/// Each view with its columns, which all have the type `text`.
-const VIEWS: [(&str, &str); 13] = [
-    ("pg_namespace", "oid, nspname"),
-    ("pg_type", "oid, typname, typnamespace, typtype"),
-    ("pg_enum", "enumtypid, enumlabel"),
-    ("pg_class", "oid, relname, relnamespace, relkind"),
-    ("pg_tables", "schemaname, tablename"),
-    ("pg_indexes", "schemaname, tablename, indexname"),
-    ("pg_policies", "schemaname, tablename, policyname, cmd"),
-    ("pg_constraint", "conname, conrelid, connamespace, contype"),
-    ("pg_proc", "proname, pronamespace"),
-    ("pg_trigger", "tgname, tgrelid"),
-    ("information_schema_tables", "table_schema, table_name"),
-    ("information_schema_columns", "table_schema, table_name, column_name, is_nullable"),
+use crate::definitions::tokens::{SqlToken, TokenCursor, TokenKind, tokenize};
+
+/// The table that stands for `storage.buckets`.
+pub(super) const BUCKETS: &str = "buckets";
+/// The schema of [`BUCKETS`] and of the tables behind the functions.
+const PLANNER_SCHEMA: &str = "aerodb_planner";
+/// The ID of the first view. Those of collections are far smaller.
+const FIRST_VIEW_ID: u32 = 1 << 31;
+
+/// Each view with its columns. A column without a type is `text`.
+const VIEWS: [(&str, &str); 38] = [
+    ("pg_namespace", "oid nspname"),
+    ("pg_roles", "oid rolname"),
+    ("pg_extension", "oid extname"),
+    ("pg_available_extensions", "name"),
+    ("pg_publication", "oid pubname puballtables:bool"),
+    ("pg_publication_tables", "pubname schemaname tablename"),
+    ("pg_publication_rel", "prpubid prrelid"),
+    ("pg_type", "oid typname typnamespace typtype"),
+    ("pg_enum", "enumtypid enumlabel enumsortorder:int"),
+    ("pg_class", "oid relname relnamespace relkind relrowsecurity:bool reloptions:array"),
+    ("pg_tables", "schemaname tablename tableowner rowsecurity:bool"),
+    ("pg_views", "schemaname viewname definition"),
+    ("pg_matviews", "schemaname matviewname"),
+    ("pg_sequences", "schemaname sequencename"),
     (
-        "information_schema_table_constraints",
-        "table_schema, constraint_schema, table_name, constraint_name, constraint_type",
+        "pg_attribute",
+        "attrelid attname attnum:int atttypid atttypmod:int attnotnull:bool atthasdef:bool \
+         attisdropped:bool attidentity attgenerated",
+    ),
+    ("pg_attrdef", "adrelid adnum:int adbin"),
+    ("pg_indexes", "schemaname tablename indexname indexdef"),
+    (
+        "pg_index",
+        "indexrelid indrelid indisunique:bool indisprimary:bool indisvalid:bool indkey:ints indpred",
+    ),
+    ("pg_policies", "schemaname tablename policyname permissive roles:array cmd qual with_check"),
+    ("pg_policy", "oid polname polrelid polcmd polpermissive:bool polqual polwithcheck"),
+    (
+        "pg_constraint",
+        "oid conname conrelid connamespace contype convalidated:bool conkey:ints confrelid \
+         confdeltype confupdtype",
+    ),
+    (
+        "pg_proc",
+        "oid proname pronamespace prokind prosecdef:bool pronargs:int prorettype proretset:bool \
+         proargtypes proargnames:array proconfig:array prosrc",
+    ),
+    ("pg_trigger", "oid tgname tgrelid tgfoid tgisinternal:bool tgenabled"),
+    ("schemata", "schema_name"),
+    ("tables", "table_schema table_name table_type"),
+    ("views", "table_schema table_name view_definition"),
+    ("sequences", "sequence_schema sequence_name"),
+    (
+        "columns",
+        "table_schema table_name column_name ordinal_position:int is_nullable column_default \
+         data_type udt_name character_maximum_length:int numeric_precision:int numeric_scale:int \
+         is_identity is_generated",
+    ),
+    (
+        "table_constraints",
+        "table_schema constraint_schema table_name constraint_name constraint_type",
+    ),
+    ("key_column_usage", USAGE_COLUMNS),
+    ("constraint_column_usage", USAGE_COLUMNS),
+    ("check_constraints", "constraint_schema constraint_name check_clause"),
+    ("referential_constraints", "constraint_schema constraint_name delete_rule update_rule"),
+    ("routines", "routine_schema routine_name routine_type security_type"),
+    (
+        "triggers",
+        "trigger_schema trigger_name event_object_schema event_object_table event_manipulation",
+    ),
+    ("role_table_grants", GRANT_COLUMNS),
+    ("table_privileges", GRANT_COLUMNS),
+    ("column_privileges", "table_schema table_name grantee privilege_type column_name"),
+];
+const USAGE_COLUMNS: &str =
+    "table_schema constraint_schema table_name constraint_name column_name ordinal_position:int";
+const GRANT_COLUMNS: &str = "table_schema table_name grantee privilege_type";
+
+/// The tables of [`PLANNER_SCHEMA`].
+const PLANNER_TABLES: [(&str, &str); 3] = [
+    ("objects", "kind spelling oid definition arguments"),
+    ("grants", "kind oid grantee privilege column_name"),
+    (
+        BUCKETS,
+        "id name public:bool file_size_limit:long allowed_mime_types:array owner:uuid owner_id \
+         created_at:time updated_at:time avif_autodetection:bool type",
     ),
 ];
 
-/// The rows of the views that one condition reads, as SQL.
-struct ViewRows(Vec<(&'static str, &'static str, Vec<String>)>);
+/// The types whose casts look up a name, with the kind of object.
+const OID_TYPES: [(&str, &str); 6] = [
+    ("regclass", "relation"),
+    ("regtype", "type"),
+    ("regnamespace", "schema"),
+    ("regrole", "role"),
+    ("regproc", "routine"),
+    ("regprocedure", "function"),
+];
 
-impl ViewRows {
-    fn add(&mut self, view: &str, values: &[&str]) {
-        if let Some((_, _, rows)) = self.0.iter_mut().find(|it| it.0 == view) {
-            let values: Vec<_> = values.iter().map(|value| quote_text(value)).collect();
-            rows.push(format!("({})", values.join(", ")));
-        }
+/// The views and functions, parsed once.
+struct CatalogObjects {
+    tables: Vec<Arc<SqlTable>>,
+    functions: Vec<SqlStatement>,
+    /// A catalog that has nothing else.
+    catalog: SqlCatalog,
+}
+
+static OBJECTS: LazyLock<SqlResult<CatalogObjects>> = LazyLock::new(|| {
+    let views = VIEWS.iter().flat_map(|view| {
+        let schemas: &[&str] = if view.0.starts_with("pg_") {
+            &["pg_catalog", "public"]
+        } else {
+            &["information_schema"]
+        };
+        schemas.iter().map(move |schema| (*schema, view))
+    });
+    let all = views.chain(PLANNER_TABLES.iter().map(|table| (PLANNER_SCHEMA, table)));
+    let (mut catalog, mut tables, mut functions) = (SqlCatalog::default(), Vec::new(), Vec::new());
+    for ((schema, (name, columns)), id) in all.zip(FIRST_VIEW_ID..) {
+        tables.push(catalog.add_table(describe_view(id, schema, name, columns))?);
     }
-}
+    for source in split_script(include_str!("catalog_views/functions.sql"))? {
+        let statement = SqlStatement::parse(source)?;
+        catalog.define(&statement)?;
+        functions.push(statement);
+    }
+    Ok(CatalogObjects { tables, functions, catalog })
+});
 
-fn quote_text(text: &str) -> String {
-    format!("'{}'::text", text.replace('\'', "''"))
-}
-
-/// The first value of a query that reads no table.
-pub(super) fn evaluate_constant(query: &str) -> SqlResult<SqlValue> {
-    let tokens = tokenize(query);
-    let is_service = |mut at: TokenCursor<'_>| {
-        matches!(at.name(), Some("auth" | "storage")) && at.starts_with(".")
+fn describe_view(id: u32, schema: &str, name: &str, columns: &str) -> TableDefinition {
+    let describe_column = |column: &str| {
+        let (column, type_name) = column.split_once(':').unwrap_or((column, ""));
+        let column_type = match type_name {
+            "bool" => SqlType::Bool,
+            "int" => SqlType::Int4,
+            "long" => SqlType::Int8,
+            "uuid" => SqlType::Uuid,
+            "time" => SqlType::TimestampTz,
+            "array" => SqlType::Text.to_array(),
+            "ints" => SqlType::Int4.to_array(),
+            _ => SqlType::Text,
+        };
+        let source = match (name, column) {
+            (BUCKETS, "public") => ColumnSource::Default("false".to_owned()),
+            _ => ColumnSource::Plain,
+        };
+        let is_not_null = name == BUCKETS && column == "id";
+        ColumnDefinition { name: column.to_owned(), column_type, is_not_null, source }
     };
-    // These tables exist in every catalog, and would appear to be empty.
-    if TokenCursor(&tokens).positions().any(is_service) {
-        return Err(refuse("reading auth or storage here", "Use constants."));
+    let keys = [("buckets_pkey", IndexKind::Primary), ("bname", IndexKind::Unique)];
+    let keys = keys.into_iter().enumerate().filter(|_| name == BUCKETS);
+    let indexes = keys.map(|(at, (name, kind))| IndexDefinition {
+        name: name.to_owned(),
+        fields: vec![TableField::Column(at)],
+        kind,
+    });
+    TableDefinition {
+        id,
+        schema: schema.to_owned(),
+        name: name.to_owned(),
+        columns: columns.split(' ').map(describe_column).collect(),
+        indexes: indexes.collect(),
+        ..TableDefinition::default()
     }
-    let empty = SqlSchema::compile(&Vec::<Collection>::new(), &SqlDefinitions::default(), None);
-    let result = run_probe_within(&empty, query, CONDITION_LIMITS)?;
-    Ok(result.rows.first().and_then(|row| row.first()).cloned().unwrap_or(SqlValue::Null))
 }
 
-fn parse_key(name: &str) -> SqlResult<ObjectKey> {
-    StatementCursor::new(name, &tokenize(name)).read_key()
+fn load_objects() -> SqlResult<&'static CatalogObjects> {
+    OBJECTS.as_ref().map_err(Clone::clone)
 }
 
-impl DefinitionReader {
-    /// Whether `condition` is true of the current definitions.
-    pub(super) fn evaluate_condition(&mut self, condition: &str) -> SqlResult<bool> {
-        self.spend(CONDITION_STEPS + self.measure_model())?;
-        let condition = self.replace_catalog_names(condition)?;
-        let tokens = tokenize(&condition);
-        let used = VIEWS.into_iter().filter(|it| tokens.iter().any(|t| t.name() == Some(it.0)));
-        let mut rows = ViewRows(used.map(|(view, columns)| (view, columns, Vec::new())).collect());
-        self.add_routine_rows(&mut rows)?;
-        self.add_model_rows(&mut rows);
-        let views = rows.0.iter().map(|(view, columns, rows)| {
-            let query = if rows.is_empty() {
-                let nulls: Vec<_> = columns.split(',').map(|_| "null::text").collect();
-                format!("select {} where false", nulls.join(", "))
-            } else {
-                format!("values {}", rows.join(", "))
-            };
-            format!("{view} ({columns}) as ({query})")
-        });
-        let views = views.collect::<Vec<_>>().join(", ");
-        let with = if views.is_empty() { "" } else { "with " };
-        let value = evaluate_constant(&format!("{with}{views} select ({condition}) is true"));
-        let value = value.map_err(|error| {
-            advise(refuse(&format!("this condition ({})", error.message), ""), ALTERNATIVE)
-        })?;
-        Ok(matches!(value, SqlValue::Bool(true)))
-    }
+/// A catalog that has only the views and their functions.
+pub(super) fn load_bare_catalog() -> SqlResult<&'static SqlCatalog> {
+    Ok(&load_objects()?.catalog)
+}
 
-    /// Replaces schema-qualified views, and names that are converted to OIDs.
-    fn replace_catalog_names(&self, condition: &str) -> SqlResult<String> {
-        let tokens = tokenize(condition);
-        let (mut rest, mut replaced) = (TokenCursor(&tokens), String::new());
-        while let Some(token) = rest.0.first() {
-            let mut cast = TokenCursor(&rest.0[1..]);
-            if rest.eat("pg_catalog .") {
-                continue;
-            } else if rest.eat("information_schema .") {
-                replaced.push_str("information_schema_");
-                continue;
-            } else if token.kind == TokenKind::Literal
-                && cast.eat_any(&[": : regclass", ": : regtype", ": : regnamespace"])
-            {
-                replaced.push_str(&quote_text(&describe_key(&parse_key(&token.text)?)));
-                rest = cast;
-            } else if let [call, open, name, close, after @ ..] = rest.0
-                && (call.is("to_regclass") || call.is("to_regtype"))
-                && open.is("(")
-                && name.kind == TokenKind::Literal
-                && close.is(")")
-            {
-                let key = parse_key(&name.text)?;
-                let exists = if call.is("to_regtype") {
-                    self.model.has_type(&key)
-                } else {
-                    self.has_table(&key) || self.model.has_relation(&key)
-                };
-                let oid = if exists { quote_text(&describe_key(&key)) } else { "null".to_owned() };
-                replaced.push_str(&oid);
-                rest = TokenCursor(after);
-            } else {
-                replaced.push_str(&condition[token.offset..token.end]);
-                rest.0 = &rest.0[1..];
-                // The characters of an operator are separate tokens.
-                if rest.0.first().is_some_and(|next| next.offset == token.end) {
-                    continue;
-                }
-            }
-            replaced.push(' ');
-        }
-        Ok(replaced)
+/// Adds the views and their functions. The app's own objects keep their names.
+pub(super) fn add_catalog_objects(mut catalog: SqlCatalog) -> SqlResult<SqlCatalog> {
+    let objects = load_objects()?;
+    for table in &objects.tables {
+        catalog.share_table(table.clone()).ok();
     }
+    for function in &objects.functions {
+        catalog.define(function).ok();
+    }
+    Ok(catalog)
+}
 
-    fn add_routine_rows(&mut self, rows: &mut ViewRows) -> SqlResult<()> {
-        for function in self.compile()?.catalog().functions() {
-            let (schema, name) = function.name();
-            rows.add("pg_proc", &[name, schema]);
-        }
-        self.collect_routines();
-        for source in self.model.triggers.values().flatten().chain(&self.model.service_triggers) {
-            let tokens = tokenize(source);
-            let mut cursor = StatementCursor::new(source, &tokens);
-            cursor.eat_any(&["create or replace trigger", "create trigger"]);
-            let name = cursor.read_name()?;
-            cursor.take_until(&["on"]);
-            cursor.expect("on")?;
-            rows.add("pg_trigger", &[&name, &describe_key(&cursor.read_key()?)]);
-        }
-        Ok(())
-    }
+/// Whether the planner has the rows of this table.
+pub(super) fn is_catalog_table(table: &SqlTable) -> bool {
+    load_objects().is_ok_and(|all| all.tables.iter().any(|it| std::ptr::eq(&**it, table)))
+}
 
-    fn add_model_rows(&self, rows: &mut ViewRows) {
-        let model = &self.model;
-        let schemas = model.schemas.iter().map(String::as_str);
-        for schema in schemas.chain(["public", "auth", "storage", "extensions"]) {
-            rows.add("pg_namespace", &[schema, schema]);
+fn is_catalog_call(at: TokenCursor<'_>) -> bool {
+    let [name, open, ..] = at.0 else { return false };
+    open.is("(") && load_bare_catalog().is_ok_and(|it| it.has_function("public", &name.text))
+}
+
+fn is_at_buckets(mut at: TokenCursor<'_>) -> bool {
+    at.name() == Some("storage") && at.eat(".") && at.name() == Some(BUCKETS)
+}
+
+/// Whether SQL reads the catalog, or names `storage.buckets`.
+pub(super) fn uses_catalog(tokens: TokenCursor<'_>) -> bool {
+    tokens.positions().any(|at| {
+        let Some(name) = at.0[0].name() else { return false };
+        name == "information_schema"
+            || (name.starts_with("pg_") && VIEWS.iter().any(|view| view.0 == name))
+            || is_at_buckets(at)
+            || is_catalog_call(at)
+    })
+}
+
+/// Whether a variable of this type holds a name here.
+pub(super) fn is_name_type(token: &SqlToken) -> bool {
+    token.is("oid") || token.is("name") || OID_TYPES.iter().any(|it| token.is(it.0))
+}
+
+/// The index of the first token of the operand that ends before `end`.
+fn find_operand(tokens: &[SqlToken], end: usize) -> usize {
+    let (mut start, mut depth) = (end, 0_usize);
+    while let Some(before) = start.checked_sub(1) {
+        start = before;
+        let token = &tokens[start];
+        depth = (depth + usize::from(token.is(")"))).saturating_sub(usize::from(token.is("(")));
+        let Some(previous) = start.checked_sub(1).map(|at| &tokens[at]) else { break };
+        let is_call = token.is("(") && previous.name().is_some() && previous.end == token.offset;
+        let joins = |it: &SqlToken| it.is(".") || it.is(":");
+        if depth == 0 && !is_call && !joins(token) && !joins(previous) {
+            break;
         }
-        for (key, labels) in &model.enums {
-            rows.add("pg_type", &[&describe_key(key), &key.1, &key.0, "e"]);
-            for label in labels {
-                rows.add("pg_enum", &[&describe_key(key), label]);
-            }
-        }
-        for key in model.composite_types.keys() {
-            rows.add("pg_type", &[&describe_key(key), &key.1, &key.0, "c"]);
-        }
-        for key in model.domains.keys() {
-            rows.add("pg_type", &[&describe_key(key), &key.1, &key.0, "d"]);
-        }
-        for key in model.sequences.keys() {
-            rows.add("pg_class", &[&describe_key(key), &key.1, &key.0, "S"]);
-        }
-        let native = model.native_collections.keys().map(|name| ("public", name.as_str()));
-        let own = model.tables.keys().map(|key| (key.0.as_str(), key.1.as_str()));
-        let services = [("auth", "users"), ("storage", "objects"), ("storage", "buckets")];
-        for (schema, name) in own.chain(native).chain(services) {
-            let oid = describe_key(&(schema.to_owned(), name.to_owned()));
-            rows.add("pg_class", &[&oid, name, schema, "r"]);
-            rows.add("pg_tables", &[schema, name]);
-            rows.add("information_schema_tables", &[schema, name]);
-        }
-        for it in &model.file_policies {
-            rows.add(
-                "pg_policies",
-                &["storage", "objects", &it.name, &it.operation.to_uppercase()],
-            );
-        }
-        for (key, table) in &model.tables {
-            let (schema, name, oid) = (key.0.as_str(), key.1.as_str(), describe_key(key));
-            for it in &table.policies {
-                rows.add("pg_policies", &[schema, name, &it.name, &it.operation.to_uppercase()]);
-            }
-            for column in &table.columns {
-                let nullable = if column.is_not_null { "NO" } else { "YES" };
-                rows.add("information_schema_columns", &[schema, name, &column.name, nullable]);
-            }
-            let primary = Some(&table.primary_key_name).filter(|it| !it.is_empty());
-            for index in table.indexes.iter().map(|it| &it.name).chain(primary) {
-                let index_oid = describe_key(&(key.0.clone(), index.clone()));
-                rows.add("pg_class", &[&index_oid, index, schema, "i"]);
-                rows.add("pg_indexes", &[schema, name, index]);
-            }
-            let unique = table.indexes.iter().filter(|it| it.is_constraint);
-            let constraints = unique
-                .map(|it| (&it.name, "u", "UNIQUE"))
-                .chain(primary.map(|it| (it, "p", "PRIMARY KEY")))
-                .chain(table.foreign_keys.iter().map(|it| (&it.name, "f", "FOREIGN KEY")))
-                .chain(table.checks.iter().map(|it| (&it.name, "c", "CHECK")));
-            for (constraint, letter, kind) in constraints {
-                rows.add("pg_constraint", &[constraint, &oid, schema, letter]);
-                let values = [schema, schema, name, constraint.as_str(), kind];
-                rows.add("information_schema_table_constraints", &values);
+    }
+    start
+}
+
+/// Rewrites a query to the names and types that the planner's catalog has.
+pub(super) fn replace_catalog_names(source: &str) -> String {
+    let tokens = tokenize(source);
+    let mut parts: Vec<String> = Vec::with_capacity(tokens.len());
+    for (index, token) in tokens.iter().enumerate() {
+        let end = tokens.get(index + 1).map_or(token.end, |next| next.offset);
+        parts.push(source[token.offset..end].to_owned());
+        let at = TokenCursor(&tokens[index..]);
+        let follows = |phrase: &str, count: usize| {
+            index
+                .checked_sub(count)
+                .is_some_and(|it| TokenCursor(&tokens[it..]).starts_with(phrase))
+        };
+        if is_at_buckets(at) {
+            parts[index] = PLANNER_SCHEMA.to_owned();
+        } else if is_catalog_call(at) && follows("pg_catalog .", 2) {
+            "public".clone_into(&mut parts[index - 2]);
+        } else if is_catalog_call(at) && !follows(".", 1) {
+            parts[index].insert_str(0, "public.");
+        } else if token.kind == TokenKind::Word && follows(": :", 2) && is_name_type(token) {
+            "text ".clone_into(&mut parts[index]);
+            let kind = OID_TYPES.iter().find(|it| token.is(it.0));
+            if let Some((_, kind)) = kind.filter(|_| !TokenCursor(&at.0[1..]).starts_with("[")) {
+                let call = format!("public.aerodb_require('{kind}', ");
+                parts[find_operand(&tokens, index - 2)].insert_str(0, &call);
+                parts[index].push_str(") ");
             }
         }
     }
+    parts.concat()
 }

@@ -2,11 +2,11 @@
 
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, split_script};
 
+use super::blocks::has_definitions;
+use super::catalog_views::uses_catalog;
 use super::cursor::refuse;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 
-/// The first words of the statements that a definition block can contain.
-const BLOCK_VERBS: [&str; 6] = ["create", "alter", "drop", "grant", "revoke", "comment on"];
 /// The words of `BEGIN` that a serializable read-write transaction satisfies.
 const CONTROL_WORDS: &str = "begin start transaction work isolation level serializable repeatable \
                              read committed uncommitted write not deferrable ,";
@@ -16,7 +16,7 @@ pub(super) const START: SourcePosition = SourcePosition { line: 1, column: 1 };
 /// What runs a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementKind {
-    /// DDL, a session setting, or a `DO` block that contains only DDL.
+    /// DDL, a session setting, or a `DO` block that has DDL or reads the catalog.
     Definition,
     /// Any other statement, which the interpreter runs or refuses.
     Data,
@@ -91,7 +91,7 @@ pub fn classify_script(script: &str) -> SqlResult<Vec<ScriptStatement<'_>>> {
     Ok(statements.collect())
 }
 
-fn classify_statement(text: &str) -> (StatementKind, String) {
+pub(super) fn classify_statement(text: &str) -> (StatementKind, String) {
     use StatementKind::{Begin, Commit, Data, Definition, Rollback};
     let tokens = tokenize(text);
     let mut cursor = TokenCursor(&tokens);
@@ -112,6 +112,7 @@ fn classify_statement(text: &str) -> (StatementKind, String) {
         "grant" | "revoke" | "comment" | "set" | "reset" | "notify" | "analyze" => {
             (Definition, verb)
         }
+        "vacuum" | "reindex" | "lock" => (Definition, verb),
         "do" if find_definition_block(text).is_some() => (Definition, verb),
         "select" if clears_search_path(TokenCursor(&tokens)) => (Definition, verb),
         "begin" | "start" => (Begin, "begin"),
@@ -134,8 +135,16 @@ pub(super) fn clears_search_path(mut statement: TokenCursor<'_>) -> bool {
         && statement.literals().eq(["search_path", ""])
 }
 
-/// The byte range of a `DO` block's dollar-quoted body, if it contains a definition.
+/// The byte range of a `DO` block's dollar-quoted body, if it has a definition or reads the
+/// catalog.
 pub(super) fn find_definition_block(text: &str) -> Option<std::ops::Range<usize>> {
+    let range = find_block_body(text)?;
+    let body = tokenize(&text[range.clone()]);
+    (has_definitions(TokenCursor(&body)) || uses_catalog(TokenCursor(&body))).then_some(range)
+}
+
+/// The byte range of a `DO` block's dollar-quoted body.
+pub(super) fn find_block_body(text: &str) -> Option<std::ops::Range<usize>> {
     let tokens = tokenize(text);
     let mut cursor = TokenCursor(&tokens);
     cursor.eat_any(&["do language plpgsql", "do"]).then_some(())?;
@@ -144,9 +153,5 @@ pub(super) fn find_definition_block(text: &str) -> Option<std::ops::Range<usize>
     rest.eat("language plpgsql");
     let start = quoted.offset + 2 + text[quoted.offset..].strip_prefix('$')?.find('$')?;
     let range = start..start + quoted.text.len();
-    let body = tokenize(text.get(range.clone())?);
-    let starts_definition = |mut at: TokenCursor<'_>| {
-        at.eat_any(&["begin", "then", "else", "loop", ";"]) && at.eat_any(&BLOCK_VERBS)
-    };
-    (rest.0.is_empty() && TokenCursor(&body).positions().any(starts_definition)).then_some(range)
+    (rest.0.is_empty() && text.get(range.clone()).is_some()).then_some(range)
 }

@@ -1,104 +1,99 @@
-//! Reads `INSERT INTO storage.buckets`. Buckets are not a table here; the storage API creates them.
+//! `storage.buckets` in a migration. Its statements change a copy of the buckets' settings while
+//! the file is planned, and the storage API applies the difference after the last step.
 
-use aerodb_sql::{SqlError, SqlResult};
+use std::collections::BTreeMap;
+
+use aerodb_sql::{SqlError, SqlResult, SqlValue, StoredRow};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
-use super::super::catalog_views::evaluate_constant;
-use super::super::cursor::{StatementCursor, refuse};
-use crate::definitions::tokens::tokenize;
+/// The settings that SQL can change.
+const SETTINGS: [&str; 3] = ["public", "file_size_limit", "allowed_mime_types"];
+/// The columns of `storage.buckets` after the settings, which the storage service maintains itself
+/// or does not have.
+const IGNORED_COLUMN_COUNT: usize = 6;
 
-/// The columns that are settings of a bucket, with their types.
-const SETTINGS: [(&str, &str); 5] = [
-    ("id", "text"),
-    ("name", "text"),
-    ("public", "boolean"),
-    ("file_size_limit", "bigint"),
-    ("allowed_mime_types", "text[]"),
-];
-/// Columns that the storage service maintains itself or does not have.
-const IGNORED_COLUMNS: [&str; 5] =
-    ["owner", "owner_id", "created_at", "updated_at", "avif_autodetection"];
-const ALTERNATIVE: &str = "Use INSERT INTO storage.buckets (id, name, ...) VALUES (...).";
+type BucketSettings = BTreeMap<String, Map<String, Value>>;
 
-/// A bucket that a migration inserts.
+/// A bucket that a migration creates, changes or deletes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MigrationBucket {
     /// The body of `POST /storage/v1/bucket`.
     pub settings: Map<String, Value>,
     /// The settings to change if the bucket exists.
     pub updates: Map<String, Value>,
+    /// Whether it is deleted instead.
+    #[serde(default)]
+    pub is_deleted: bool,
 }
 
-/// The buckets of an insert into `storage.buckets`, or `None` for any other statement.
-pub(super) fn read_insert(text: &str) -> SqlResult<Option<Vec<MigrationBucket>>> {
-    let tokens = tokenize(text);
-    let cursor = &mut StatementCursor::new(text, &tokens);
-    if !cursor.eat("insert into")
-        || !cursor.read_key().is_ok_and(|key| key.0 == "storage" && key.1 == "buckets")
-    {
-        return Ok(None);
-    }
-    let columns = cursor.read_group(StatementCursor::read_name)?;
-    if !cursor.eat("values") {
-        return Err(cursor.refuse_next(ALTERNATIVE));
-    }
-    let rows = cursor.read_list(|row| row.read_group(|value| value.read_expression(&[","])))?;
-    let mut assignments = Vec::new();
-    if cursor.eat("on conflict") {
-        if cursor.is_at("(") {
-            cursor.take_group()?;
-        }
-        if !cursor.eat("do nothing") {
-            cursor.expect("do update set")?;
-            assignments = cursor.read_list(|cursor| {
-                let column = cursor.read_name()?;
-                cursor.expect("=")?;
-                Ok((column, cursor.read_expression(&[",", "where", "returning"])?))
-            })?;
-        }
-    }
-    cursor.expect_end()?;
-    let buckets = rows.iter().map(|row| evaluate_row(&columns, row, &assignments));
-    buckets.collect::<SqlResult<Vec<_>>>().map(Some)
+pub(in crate::server) fn build_row(id: &str, settings: &Map<String, Value>) -> StoredRow {
+    let [public, size, types] = SETTINGS.map(|name| settings.get(name).unwrap_or(&Value::Null));
+    let name = settings.get("name").and_then(Value::as_str).unwrap_or(id);
+    let types =
+        types.as_array().map(|all| all.iter().filter_map(Value::as_str).map(SqlValue::text));
+    let mut values = vec![
+        SqlValue::text(id),
+        SqlValue::text(name),
+        SqlValue::Bool(*public == true),
+        size.as_i64().map_or(SqlValue::Null, SqlValue::Int),
+        types.map_or(SqlValue::Null, |all| SqlValue::array(all.collect())),
+    ];
+    values.resize(values.len() + IGNORED_COLUMN_COUNT, SqlValue::Null);
+    StoredRow { key: id.into(), values }
 }
 
-fn evaluate_row(
-    columns: &[String],
-    row: &[String],
-    assignments: &[(String, String)],
-) -> SqlResult<MigrationBucket> {
-    if columns.len() != row.len() {
-        return Err(SqlError::new("42601", "INSERT has a different number of columns and values"));
+/// Inserts, updates or deletes a row. Returns a warning if it is not stored as written.
+pub(in crate::server) fn write_row(
+    buckets: &mut BucketSettings,
+    old_id: Option<&str>,
+    new: Option<&[SqlValue]>,
+) -> SqlResult<Option<String>> {
+    if let Some(id) = old_id {
+        buckets.remove(id);
     }
-    let values = cast_settings(columns.iter().zip(row))?;
-    let excluded: Vec<_> = values.iter().map(|(name, it)| format!("{it} as \"{name}\"")).collect();
-    let evaluate = |values: &[(&str, String)]| -> SqlResult<Map<String, Value>> {
-        let members: Vec<_> = values.iter().map(|(name, it)| format!("'{name}', {it}")).collect();
-        let (members, excluded) = (members.join(", "), excluded.join(", "));
-        let query =
-            format!("select jsonb_build_object({members})::text from (select {excluded}) excluded");
-        serde_json::from_str(&evaluate_constant(&query)?.to_string())
-            .map_err(|error| SqlError::new("22023", format!("invalid bucket: {error}")))
+    let Some([id, name, public, size, types, ..]) = new else { return Ok(None) };
+    let name = if name.is_null() { id } else { name }.to_string();
+    let id = id.to_string();
+    if buckets.contains_key(&id) {
+        let message = format!("bucket \"{id}\" already exists; add ON CONFLICT (id) DO NOTHING");
+        return Err(SqlError::new("23505", message).with_constraint("buckets_pkey"));
+    }
+    let types = match types {
+        SqlValue::Array(all) => all.iter().map(ToString::to_string).collect(),
+        _ => Value::Null,
     };
-    let settings = evaluate(&values)?;
-    let id = settings.get("id").filter(|id| id.is_string());
-    if id.is_none() || settings.get("name").is_some_and(|name| Some(name) != id) {
-        return Err(refuse("a bucket whose id and name differ", "Give both the same value."));
-    }
-    let updates = evaluate(&cast_settings(assignments.iter().map(|(name, it)| (name, it)))?)?;
-    Ok(MigrationBucket { settings, updates })
+    let size = if let SqlValue::Int(bytes) = size { json!(bytes) } else { Value::Null };
+    let values = [json!(*public == SqlValue::Bool(true)), size, types];
+    let settings = SETTINGS.map(str::to_owned).into_iter().zip(values);
+    let warning = (name != id).then(|| format!("bucket {id} is named {id}, and not {name}"));
+    buckets.insert(id, settings.chain([("name".to_owned(), name.into())]).collect());
+    Ok(warning)
 }
 
-fn cast_settings<'v>(
-    values: impl Iterator<Item = (&'v String, &'v String)>,
-) -> SqlResult<Vec<(&'static str, String)>> {
-    let mut settings = Vec::new();
-    for (column, value) in values.filter(|(it, _)| !IGNORED_COLUMNS.contains(&it.as_str())) {
-        let Some((name, sql_type)) = SETTINGS.into_iter().find(|it| it.0 == column.as_str()) else {
-            return Err(refuse(&format!("the bucket column \"{column}\""), "Remove it."));
-        };
-        settings.push((name, format!("({value})::{sql_type}")));
+/// The requests that turn `before` into `after`.
+pub(super) fn list_changes(
+    before: &BucketSettings,
+    after: &BucketSettings,
+) -> Vec<MigrationBucket> {
+    let identify = |id: &String| ("id".to_owned(), json!(id));
+    let mut changes = Vec::new();
+    for (id, wanted) in after {
+        let known = before.get(id);
+        let wanted = wanted.iter().filter(|(name, _)| SETTINGS.contains(&name.as_str()));
+        let differs = |it: &(&String, &Value)| known.is_none_or(|old| old.get(it.0) != Some(it.1));
+        let own = |(name, value): (&String, &Value)| (name.clone(), value.clone());
+        let updates: Map<_, _> = wanted.clone().filter(differs).map(own).collect();
+        if !updates.is_empty() {
+            let settings = wanted.map(own).chain([identify(id)]).collect();
+            changes.push(MigrationBucket { settings, updates, is_deleted: false });
+        }
     }
-    Ok(settings)
+    let deleted = before.keys().filter(|id| !after.contains_key(*id));
+    changes.extend(deleted.map(|id| MigrationBucket {
+        settings: Map::from_iter([identify(id)]),
+        updates: Map::new(),
+        is_deleted: true,
+    }));
+    changes
 }

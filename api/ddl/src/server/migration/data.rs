@@ -17,6 +17,8 @@ use crate::definitions::tokens::{TokenCursor, tokenize};
 
 /// The size up to which consecutive statements share a transaction.
 const TRANSACTION_BYTES_MAX: usize = 8 << 10;
+/// The rows of one part of a long `INSERT`.
+const INSERT_ROWS_MAX: usize = 100;
 /// The errors of an unknown table, column, function or schema, which do not depend on rows.
 const UNKNOWN_NAME_CODES: [&str; 4] = ["42P01", "42703", "42883", "3F000"];
 /// How deeply bodies are searched, such as a function inside a block.
@@ -50,38 +52,97 @@ impl MigrationPlanner<'_, '_> {
     pub(super) fn plan_data(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let StoredState { model, compiled, .. } = stored;
+        self.function_targets = None;
         for statement in group {
             let text = statement.text;
             check_statement(&compiled, text).map_err(|error| statement.locate_error(error))?;
-            let lowercase = text.to_lowercase();
-            let named = model.tables.keys().filter(|key| lowercase.contains(&key.1.to_lowercase()));
-            self.populated.extend(named.map(name_collection));
+            self.note_writes(&model, text);
             if let Some(action) = read_batched_write(&model, text) {
                 self.push(statement.position, action);
-            } else if let Some(last) = self.planned.steps.last_mut()
-                && let StepAction::Run(earlier) = &mut last.action
-                && earlier.iter().map(String::len).sum::<usize>() + text.len()
-                    <= TRANSACTION_BYTES_MAX
-            {
-                earlier.push(text.to_owned());
-            } else {
-                self.push(statement.position, StepAction::Run(vec![text.to_owned()]));
+                continue;
+            }
+            for text in split_insert(&model, text).unwrap_or_else(|| vec![text.to_owned()]) {
+                if let Some(last) = self.planned.steps.last_mut()
+                    && let StepAction::Run(earlier) = &mut last.action
+                    && earlier.iter().map(String::len).sum::<usize>() + text.len()
+                        <= TRANSACTION_BYTES_MAX
+                {
+                    earlier.push(text);
+                } else {
+                    self.push(statement.position, StepAction::Run(vec![text]));
+                }
             }
         }
         Ok(())
     }
+
+    /// Notes the tables that a statement may fill or empty.
+    fn note_writes(&mut self, model: &DefinitionModel, text: &str) {
+        let tokens = tokenize(text);
+        let mut cursor = StatementCursor::new(text, &tokens);
+        let verb = cursor.eat_any(&["insert into", "update", "delete from"]);
+        let own =
+            verb.and_then(|_| cursor.read_key().ok()).filter(|it| model.tables.contains_key(it));
+        let (own, inputs) = (own.as_ref().map(name_collection), &mut *self.inputs);
+        if verb != Some("insert into")
+            && own.as_ref().is_some_and(|it| !inputs.populated.contains(it))
+        {
+            return;
+        }
+        // Any function may run, through a call or a trigger.
+        let direct = list_write_targets(text);
+        let sources = model.functions.iter().map(|it| it.source.as_str());
+        let indirect = self
+            .function_targets
+            .get_or_insert_with(|| sources.flat_map(list_write_targets).collect());
+        for key in model.tables.keys() {
+            let (name, collection) = (key.1.to_lowercase(), name_collection(key));
+            let is_own = own.as_ref() == Some(&collection);
+            if is_own && verb == Some("insert into") && !cursor.tokens.contains("select") {
+                inputs.uncertain.remove(&collection);
+                inputs.populated.insert(collection);
+            } else if (direct.contains(&name) || indirect.contains(&name))
+                && (inputs.populated.insert(collection.clone())
+                    || (direct.contains(&name) && !matches!(verb, Some("insert into" | "update"))))
+            {
+                inputs.uncertain.insert(collection);
+            }
+        }
+    }
 }
 
-fn check_statement(compiled: &SqlSchema, text: &str) -> SqlResult<()> {
+/// Divides a long `INSERT ... VALUES` into statements that each fit into a transaction.
+fn split_insert(model: &DefinitionModel, text: &str) -> Option<Vec<String>> {
+    let tokens = (text.len() > TRANSACTION_BYTES_MAX).then(|| tokenize(text))?;
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.eat("insert into").then_some(())?;
+    let key = cursor.read_key().ok()?;
+    // A row must not see, or depend on, other rows of the same statement.
+    let is_recursive = model.tables.get(&key)?.foreign_keys.iter().any(|it| it.table == key);
+    let reads_itself = cursor.tokens.read_tables().any(|name| name.resolve() == key);
+    if !cursor.is_at("values") {
+        cursor.take_until(&["values", "select", "with"]);
+    }
+    (cursor.eat("values") && !is_recursive && !reads_itself).then_some(())?;
+    let head = &text[..cursor.offset()];
+    let rows = cursor.read_list(StatementCursor::take_group).ok()?;
+    (cursor.is_done() || cursor.is_at("on conflict") || cursor.is_at("returning")).then_some(())?;
+    let (tail, bytes) = (&text[cursor.offset()..], cursor.offset() - head.len());
+    let count = (TRANSACTION_BYTES_MAX * rows.len() / bytes).clamp(1, INSERT_ROWS_MAX);
+    Some(rows.chunks(count).map(|rows| format!("{head}({}) {tail}", rows.join("), ("))).collect())
+}
+
+/// Fails if a statement does not parse, or names something that does not exist.
+pub(in crate::server) fn check_statement(compiled: &SqlSchema, text: &str) -> SqlResult<()> {
     SqlStatement::parse(text)?;
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     if cursor.eat_any(&["insert into", "delete from"]).is_some()
         && let Ok((schema, name)) = cursor.read_key()
-        && (schema == "auth" || schema == "storage")
+        && schema == "storage"
     {
         let what = format!("this write to {schema}.{name}");
-        return Err(refuse(&what, "Use the auth or storage API."));
+        return Err(refuse(&what, "Use the storage API."));
     }
     match run_probe(compiled, text) {
         Err(error) if UNKNOWN_NAME_CODES.contains(&error.code.as_str()) => Err(error),

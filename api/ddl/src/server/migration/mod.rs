@@ -1,7 +1,8 @@
 //! Divides a migration into steps that each fit into one transaction or a series of batches.
 
-mod buckets;
+pub(super) mod buckets;
 mod data;
+mod expansion;
 mod rewrite;
 
 use std::collections::BTreeSet;
@@ -10,13 +11,14 @@ use aerodb_sql::{SourcePosition, SqlResult};
 use serde::{Deserialize, Serialize};
 
 pub use buckets::MigrationBucket;
+pub(super) use data::check_statement;
 pub use data::list_write_targets;
 
 use super::cursor::{StatementCursor, refuse};
-use super::script::START;
+use super::script::{START, classify_statement};
 use super::{
-    DefinitionError, DefinitionPlan, ScriptStatement, StatementKind, StoredCatalog,
-    classify_script, plan_statements, run_guarded,
+    BlockContext, CollectionChange, DefinitionError, DefinitionPlan, ScriptStatement,
+    StatementKind, StoredCatalog, classify_script, plan_statements, run_guarded,
 };
 use crate::definitions::tokens::{TokenCursor, tokenize};
 
@@ -108,24 +110,55 @@ pub struct TemporaryColumn {
 pub struct MigrationSteps {
     /// In the order of the script. The last one is a definition if any is.
     pub steps: Vec<MigrationStep>,
-    /// The buckets to create after the last step.
+    /// The buckets to change after the last step.
     pub buckets: Vec<MigrationBucket>,
+    /// Whether the planner replaced a block or another statement by its results.
+    #[serde(default)]
+    pub has_expansions: bool,
+}
+
+/// What the planner knows besides the definitions. Planning a script updates it.
+#[derive(Clone, Debug, Default)]
+pub struct MigrationInputs {
+    /// The collections that may have rows.
+    pub populated: BTreeSet<String>,
+    /// Those of `populated` that may also be empty. A change that needs one of them empty is
+    /// planned, and fails when it runs if there are rows.
+    pub uncertain: BTreeSet<String>,
+    /// The time, randomness and buckets.
+    pub blocks: BlockContext,
+}
+
+impl CollectionChange {
+    /// Whether it adds a unique index or a foreign key, which existing rows can violate.
+    pub fn adds_constraint(&self) -> bool {
+        self.before.as_ref().zip(self.after.as_ref()).is_some_and(|(before, after)| {
+            after.indexes.iter().any(|it| it["unique"] == true && !before.indexes.contains(it))
+                || after.references.iter().any(|it| !before.references.contains(it))
+        })
+    }
 }
 
 /// Checks a plan, and returns the catalog that it leaves.
 pub type PlanReviewer<'r> =
     dyn FnMut(&StoredCatalog, &DefinitionPlan) -> SqlResult<StoredCatalog> + 'r;
 
-/// Plans `script`, and changes `catalog` to its result. `populated` has the collections that may
-/// have rows, and gains those that the script writes to.
+/// Plans `script`, and changes `catalog` to its result.
 pub fn plan_migration(
     catalog: &mut StoredCatalog,
-    populated: &mut BTreeSet<String>,
+    inputs: &mut MigrationInputs,
     script: &str,
     review: &mut PlanReviewer<'_>,
 ) -> SqlResult<MigrationSteps> {
-    let mut planner =
-        MigrationPlanner { catalog, populated, review, planned: MigrationSteps::default() };
+    let planned = MigrationSteps::default();
+    let mut planner = MigrationPlanner {
+        catalog,
+        inputs,
+        review,
+        planned,
+        awaits_builds: false,
+        function_targets: None,
+    };
     run_guarded(|| planner.plan_script(script).map_err(DefinitionError::from))
         .map_err(|failure| failure.error)?;
     Ok(planner.planned)
@@ -133,28 +166,31 @@ pub fn plan_migration(
 
 struct MigrationPlanner<'p, 'r> {
     catalog: &'p mut StoredCatalog,
-    populated: &'p mut BTreeSet<String>,
+    inputs: &'p mut MigrationInputs,
     review: &'p mut PlanReviewer<'r>,
     planned: MigrationSteps,
+    /// Whether the latest definitions add a constraint that is validated in the background.
+    awaits_builds: bool,
+    /// The tables that functions write to, while one group of data statements is planned.
+    function_targets: Option<BTreeSet<String>>,
 }
 
 impl MigrationPlanner<'_, '_> {
     fn plan_script(&mut self, script: &str) -> SqlResult<()> {
-        let mut statements = classify_script(script)?;
+        let script = super::table_copies::expand_script(script)?;
+        let mut statements = classify_script(&script)?;
         if let Some(found) = statements.iter().find(|it| it.kind == StatementKind::Rollback) {
             return Err(found.locate_error(refuse("ROLLBACK in a migration", "Remove it.")));
         }
         statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
         // The whole file can be reverted, which is what its transaction is for.
         statements.retain(|it| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
-        // Buckets are created last, so they need not interrupt a series of definitions.
-        let mut rest = Vec::new();
-        for statement in statements {
-            match buckets::read_insert(statement.text).map_err(|it| statement.locate_error(it))? {
-                Some(buckets) => self.planned.buckets.extend(buckets),
-                None => rest.push(statement),
-            }
-        }
+        let expanded = self.expand_statements(&statements)?;
+        let rest = expanded.iter().map(|(text, position)| {
+            let (kind, command) = classify_statement(text);
+            ScriptStatement { text, position: *position, kind, command: command.to_uppercase() }
+        });
+        let rest: Vec<_> = rest.collect();
         for group in rest.chunk_by(|a, b| a.kind == b.kind) {
             if group[0].kind == StatementKind::Definition {
                 self.plan_definitions(group)?;
@@ -179,7 +215,8 @@ impl MigrationPlanner<'_, '_> {
             steps.insert(at, MigrationStep { line, action });
         }
         let steps = &self.planned.steps;
-        if let Some(last) = steps.last().filter(|last| !is_definition(last))
+        // The last step opens access, so constraints must be enforced before it.
+        if let Some(last) = steps.last().filter(|last| self.awaits_builds || !is_definition(last))
             && steps.iter().any(is_definition)
         {
             let position = SourcePosition { line: last.line, ..START };
@@ -215,15 +252,18 @@ impl MigrationPlanner<'_, '_> {
 
     /// The collections whose rows `plan` would have to rewrite, with the reasons.
     fn list_rewrites(&self, plan: &DefinitionPlan) -> Vec<(String, String)> {
-        let changes = plan.collections.iter().filter(|it| self.populated.contains(&it.name));
+        let changes = plan.collections.iter().filter(|it| self.inputs.populated.contains(&it.name));
         changes.filter_map(|it| Some((it.name.clone(), it.requires_empty.clone()?))).collect()
     }
 
     fn commit(&mut self, plan: &DefinitionPlan) -> SqlResult<()> {
         *self.catalog = (self.review)(self.catalog, plan)?;
+        let mut changes = plan.collections.iter();
+        self.awaits_builds =
+            changes.any(|it| it.adds_constraint() && self.inputs.populated.contains(&it.name));
         for change in plan.collections.iter().filter(|it| it.before.is_some()) {
             if change.is_recreated || change.after.is_none() {
-                self.populated.remove(&change.name);
+                self.inputs.populated.remove(&change.name);
             }
         }
         Ok(())
@@ -240,12 +280,20 @@ impl MigrationPlanner<'_, '_> {
 
     fn push_plan(&mut self, all: Vec<PlacedStatement>, plan: &DefinitionPlan) -> SqlResult<()> {
         let position = all.first().map_or(START, |first| first.1);
-        if let Some((_, reason)) = self.list_rewrites(plan).pop() {
+        let mut rewrites = self.list_rewrites(plan).into_iter();
+        if let Some((_, reason)) = rewrites.rfind(|it| !self.inputs.uncertain.contains(&it.0)) {
             return Err(rewrite::refuse_rewrite(reason, position));
         }
         let statements = all.into_iter().map(|(text, _)| text).collect();
         self.push(position, StepAction::Define { statements, is_rewrite: false, temporary: None });
         self.commit(plan)
+    }
+
+    fn names_populated_table(&self, text: &str) -> bool {
+        let tokens = tokenize(text);
+        let mut names = tokens.iter().filter_map(|token| token.name());
+        // The collection of a table outside `public` starts with its schema.
+        names.any(|name| self.inputs.populated.iter().any(|it| it.ends_with(name)))
     }
 
     fn plan_definitions(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
@@ -256,8 +304,11 @@ impl MigrationPlanner<'_, '_> {
         }
         let mut pending = Vec::new();
         for statement in group {
-            let can_rewrite = ["ALTER TABLE", "DO", "DROP TYPE", "DROP DOMAIN"]
-                .contains(&statement.command.as_str());
+            let can_rewrite =
+                match statement.command.as_str() {
+                    "ALTER TABLE" | "CREATE INDEX" => self.names_populated_table(statement.text),
+                    command => command.starts_with("DROP") || command.starts_with("ALTER"),
+                } && !["POLICY", "TRIGGER"].iter().any(|it| statement.command.ends_with(it));
             for text in split_actions(statement.text) {
                 pending.push((text, statement.position));
                 // Statements that are invalid on their own may be completed by later ones.

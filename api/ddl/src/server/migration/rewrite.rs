@@ -11,10 +11,11 @@ use super::super::reader::DefinitionReader;
 use super::super::records::describe_table;
 use super::super::render::{quote_always, quote_key};
 use super::super::rewrites::{changes_id_counter, list_new_keys};
+use super::super::row_constraints::list_conflicts;
 use super::{
     MigrationPlanner, PlacedStatement, RowSelection, StepAction, TemporaryColumn, eat_table_head,
 };
-use crate::definitions::tokens::{TokenCursor, tokenize};
+use crate::definitions::tokens::tokenize;
 
 /// The column that holds converted values while a column's type changes.
 const CONVERTED_COLUMN: &str = "aerodb_converted";
@@ -84,7 +85,11 @@ impl TableState {
             let is_known = known.and_then(|it| it.find_column(name)).is_some_and(|it| it.not_null);
             if column.not_null && !is_known && !self.record.primary_key.contains(name) {
                 let message = format!("column \"{name}\" contains null values");
-                let filter = format!("{} is null", quote_always(name));
+                let mut filter = format!("{} is null", quote_always(name));
+                // Once the column is `NOT NULL`, a stored `NULL` reads as the JSON value.
+                if matches!(column.sql_type.as_str(), "json" | "jsonb") {
+                    filter = format!("({filter} or {}::text = 'null')", quote_always(name));
+                }
                 actions.push(self.verify(filter, "23502", message));
             }
         }
@@ -94,6 +99,10 @@ impl TableState {
             let message = format!("foreign key \"{}\" is violated by some row", key.name);
             let filter = render_violation(key, &self.key.1, &declared.table);
             actions.push(self.verify(filter, "23503", message));
+        }
+        let conflicts = list_conflicts(&self.key, &self.table, known.map(|it| &it.table));
+        for (sqlstate, message, filter) in conflicts {
+            actions.push(self.verify(filter, sqlstate, message));
         }
         let known = known.map(Self::list_valid_checks).unwrap_or_default();
         for check in self.list_valid_checks().into_iter().filter(|it| !known.contains(it)) {
@@ -172,7 +181,7 @@ impl MigrationPlanner<'_, '_> {
     pub(super) fn plan_rewrite(&mut self, statement: PlacedStatement) -> SqlResult<()> {
         let plan = self.plan(std::slice::from_ref(&statement))?;
         let mut rewrites = self.list_rewrites(&plan);
-        let Some((collection, reason)) = rewrites.pop() else {
+        let Some((collection, _)) = rewrites.pop() else {
             return self.push_plan(vec![statement], &plan);
         };
         let (text, position) = statement;
@@ -183,25 +192,16 @@ impl MigrationPlanner<'_, '_> {
         let states = TableState::find(&stored.model, &collection)
             .zip(TableState::find(&reader.model, &collection));
         let moved = read_move(&text);
-        // Only the statement tells a renamed column from one that is dropped and another added.
-        let tokens = tokenize(&text);
-        let hides_rename = moved.is_none()
-            && (TokenCursor(&tokens).contains("rename")
-                || TokenCursor(&tokens)
-                    .literals()
-                    .any(|body| TokenCursor(&tokenize(body)).contains("rename")));
         let is_recreated = plan.collections.iter().any(|it| it.is_recreated);
-        let is_possible = rewrites.is_empty() && !hides_rename && !is_recreated;
-        let Some((old, new)) =
-            states.filter(|(old, new)| is_possible && can_rewrite(old, new, moved.as_ref()))
-        else {
-            return Err(refuse_rewrite(reason, position));
-        };
-        let actions = match moved {
-            Some(moved) => list_move_actions(text, &old, &new, &moved),
-            None => Some(list_fill_actions(text, &old, &new)),
-        };
-        for action in actions.ok_or_else(|| refuse_rewrite(reason, position))? {
+        let is_possible = rewrites.is_empty() && !is_recreated;
+        let states =
+            states.filter(|(old, new)| is_possible && can_rewrite(old, new, moved.as_ref()));
+        let actions = states.and_then(|(old, new)| match &moved {
+            Some(moved) => list_move_actions(text.clone(), &old, &new, moved),
+            None => Some(list_fill_actions(text.clone(), &old, &new)),
+        });
+        let Some(actions) = actions else { return self.push_plan(vec![(text, position)], &plan) };
+        for action in actions {
             self.push(position, action);
         }
         self.commit(&plan)

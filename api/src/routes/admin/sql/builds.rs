@@ -1,9 +1,12 @@
 //! Waits for the index builds and validations that definitions start, and reports their failures.
 
+use std::time::Duration;
+
 use aerodb_engine::StateView;
 use aerodb_proto as proto;
 use proto::IndexState;
 use proto::catalog_change::Change;
+use tokio::time::Instant;
 
 use super::super::settle::wait_until_done;
 use super::super::{references, settings};
@@ -11,14 +14,16 @@ use super::errors::OBJECT;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
-/// How often the native routes' wait of one second is repeated. Later statements of the script may
-/// depend on a constraint.
+/// How often the native routes' wait of one second is repeated for work that no constraint needs.
 const WAITS_MAX: usize = 10;
+/// The time between two waits.
+const WAIT_TIME_MIN: Duration = Duration::from_millis(100);
 
 /// Work on the existing documents of a collection.
 enum BackgroundWork {
     /// The build of the index with this name.
     Index(String),
+    UniqueIndex(String),
     References,
     Schema,
 }
@@ -33,7 +38,12 @@ impl StartedBuilds {
         for change in changes {
             match change {
                 Change::CreateIndex(proto::CreateIndex { collection, index: Some(index) }) => {
-                    started.push((collection.clone(), BackgroundWork::Index(index.name.clone())));
+                    let work = if index.unique {
+                        BackgroundWork::UniqueIndex
+                    } else {
+                        BackgroundWork::Index
+                    };
+                    started.push((collection.clone(), work(index.name.clone())));
                 }
                 Change::ChangeSettings(change) => {
                     let references = change.references.as_ref().map(|_| BackgroundWork::References);
@@ -47,7 +57,8 @@ impl StartedBuilds {
         Self(started)
     }
 
-    /// Waits for the work that started at `revision`. Returns a warning for what is unfinished.
+    /// Waits for the work that started at `revision`, and for constraints however long they take.
+    /// Returns a warning for each other index that is unfinished.
     pub(super) async fn wait(
         &self,
         state: &ApiState,
@@ -58,36 +69,55 @@ impl StartedBuilds {
             let is_done = unfinished.is_empty();
             Ok(Some((unfinished, is_done)))
         };
-        let mut unfinished: Vec<&str> = self.0.iter().map(|(name, _)| name.as_str()).collect();
-        for _ in 0..WAITS_MAX {
-            if unfinished.is_empty() {
-                break;
-            }
+        let (mut unfinished, mut waits): (Vec<_>, _) = (self.0.iter().collect(), 0);
+        let is_constraint =
+            |it: &&(String, BackgroundWork)| !matches!(it.1, BackgroundWork::Index(_));
+        while unfinished.iter().any(|it| waits < WAITS_MAX || is_constraint(it)) {
+            let started = Instant::now();
             unfinished = wait_until_done(state, revision, look).await?.unwrap_or(unfinished);
+            if !unfinished.is_empty() {
+                // The wait returns at once while the node shuts down.
+                tokio::time::sleep_until(started + WAIT_TIME_MIN).await;
+            }
+            waits += 1;
         }
-        unfinished.dedup();
-        let warn = |name: &str| proto::SqlNotice {
+        unfinished.dedup_by_key(|it| it.0.clone());
+        let warn = |(name, _): &(String, BackgroundWork)| proto::SqlNotice {
             level: "warning".to_owned(),
             message: format!(
-                "the existing rows of \"{name}\" are still being indexed or validated. A \
-                 constraint that they violate will not be enforced; check the result with \
+                "the existing rows of \"{name}\" are still being indexed; check the result with \
                  `aerodb collection describe {name}`"
             ),
         };
         Ok(unfinished.into_iter().map(warn).collect())
     }
 
-    /// The collections whose work is in progress, or the first failure.
-    fn list_unfinished(&self, view: &StateView) -> Result<Vec<&str>, Problem> {
+    /// The work that is in progress, or the first failure.
+    fn list_unfinished(&self, view: &StateView) -> Result<Vec<&(String, BackgroundWork)>, Problem> {
         let mut unfinished = Vec::new();
-        for (name, work) in &self.0 {
-            let Some(collection) = view.collection(name) else { continue };
-            if is_in_progress(&collection, work)? {
-                unfinished.push(name.as_str());
+        for started in &self.0 {
+            let Some(collection) = view.collection(&started.0) else { continue };
+            if is_in_progress(&collection, &started.1)? {
+                unfinished.push(started);
             }
         }
         Ok(unfinished)
     }
+}
+
+/// A warning for each SQL table with a constraint that its rows violate. One remains if the node
+/// that would have undone it stopped during the validation.
+pub(super) fn list_unenforced(view: &StateView) -> Vec<proto::SqlNotice> {
+    let tables = view.collections().into_iter().filter(|it| it.sql_table.is_some());
+    let failures = tables.filter_map(|collection| is_building(&collection).err());
+    let warn = |problem: Problem| proto::SqlNotice {
+        level: "warning".to_owned(),
+        message: format!(
+            "{}. It is not enforced; drop it, fix the rows and create it again",
+            problem.detail()
+        ),
+    };
+    failures.map(warn).collect()
 }
 
 /// Whether any work on the collection is in progress, or the first failure.
@@ -101,7 +131,7 @@ fn is_in_progress(collection: &proto::Collection, work: &BackgroundWork) -> Resu
     let table = &collection.name;
     let mut failed = collection.indexes.iter().filter(|it| it.state() == IndexState::Failed);
     match work {
-        BackgroundWork::Index(name) => {
+        BackgroundWork::Index(name) | BackgroundWork::UniqueIndex(name) => {
             if let Some(index) = failed.find(|index| index.name == *name) {
                 let detail =
                     format!("could not build index \"{name}\" of \"{table}\": {}", index.failure);

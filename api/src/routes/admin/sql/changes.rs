@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::super::project::collections::CollectionDefinition;
 use super::super::project::policies;
 use super::super::references;
-use super::builds::StartedBuilds;
+use super::builds::{StartedBuilds, list_unenforced};
 use super::errors::{OBJECT, sql_problem};
 use super::undo::DefinitionUndo;
 use super::{native, run_planner, stored};
@@ -40,6 +40,26 @@ pub(super) struct AppliedDefinitions {
     pub(super) undo: DefinitionUndo,
 }
 
+/// The warnings about unfinished builds, or the failure of one with the result of the undo.
+pub(super) type BuildOutcome =
+    Result<Vec<proto::SqlNotice>, (Problem, Option<Result<(), Problem>>)>;
+
+impl AppliedDefinitions {
+    /// Waits until the new constraints are enforced, and undoes the definitions if rows violate
+    /// one. This continues if the request ends first.
+    pub(super) async fn settle(self, state: &ApiState, caller: &Caller) -> BuildOutcome {
+        let (state, caller) = (state.clone(), caller.clone());
+        let task = tokio::spawn(async move {
+            match self.builds.wait(&state, self.revision).await {
+                Ok(pending) => Ok(pending),
+                Err(problem) if problem.status().is_server_error() => Err((problem, None)),
+                Err(problem) => Err((problem, Some(self.undo.apply(&state, &caller).await))),
+            }
+        });
+        task.await.unwrap_or_else(|error| Err((Problem::internal(error), None)))
+    }
+}
+
 /// Plans definitions on the current catalog and commits them with an audit entry.
 pub(super) async fn apply(
     state: &ApiState,
@@ -58,7 +78,8 @@ pub(super) async fn apply(
             let plan = plan(&catalog)?;
             check_plan(&planning, &view, &catalog, &plan)?;
             let changes = list_changes(&planning, &view, &plan)?;
-            Ok((changes, DefinitionUndo::new(&catalog, &plan), plan.notices))
+            let undo = DefinitionUndo::new(&catalog, &plan);
+            Ok((changes, undo, [plan.notices, list_unenforced(&view)].concat()))
         })
         .await?;
         let builds = StartedBuilds::of(&changes);
@@ -85,8 +106,19 @@ pub(super) async fn apply(
     }
 }
 
-/// Checks what the planner cannot: the limits of native definitions, the undo, and RPC names.
+/// Checks a transaction of definitions, which has no snapshot to return to.
 pub(super) fn check_plan(
+    state: &ApiState,
+    view: &StateView,
+    catalog: &StoredCatalog,
+    plan: &DefinitionPlan,
+) -> Result<(), Problem> {
+    check_definitions(state, view, catalog, plan)?;
+    DefinitionUndo::check_reversible(view, catalog, plan)
+}
+
+/// Checks what the planner cannot: the limits of native definitions, and RPC names.
+pub(super) fn check_definitions(
     state: &ApiState,
     view: &StateView,
     catalog: &StoredCatalog,
@@ -99,7 +131,6 @@ pub(super) fn check_plan(
             .and_then(|_| policies::read(&after.policies.clone().into(), state))
             .map_err(|problem| attribute(problem, &change.name))?;
     }
-    DefinitionUndo::check_reversible(view, catalog, plan)?;
     if plan.definitions.is_none() {
         return Ok(());
     }
@@ -114,14 +145,22 @@ pub(in crate::routes::admin) fn check_function_names<'a>(
     view: &StateView,
     files: impl Iterator<Item = &'a String>,
 ) -> Result<(), Problem> {
-    let schema = stored::compile_catalog(wanted, view);
+    let schema = std::cell::LazyCell::new(|| stored::compile_catalog(wanted, view));
+    let may_define = |name: &str| {
+        let mut heads =
+            wanted.definitions.functions.iter().filter_map(|it| it.source.split_once('('));
+        // A comment before the name can contain a parenthesis too.
+        heads.any(|(head, _)| {
+            head.to_lowercase().contains(&name.to_lowercase()) || head.contains(['-', '*'])
+        })
+    };
     let taken = files.filter_map(|file| match file.split_once('/')? {
         ("queries", name) => Some((name, "a stored query")),
         ("functions", name) => Some((name, "a JavaScript or WebAssembly function")),
         _ => None,
     });
     for (name, owner) in taken.chain([("transaction", "the built-in transaction endpoint")]) {
-        if schema.has_function("public", name) {
+        if may_define(name) && schema.has_function("public", name) {
             let message = format!(
                 "function \"{name}\" has the same RPC name as {owner}; rename the function"
             );

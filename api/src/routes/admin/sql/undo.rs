@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aerodb_ddl::{DefinitionPlan, SqlFile, StoredCatalog, plan_files};
 use aerodb_engine::StateView;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::changes;
 use super::errors::{convert_error, sql_problem};
@@ -29,20 +29,15 @@ impl DefinitionUndo {
     ) -> Result<(), Problem> {
         let (mut dropped, mut constrained) = (None, None);
         for change in &plan.collections {
-            let (Some(before), Some(live)) = (&change.before, view.collection(&change.name)) else {
+            let (Some(_), Some(live)) = (&change.before, view.collection(&change.name)) else {
                 continue;
             };
             if view.stats(&live)?.documents == 0 {
                 continue;
             }
-            let Some(after) = change.after.as_ref().filter(|_| !change.is_recreated) else {
+            if change.after.is_none() || change.is_recreated {
                 dropped = Some(&change.name);
-                continue;
-            };
-            let is_new_key = |it: &Value| it["unique"] == true && !before.indexes.contains(it);
-            if after.indexes.iter().any(is_new_key)
-                || after.references.iter().any(|it| !before.references.contains(it))
-            {
+            } else if change.adds_constraint() {
                 constrained = Some(&change.name);
             }
         }

@@ -1,5 +1,6 @@
 //! Reads migration files, and compares them with the cluster's records.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,12 @@ use crate::tools::commands::sql::read_script;
 
 /// The hexadecimal digits of a checksum that identify a seed.
 const SEED_DIGITS: usize = 12;
+/// What can follow the version in a file name.
+const SEPARATORS: [char; 2] = ['_', '-'];
+/// The length of `YYYYMMDD`.
+const DATE_DIGITS: usize = 8;
+/// The length of `YYYYMMDDHHMMSS`.
+const TIMESTAMP_DIGITS: usize = 14;
 
 /// A file, as the server takes it.
 #[derive(Clone, Serialize)]
@@ -19,6 +26,9 @@ pub(super) struct MigrationFile {
     pub(super) version: String,
     name: String,
     pub(super) sql: String,
+    /// The name of the file in the directory.
+    #[serde(skip)]
+    file_name: String,
 }
 
 /// The response of `/admin/sql/migrations`.
@@ -101,16 +111,16 @@ impl CurrentMigration {
 impl MigrationFile {
     pub(super) fn of_script(script: &str) -> Self {
         let version = format!("script-{:08x}", rand::random::<u32>());
-        Self { version, name: String::new(), sql: script.to_owned() }
+        Self {
+            version,
+            name: String::new(),
+            sql: script.to_owned(),
+            file_name: "the script".to_owned(),
+        }
     }
 
     pub(super) fn label(&self) -> String {
-        match (parse_version(&self.version), self.name.as_str()) {
-            (Some(_), "") => format!("{}.sql", self.version),
-            (Some(_), name) => format!("{}_{name}.sql", self.version),
-            (None, "") => "the script".to_owned(),
-            (None, name) => format!("{name}.sql"),
-        }
+        self.file_name.clone()
     }
 }
 
@@ -131,9 +141,14 @@ impl MigrationStatus {
     }
 }
 
-/// Versions are ordered as numbers. Seeds and scripts have none.
+/// The place of a version in the order. Seeds and scripts have none. Counters are ordered as
+/// numbers. A date without a full time follows the longer versions that start with it, as its file
+/// name does.
 fn parse_version(version: &str) -> Option<u128> {
-    version.parse().ok().filter(|_| version.bytes().all(|byte| byte.is_ascii_digit()))
+    let digits = version.split(SEPARATORS).next().unwrap_or_default();
+    let width = if digits.len() >= DATE_DIGITS { TIMESTAMP_DIGITS } else { 0 };
+    let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
+    format!("{digits:9<width$}").parse().ok().filter(|_| is_number)
 }
 
 fn compute_checksum(text: &str) -> String {
@@ -154,23 +169,25 @@ pub(super) fn read_directory(
         let path = entry.map_err(unreadable)?.path();
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
         if stem.starts_with('.')
+            || path.is_dir()
             || !path.extension().is_some_and(|it| it.eq_ignore_ascii_case("sql"))
         {
             continue;
         }
-        let (version, name) = stem.split_once('_').unwrap_or((&*stem, ""));
+        let (version, name) = stem.split_once(SEPARATORS).unwrap_or((&*stem, ""));
         if parse_version(version).is_none() {
             output.note(format!("skipping {}: expected VERSION_NAME.sql", path.display()));
             continue;
         }
         let (version, name) = (version.to_owned(), name.to_owned());
-        files.push(MigrationFile { version, name, sql: read_script(&path)? });
+        let file_name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        files.push(MigrationFile { version, name, sql: read_script(&path)?, file_name });
     }
-    files.sort_by_key(|file| parse_version(&file.version));
-    let is_duplicate = |pair: &&[MigrationFile]| pair[0].version == pair[1].version;
-    if let Some([first, second]) = files.windows(2).find(is_duplicate) {
-        let what = format!("{} and {} have the same version", first.label(), second.label());
-        return Err(UserError::usage(what).remedy("rename one of them"));
+    files.sort_by_cached_key(|file| (parse_version(&file.version), file.file_name.clone()));
+    // Files can share a version, such as a date. Their names tell the later ones apart.
+    let mut versions = BTreeSet::new();
+    for file in files.iter_mut().filter(|file| !versions.insert(file.version.clone())) {
+        file.version = format!("{}_{}", file.version, file.name);
     }
     Ok(files)
 }
@@ -179,7 +196,7 @@ pub(super) fn read_directory(
 pub(super) fn read_seed(directory: &Path) -> Result<MigrationFile, UserError> {
     let sql = read_script(&directory.join("..").join("seed.sql"))?;
     let version = format!("seed-{}", &compute_checksum(&sql)[..SEED_DIGITS]);
-    Ok(MigrationFile { version, name: "seed".to_owned(), sql })
+    Ok(MigrationFile { version, name: "seed".to_owned(), sql, file_name: "seed.sql".to_owned() })
 }
 
 /// The state of each file, and of each applied version that has no file.

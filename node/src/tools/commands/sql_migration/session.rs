@@ -23,10 +23,12 @@ pub(super) struct MigrationSession<'a> {
     pub(super) output: CommandOutput,
 }
 
-fn is_conflict(error: &Error) -> bool {
+/// The storage API has its status in the body.
+fn has_status(error: &Error, status: u16) -> bool {
+    let in_body = status.to_string();
     error
         .problem()
-        .is_some_and(|problem| problem.status == 409 || problem.body["statusCode"] == "409")
+        .is_some_and(|it| it.status == status || it.body["statusCode"] == in_body.as_str())
 }
 
 impl MigrationSession<'_> {
@@ -130,7 +132,7 @@ impl MigrationSession<'_> {
                 continue;
             }
             for bucket in &status.buckets {
-                self.create_bucket(bucket).await?;
+                self.change_bucket(bucket).await?;
             }
             self.act("finish", version).await?;
             self.delete_snapshot(&current.snapshot).await;
@@ -157,8 +159,8 @@ impl MigrationSession<'_> {
             return failure.remedy("it changed nothing; fix the cause and run it again").into();
         }
         let remedy = if ["index_failed", "reference_failed"].contains(&problem.code().as_str()) {
-            "the constraint is not enforced; run `aerodb migration revert`, fix the rows and apply \
-             the file again"
+            "run `aerodb migration revert`, fix the rows and apply the file again. The table stays \
+             closed until then"
         } else {
             "fix the rows and run `aerodb migration resume`, or run `aerodb migration revert`. \
              Tables and functions whose access it changes stay closed until then"
@@ -166,19 +168,20 @@ impl MigrationSession<'_> {
         failure.remedy(remedy).into()
     }
 
-    async fn create_bucket(&self, bucket: &Value) -> anyhow::Result<()> {
+    async fn change_bucket(&self, bucket: &Value) -> anyhow::Result<()> {
         let (settings, updates) = (&bucket["settings"], &bucket["updates"]);
+        let path = format!("{BUCKETS}/{}", segment(settings["id"].as_str().unwrap_or_default()));
+        if bucket["is_deleted"] == true {
+            return match self.client.send(&ApiRequest::delete(path)).await {
+                Err(error) if has_status(&error, 404) => Ok(()),
+                result => Ok(result.map(drop)?),
+            };
+        }
         match self.client.send(&ApiRequest::read_with_body(BUCKETS).json(settings)?).await {
-            Err(error) if is_conflict(&error) => {}
+            Err(error) if has_status(&error, 409) => {}
             result => return Ok(result.map(drop)?),
         }
-        let id = settings["id"].as_str().unwrap_or_default();
-        if updates.as_object().is_none_or(|all| all.is_empty()) {
-            self.output.note(format!("WARNING:  bucket {id} exists and keeps its settings"));
-            return Ok(());
-        }
-        let request = ApiRequest::put(format!("{BUCKETS}/{}", segment(id))).json(updates)?;
-        Ok(self.client.send(&request).await.map(drop)?)
+        Ok(self.client.send(&ApiRequest::put(path).json(updates)?).await.map(drop)?)
     }
 
     pub(super) async fn revert(&self, current: &CurrentMigration) -> anyhow::Result<()> {

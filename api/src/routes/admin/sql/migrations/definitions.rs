@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use aerodb_ddl::{
-    CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, TemporaryColumn, classify_script,
-    plan_files, plan_statements,
+    CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection, TemporaryColumn,
+    classify_script, plan_files, plan_statements,
 };
 use aerodb_engine::StateView;
 use aerodb_proto as proto;
@@ -60,15 +60,16 @@ fn complete_plan(
     migration: &MigrationPlan,
     plan: &mut DefinitionPlan,
 ) -> Result<(), Problem> {
-    let translated = stored::translate_catalog(catalog)?;
-    let mut unchanged = Vec::new();
-    for found in &catalog.collections {
-        let name = &found.name;
-        let is_managed = migration.closed.contains(name) || migration.originals.contains_key(name);
-        if let Some(table) = translated.get(name)
-            && is_managed
+    let missing = catalog.collections.iter().filter(|StoredCollection { name, .. }| {
+        (migration.closed.contains(name) || migration.originals.contains_key(name))
             && plan.collections.iter().all(|change| change.name != *name)
-        {
+    });
+    let (missing, mut unchanged): (Vec<_>, _) = (missing.collect(), Vec::new());
+    let translated =
+        if missing.is_empty() { BTreeMap::new() } else { stored::translate_catalog(catalog)? };
+    for found in missing {
+        let name = &found.name;
+        if let Some(table) = translated.get(name) {
             unchanged.push(CollectionChange {
                 name: name.clone(),
                 before: Some(table.clone()),

@@ -77,7 +77,7 @@ pub(crate) struct SqlMigrationStatus {
     current: Option<MigrationProgress>,
     /// For `check`, the notices about the definitions.
     notices: Vec<String>,
-    /// For `check`, whether a file rewrites a table or creates buckets.
+    /// For `check`, whether a file rewrites a table, changes buckets or has a block that is planned.
     needs_migration: bool,
     /// For `advance`, the buckets that a `ready` migration still needs.
     #[schema(value_type = Vec<Object>)]

@@ -1,22 +1,24 @@
 //! Plans migration files, with what is needed to keep access closed and to revert.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_ddl::{
-    CollectionChange, DefinitionPlan, StepAction, StoredCatalog, StoredCollection,
-    list_write_targets, plan_migration,
+    BlockContext, CollectionChange, DefinitionPlan, MigrationInputs, MigrationStep, StepAction,
+    StoredCatalog, StoredCollection, list_write_targets, plan_migration,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::{SqlError, SqlResult};
 
 use super::super::errors::convert_error;
 use super::super::redaction::contains_word;
-use super::super::{changes, stored};
+use super::super::{builds, changes, stored};
 use super::SqlMigrationFile;
 use super::definitions::{compute_fingerprint, compute_view_fingerprint};
 use super::records::MigrationPlan;
+use aerodb_api_core::project::ProjectPart;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
+use aerodb_api_storage::BucketsProject;
 
 /// The notices that one check returns.
 const NOTICES_MAX: usize = 200;
@@ -26,11 +28,11 @@ struct SimulatedCluster<'a> {
     state: &'a ApiState,
     view: &'a StateView,
     catalog: StoredCatalog,
-    populated: BTreeSet<String>,
+    inputs: MigrationInputs,
     notices: Vec<String>,
 }
 
-/// Plans `files` in order. Returns their warnings, and whether one rewrites rows or has buckets.
+/// Plans `files` in order. Returns their warnings, and whether one cannot run as a plain script.
 pub(super) fn check_files(
     state: &ApiState,
     view: &StateView,
@@ -40,7 +42,7 @@ pub(super) fn check_files(
     for file in files {
         let script = cluster.plan_file(file)?.script;
         let mut actions = script.steps.iter().map(|step| &step.action);
-        needs_migration |= !script.buckets.is_empty()
+        needs_migration |= script.has_expansions
             || actions.any(|it| {
                 matches!(
                     it,
@@ -48,6 +50,7 @@ pub(super) fn check_files(
                 )
             });
     }
+    cluster.notices.extend(builds::list_unenforced(view).into_iter().map(|it| it.message));
     // Later files usually settle what the first notices are about.
     let skipped = cluster.notices.len().saturating_sub(NOTICES_MAX);
     Ok((cluster.notices.split_off(skipped), needs_migration))
@@ -62,7 +65,10 @@ pub(super) fn plan_start(
     let mut cluster = SimulatedCluster::read(state, view)?;
     let before = cluster.catalog.clone();
     let mut plan = cluster.plan_file(file)?;
-    let translated = stored::translate_catalog(&before)?;
+    let is_move =
+        |it: &MigrationStep| matches!(it.action, StepAction::Define { temporary: Some(_), .. });
+    let has_moves = plan.script.steps.iter().any(is_move);
+    let translated = if has_moves { stored::translate_catalog(&before)? } else { BTreeMap::new() };
     let mut moved = Vec::new();
     for step in &plan.script.steps {
         let StepAction::Define { temporary: Some(column), .. } = &step.action else { continue };
@@ -81,8 +87,6 @@ pub(super) fn plan_start(
         });
         plan.closed.extend(readers.map(|it| it.name.clone()).chain([column.collection.clone()]));
     }
-    plan.file_policies =
-        translated.get(changes::OBJECTS).map(|it| it.policies.clone()).unwrap_or_default();
     let moves_values = !moved.is_empty();
     let readers = list_dependent_functions(view, moved);
     let kept = before.definitions.functions.iter().filter(|it| {
@@ -106,25 +110,30 @@ impl<'a> SimulatedCluster<'a> {
                 populated.insert(collection.name.clone());
             }
         }
-        Ok(Self {
-            state,
-            view,
-            catalog: stored::read_catalog(view),
-            populated,
-            notices: Vec::new(),
-        })
+        let buckets = BucketsProject.files(view)?.into_iter().filter_map(|(path, file)| {
+            Some((path.split_once('/')?.1.to_owned(), file.as_object()?.clone()))
+        });
+        let blocks = BlockContext {
+            now_micros: state.now_ms().cast_signed() * 1_000,
+            seed: rand::random(),
+            buckets: buckets.collect(),
+        };
+        let inputs = MigrationInputs { populated, uncertain: BTreeSet::new(), blocks };
+        Ok(Self { state, view, catalog: stored::read_catalog(view), inputs, notices: Vec::new() })
     }
 
     fn plan_file(&mut self, file: &SqlMigrationFile) -> Result<MigrationPlan, Problem> {
-        let Self { state, view, catalog, populated, notices } = self;
+        let Self { state, view, catalog, inputs, notices } = self;
         let (scripts, mut planned) = (stored::render_scripts(catalog), MigrationPlan::default());
+        let mut file_policies = None;
         let mut review = |before: &StoredCatalog,
                           plan: &DefinitionPlan|
          -> SqlResult<StoredCatalog> {
-            changes::check_plan(state, view, before, plan).map_err(|problem| {
+            changes::check_definitions(state, view, before, plan).map_err(|problem| {
                 let sqlstate = problem.sql().map_or("42P17", |it| it.sqlstate.as_str());
                 SqlError::new(sqlstate, problem.detail())
             })?;
+            file_policies.get_or_insert_with(|| plan.file_policies_before.clone());
             let tables = plan.collections.iter().map(|change| change.name.as_str());
             for name in tables.chain(plan.definitions.iter().map(|_| stored::DEFINITIONS_FILE)) {
                 planned.originals.insert(name.to_owned(), scripts.get(name).cloned());
@@ -132,7 +141,10 @@ impl<'a> SimulatedCluster<'a> {
             for change in &plan.collections {
                 let policies =
                     [&change.before, &change.after].map(|it| it.as_ref().map(|it| &it.policies));
-                if policies[0] != policies[1] || change.is_recreated || loses_guard(before, change)
+                if policies[0] != policies[1]
+                    || change.is_recreated
+                    || loses_guard(before, change)
+                    || change.adds_constraint()
                 {
                     planned.closed.insert(change.name.clone());
                 }
@@ -145,9 +157,9 @@ impl<'a> SimulatedCluster<'a> {
             Ok(stored::apply_plan(before, plan))
         };
         let sql = file.sql.strip_prefix('\u{feff}').unwrap_or(&file.sql);
-        let script = plan_migration(catalog, populated, sql, &mut review)
+        let script = plan_migration(catalog, inputs, sql, &mut review)
             .map_err(|error| convert_error(&error).with("version", file.version.as_str()))?;
-        Ok(MigrationPlan { script, ..planned })
+        Ok(MigrationPlan { script, file_policies: file_policies.unwrap_or_default(), ..planned })
     }
 }
 
@@ -195,10 +207,15 @@ fn list_affected(
     let schema = view.sql_schema();
     let mut words: BTreeSet<String> = split_words(sql).into_iter().collect();
     let (mut targets, mut affected) = (list_write_targets(sql), BTreeSet::new());
+    // A block can compute statements that the file does not spell out.
     for step in &plan.script.steps {
-        if let StepAction::Write { head, .. } = &step.action {
-            targets.extend(list_write_targets(head));
-        }
+        let statements = match &step.action {
+            StepAction::Write { head, .. } => std::slice::from_ref(head),
+            StepAction::Run(statements) => statements.as_slice(),
+            _ => &[],
+        };
+        targets.extend(statements.iter().flat_map(|it| list_write_targets(it)));
+        words.extend(statements.iter().flat_map(|it| split_words(it)));
     }
     loop {
         let known = (words.len(), targets.len(), affected.len());

@@ -29,7 +29,7 @@ use aerodb_api_http::error::{Code, Problem};
 /// A request starts no further step after this time.
 const ADVANCE_TIME_MAX: Duration = Duration::from_secs(2);
 /// How often a step that waits for an index build or a validation looks again.
-const BUILD_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const BUILD_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The rows of a batch that writes. A batch that exceeds a limit is halved.
 const WRITE_BATCH_ROWS_MAX: u64 = 256;
 /// The rows of a batch that only reads.
@@ -159,7 +159,7 @@ impl MigrationRunner<'_> {
                 return self.define(current, "sql_defined", plan_step).await.map(drop);
             }
             StepAction::Run(statements) => {
-                return self.write(statements, true, run.clone().finish_step()).await;
+                return self.run_statements(run, statements).await;
             }
             StepAction::Write { rows, head, fires_triggers } => {
                 self.write_batch(run, &rows, &head, fires_triggers).await
@@ -203,6 +203,24 @@ impl MigrationRunner<'_> {
         let set = CatalogChangeSet { changes: list, documents };
         let entry = (action, "sql", describe_for_audit(&current.run.progress));
         Ok((started, change_catalog(self.state, self.caller, None, set, entry).await?.revision))
+    }
+
+    /// Runs the statements of a step in one transaction, or each in its own if that exceeds a limit.
+    async fn run_statements(&self, run: &RunState, all: Vec<String>) -> Result<(), Problem> {
+        let (mut next, count) = (run.clone(), all.len());
+        if run.halvings == 0 {
+            return match self.write(all, true, next.clone().finish_step()).await {
+                Err(problem) if exceeds_limit(&problem) && count > 1 => {
+                    next.halvings = 1;
+                    self.submit(next.save()?).await
+                }
+                result => result,
+            };
+        }
+        let done = usize::try_from(run.progress.batches).map_err(Problem::internal)?;
+        next.progress.batches += 1;
+        let next = if done + 1 < count { next } else { next.finish_step() };
+        self.write(all.into_iter().skip(done).take(1).collect(), true, next).await
     }
 
     /// Runs data statements, and stores `next` in the same transaction.

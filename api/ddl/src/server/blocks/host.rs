@@ -1,0 +1,448 @@
+//! The interpreter's host while a block is planned. It has the catalog views and the buckets, and
+//! all other tables are empty. Whatever a block derives from that is verified on the leader.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use aerodb_sql::{
+    BlockQuery, ErrorKind, FieldUse, QueryResult, RowOperation, RowType, ScanOperator, ScanOrder,
+    ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlError, SqlHost, SqlLimits, SqlMeter,
+    SqlResult, SqlSession, SqlTable, SqlType, SqlValue, StoredRow, TableField,
+};
+use sha2::{Digest, Sha256};
+
+use super::super::catalog_views::{
+    BUCKETS, add_catalog_objects, is_catalog_table, load_bare_catalog, replace_catalog_names,
+    uses_catalog,
+};
+use super::super::cursor::{advise, exceed, refuse};
+use super::super::migration::{buckets, check_statement, list_write_targets};
+use super::super::model::DefinitionModel;
+use super::super::reader::DefinitionReader;
+use super::super::render::quote_key;
+use super::super::script::{StatementKind, classify_script, find_definition_block};
+use super::BlockContext;
+use super::deferral::{DividedBlock, MARKER};
+use super::statements::{insert_parameters, quote_text, render_statements};
+use crate::definitions::tokens::{TokenCursor, tokenize};
+
+/// The work of a block's control flow, and of each of its queries.
+const BLOCK_LIMITS: SqlLimits =
+    SqlLimits { steps_max: 20_000_000, written_rows_max: 1_000, ..SqlLimits::READING };
+/// The steps of the interpreter that count as one step of the planner.
+const STEPS_PER_PLANNER_STEP: u64 = 64;
+/// The planner's steps for parsing one query.
+const QUERY_STEPS: usize = 16;
+/// The nesting of blocks that execute blocks.
+const EXECUTE_DEPTH_MAX: usize = 8;
+/// The size of the statements that one block produces.
+const EXPANSION_BYTES_MAX: usize = 8 << 20;
+/// The errors of a name that only the app's definitions can have.
+const UNKNOWN_NAME_CODES: [&str; 4] = ["42P01", "42704", "42883", "3F000"];
+const WRONG_ASSUMPTION: &str = "raise exception 'the definitions of this DO block depend on rows, \
+    and were planned for empty tables' using errcode = '0A000', hint = 'Move the definitions out \
+    of the condition or loop that reads the rows.';";
+
+/// What a handler returns to.
+#[derive(Default)]
+struct BlockSavepoint {
+    effect_count: usize,
+    /// Saved before the first change, because most savepoints see none.
+    state: Option<Rc<(DefinitionModel, Option<BlockContext>)>>,
+}
+
+pub(super) struct BlockHost<'h> {
+    reader: &'h mut DefinitionReader,
+    /// `None` outside a migration.
+    context: Option<&'h mut BlockContext>,
+    /// The definitions and data statements so far.
+    pub(super) effects: Vec<String>,
+    effect_bytes: usize,
+    /// The running blocks, innermost last.
+    blocks: Vec<Rc<DividedBlock>>,
+    savepoints: Vec<BlockSavepoint>,
+    /// The current definitions with the views, and the rows of the views, until a definition.
+    catalog: Option<Rc<SqlCatalog>>,
+    view_rows: BTreeMap<String, Vec<Vec<SqlValue>>>,
+    /// The tables that the running query has taken for empty.
+    assumed_empty: BTreeSet<String>,
+    /// Whether the running query has read the clock or drawn random bytes.
+    is_volatile: Cell<bool>,
+    caller: SqlCaller,
+}
+
+/// `aerodb sql` runs a script as a migration when it fails with this SQLSTATE.
+fn require_migration() -> SqlError {
+    let error = SqlError::new("55000", "this DO block needs rows, buckets or the current time");
+    let hint = "Run it with `aerodb sql` or `aerodb migration up`, which apply it in steps.";
+    advise(error, hint).with_kind(ErrorKind::Unsupported)
+}
+
+fn refuse_mixed_write() -> SqlError {
+    let what = "a write in a statement that also reads the catalog or executes definitions";
+    refuse(what, "Read the catalog into a variable, and write in another statement.")
+}
+
+fn build_result(value: Option<bool>) -> SqlResult<QueryResult> {
+    let row_type =
+        RowType::new(value.iter().map(|_| ("result".to_owned(), SqlType::Bool)).collect())?;
+    let rows: Vec<_> = value.into_iter().map(|it| vec![SqlValue::Bool(it)]).collect();
+    Ok(QueryResult { row_type, row_count: u64::from(value.is_some()), rows })
+}
+
+impl<'h> BlockHost<'h> {
+    pub(super) fn new(
+        reader: &'h mut DefinitionReader,
+        context: Option<&'h mut BlockContext>,
+    ) -> Self {
+        Self {
+            reader,
+            context,
+            effects: Vec::new(),
+            effect_bytes: 0,
+            blocks: Vec::new(),
+            savepoints: Vec::new(),
+            catalog: None,
+            view_rows: BTreeMap::new(),
+            assumed_empty: BTreeSet::new(),
+            is_volatile: Cell::new(false),
+            caller: SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true },
+        }
+    }
+
+    pub(super) fn run_body(&mut self, body: &str) -> SqlResult<()> {
+        let divided = self.reader.divide_block(body)?;
+        self.run_divided(divided)
+    }
+
+    pub(super) fn run_divided(&mut self, block: DividedBlock) -> SqlResult<()> {
+        if self.blocks.len() >= EXECUTE_DEPTH_MAX {
+            return Err(exceed("execute_depth_max", EXECUTE_DEPTH_MAX));
+        }
+        // Only the types of variables are resolved in this catalog.
+
+        let (block, full) = (Rc::new(block), self.load_catalog()?);
+        self.blocks.push(block.clone());
+        let result = SqlSession::new(&full, self, BLOCK_LIMITS).run_delegated(&block.body);
+        self.blocks.pop();
+        result
+    }
+
+    fn load_catalog(&mut self) -> SqlResult<Rc<SqlCatalog>> {
+        if let Some(catalog) = &self.catalog {
+            return Ok(catalog.clone());
+        }
+        let catalog = add_catalog_objects(self.reader.compile()?.catalog().clone())?;
+        Ok(self.catalog.insert(Rc::new(catalog)).clone())
+    }
+
+    /// Completes the savepoints before the definitions or buckets change.
+    fn save_state(&mut self) -> SqlResult<()> {
+        // The outermost one is the statement's own. If it fails, the whole plan is discarded.
+        if self.savepoints.iter().skip(1).any(|it| it.state.is_none()) {
+            self.reader.collect_routines();
+            self.reader.spend(self.reader.measure_model())?;
+            let state = Rc::new((self.reader.model.clone(), self.context.as_deref().cloned()));
+            for savepoint in self.savepoints.iter_mut().skip(1) {
+                savepoint.state.get_or_insert_with(|| state.clone());
+            }
+        }
+        Ok(())
+    }
+
+    fn add_effect(&mut self, statement: String) -> SqlResult<()> {
+        self.effect_bytes += statement.len();
+        if self.effect_bytes > EXPANSION_BYTES_MAX {
+            return Err(exceed("expansion_bytes_max", EXPANSION_BYTES_MAX));
+        }
+        self.effects.push(statement);
+        Ok(())
+    }
+
+    /// Adds data statements. Unknown names fail now, so that a handler can catch the error.
+    fn defer(&mut self, statements: Vec<String>) -> SqlResult<()> {
+        self.context.as_ref().ok_or_else(require_migration)?;
+        for statement in statements {
+            check_statement(self.reader.compile()?, &statement).map_err(|mut error| {
+                error.position = None;
+                error
+            })?;
+            self.add_effect(statement)?;
+        }
+        Ok(())
+    }
+
+    /// Defers a write that `EXECUTE` computed, or whose count the block goes on to use.
+    fn defer_write(&mut self, query: &BlockQuery<'_>, tokens: TokenCursor<'_>) -> SqlResult<()> {
+        if tokens.contains("returning") {
+            let what = "RETURNING a value on which definitions depend";
+            return Err(refuse(what, "Write the rows and the definitions in separate blocks."));
+        }
+        let variables = query.variables();
+        let mut statements = vec![insert_parameters(query.source(), &variables) + ";"];
+        let body = tokenize(self.blocks.last().map_or("", |block| &block.body));
+        if body.iter().any(|token| token.is("found") || token.is("row_count")) {
+            statements.push(format!("if found then {WRONG_ASSUMPTION} end if;"));
+        }
+        self.defer(render_statements(&statements, &variables))
+    }
+
+    fn run_in(
+        &mut self,
+        catalog: &SqlCatalog,
+        query: &BlockQuery<'_>,
+        source: &str,
+    ) -> SqlResult<QueryResult> {
+        let mut session = SqlSession::new(catalog, self, BLOCK_LIMITS);
+        let result = query.run(&mut session, source);
+        let steps = usize::try_from(session.meter().steps() / STEPS_PER_PLANNER_STEP);
+        drop(session);
+        self.reader.spend(steps.unwrap_or(usize::MAX / 2))?;
+        result.map_err(|mut error| {
+            // The position is one in the rewritten query, and not in the block.
+            error.position = None;
+            if error.code == "25006" { refuse_mixed_write() } else { error }
+        })
+    }
+
+    /// Most queries name nothing of the app, and so need not wait for its definitions to compile.
+    fn run_query(&mut self, query: &BlockQuery<'_>, source: &str) -> SqlResult<QueryResult> {
+        if self.catalog.is_none() {
+            match self.run_in(load_bare_catalog()?, query, source) {
+                Err(error) if UNKNOWN_NAME_CODES.contains(&error.code.as_str()) => {}
+                result => return result,
+            }
+        }
+        let catalog = self.load_catalog()?;
+        self.run_in(&catalog, query, source)
+    }
+
+    /// Adds a statement that fails unless the query has the result that it had on empty tables.
+    fn verify_assumption(&mut self, query: &BlockQuery<'_>, is_repeatable: bool) -> SqlResult<()> {
+        let (tables, variables) = (std::mem::take(&mut self.assumed_empty), query.variables());
+        let condition = if is_repeatable {
+            let source = insert_parameters(query.source(), &variables);
+            let digest = format!(
+                "select coalesce(string_agg(aerodb_row::text, ','), '') from ({source}) aerodb_row"
+            );
+            let expected = self.run_query(query, &digest)?.rows.concat();
+            let expected = expected.first().map(ToString::to_string).unwrap_or_default();
+            self.assumed_empty.clear();
+            format!("({digest}) <> {}", quote_text(&expected))
+        } else {
+            let tests = tables.iter().map(|table| format!("exists (select 1 from {table})"));
+            tests.collect::<Vec<_>>().join(" or ")
+        };
+        let statement = format!("if {condition} then {WRONG_ASSUMPTION} end if;");
+        self.defer(render_statements(&[statement], &variables))
+    }
+
+    fn list_buckets(&self) -> SqlResult<Vec<StoredRow>> {
+        let context = self.context.as_ref().ok_or_else(require_migration)?;
+        Ok(context.buckets.iter().map(|(id, settings)| buckets::build_row(id, settings)).collect())
+    }
+}
+
+fn is_bucket_table(table: &SqlTable) -> bool {
+    table.definition.name == BUCKETS && is_catalog_table(table)
+}
+
+impl SqlHost for BlockHost<'_> {
+    fn run_block_query(&mut self, query: &BlockQuery<'_>) -> SqlResult<QueryResult> {
+        let (source, tokens) = (query.source(), tokenize(query.source()));
+        self.reader.spend(QUERY_STEPS + tokens.len() / 8)?;
+        if let [_, marker, _, index, _] = &tokens[..]
+            && marker.is(MARKER)
+            && let Some(block) = self.blocks.last().cloned()
+            && let Some(part) = index.text.parse().ok().and_then(|at: usize| block.parts.get(at))
+        {
+            self.defer(render_statements(part, &query.variables()))?;
+            return build_result(Some(false));
+        }
+        let (tokens, effect_count) = (TokenCursor(&tokens), self.effects.len());
+        let is_write = !tokens.starts_with("select") && !list_write_targets(source).is_empty();
+        if is_write && !uses_catalog(tokens) {
+            self.defer_write(query, tokens)?;
+            return build_result(None);
+        }
+        let result = self.run_query(query, &replace_catalog_names(source));
+        if self.is_volatile.take() && self.context.is_none() {
+            return Err(require_migration());
+        }
+        if !self.assumed_empty.is_empty() {
+            let is_pure = !is_write && !uses_catalog(tokens) && self.effects.len() == effect_count;
+            self.verify_assumption(query, is_pure && result.is_ok())?;
+        }
+        // A missing column of a view is a missing feature, which no handler may hide.
+        result.map_err(|error| match error.code.as_str() {
+            "42703" | "42P01" if is_about_views(&error, tokens) => {
+                let what = format!("this query of the catalog ({})", error.message);
+                refuse(&what, "Use the views and columns that the guide to SQL migrations lists.")
+            }
+            _ => error,
+        })
+    }
+
+    fn apply_definition(&mut self, source: &str) -> SqlResult<()> {
+        for statement in classify_script(source)? {
+            let text = statement.text;
+            if let Some(body) = find_definition_block(text) {
+                self.run_body(&text[body])?;
+            } else if statement.kind == StatementKind::Definition {
+                self.save_state()?;
+                self.catalog = None;
+                self.view_rows.clear();
+                self.reader.apply(text).map_err(|mut error| {
+                    error.position = None;
+                    error
+                })?;
+                self.add_effect(text.to_owned())?;
+            } else {
+                self.defer(vec![text.to_owned()])?;
+            }
+        }
+        Ok(())
+    }
+
+    fn open_savepoint(&mut self) {
+        self.savepoints.push(BlockSavepoint { effect_count: self.effects.len(), state: None });
+    }
+
+    fn close_savepoint(&mut self, is_kept: bool) {
+        let Some(savepoint) = self.savepoints.pop().filter(|_| !is_kept) else { return };
+        self.effects.truncate(savepoint.effect_count);
+        let Some((model, saved)) = savepoint.state.map(Rc::unwrap_or_clone) else { return };
+        (self.reader.model, self.reader.has_new_routines, self.reader.is_stale) =
+            (model, false, true);
+        self.catalog = None;
+        self.view_rows.clear();
+        if let Some((context, saved)) = self.context.as_mut().zip(saved) {
+            context.buckets = saved.buckets;
+        }
+    }
+
+    fn report_notice(&mut self, level: &str, message: &str) {
+        self.reader.notify(level, message.to_owned());
+    }
+
+    fn now_micros(&self) -> i64 {
+        self.is_volatile.set(true);
+        self.context.as_ref().map_or(0, |context| context.now_micros)
+    }
+
+    fn fill_random(&mut self, bytes: &mut [u8]) {
+        self.is_volatile.set(true);
+        let Some(context) = &mut self.context else { return };
+        for chunk in bytes.chunks_mut(context.seed.len()) {
+            let derive = |purpose: u8| Sha256::digest([&context.seed[..], &[purpose]].concat());
+            let (output, next) = (derive(0), derive(1));
+            chunk.copy_from_slice(&output[..chunk.len()]);
+            context.seed.copy_from_slice(&next);
+        }
+    }
+
+    fn caller(&self) -> &SqlCaller {
+        &self.caller
+    }
+
+    fn authorize_definer(&self) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn authorize_fields(&self, _uses: &[FieldUse]) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn set_definer(&mut self, _is_definer: bool) {}
+
+    fn can_order(&self, _table: &SqlTable, _order: &ScanOrder) -> bool {
+        false
+    }
+
+    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        let (table, name) = (request.table, &request.table.definition.name);
+        if !is_catalog_table(table) {
+            self.assumed_empty.insert(quote_key(&(table.definition.schema.clone(), name.clone())));
+            return Ok(ScanPage { rows: Vec::new(), next: None });
+        }
+        if is_bucket_table(table) {
+            return Ok(ScanPage { rows: self.list_buckets()?, next: None });
+        }
+        if !self.view_rows.contains_key(name) {
+            let rows = self.reader.list_view_rows(table)?;
+            self.view_rows.insert(name.clone(), rows);
+        }
+        let all = &self.view_rows[name];
+        meter.spend(all.len())?;
+        let can_match = |row: &&Vec<SqlValue>| {
+            request.conditions.iter().all(|it| match (it.field, it.operator, &it.value) {
+                (TableField::Column(at), ScanOperator::Equal, SqlValue::Text(_)) => {
+                    row[*at] == it.value
+                }
+                _ => true,
+            })
+        };
+        let rows = all.iter().filter(can_match);
+        let rows = rows.map(|row| StoredRow { key: "".into(), values: row.clone() }).collect();
+        Ok(ScanPage { rows, next: None })
+    }
+
+    fn read_row(&mut self, _table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {
+        Ok(self.list_buckets()?.into_iter().find(|row| *row.key == *key))
+    }
+
+    fn find_conflict(
+        &mut self,
+        table: &SqlTable,
+        index: usize,
+        values: &[SqlValue],
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<Option<StoredRow>> {
+        is_bucket_table(table).then_some(()).ok_or_else(refuse_mixed_write)?;
+        // The two unique indexes are on the first two columns.
+        Ok(self.list_buckets()?.into_iter().find(|row| row.values[index] == values[index]))
+    }
+
+    fn authorize_conflict(
+        &mut self,
+        _table: &SqlTable,
+        _row: &StoredRow,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn authorize_write(
+        &mut self,
+        _table: &SqlTable,
+        _operation: RowOperation,
+        _values: &[SqlValue],
+        _is_returned: bool,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn write_row(
+        &mut self,
+        table: &SqlTable,
+        old: Option<&StoredRow>,
+        new: Option<&mut [SqlValue]>,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        is_bucket_table(table).then_some(()).ok_or_else(refuse_mixed_write)?;
+        self.save_state()?;
+        let context = self.context.as_mut().ok_or_else(require_migration)?;
+        let old = old.map(|row| &*row.key);
+        let warning = buckets::write_row(&mut context.buckets, old, new.as_deref())?;
+        warning.into_iter().for_each(|message| self.reader.notify("warning", message));
+        Ok(())
+    }
+}
+
+/// Whether an unknown name is one of the catalog, and not a table that a cast looked up.
+fn is_about_views(error: &SqlError, tokens: TokenCursor<'_>) -> bool {
+    let names_view = error.message.contains("pg_") || error.message.contains("information_schema");
+    names_view || (error.code == "42703" && uses_catalog(tokens))
+}

@@ -1,0 +1,195 @@
+//! Plans migrations with blocks, and looks at the statements that they become.
+
+use aerodb_sql::SqlResult;
+use serde_json::json;
+
+use super::super::{
+    DefinitionPlan, MigrationInputs, MigrationSteps, StepAction, StoredCatalog, StoredCollection,
+    classify_script, plan_migration, plan_statements,
+};
+
+const TABLES: &str = "
+    create type stage as enum ('open', 'done');
+    create table teams (id int primary key, title varchar(40) not null, edited_at timestamptz);
+    create table tasks (id int primary key, team_id int references teams on delete cascade,
+      stage stage default 'open', tags text[], cost numeric(8, 2) check (cost >= 0));
+    alter table tasks enable row level security;
+    create policy seen on tasks for select to authenticated using (true);
+    revoke delete on tasks from anon;
+    create function add_up(a int, b text) returns int language sql as 'select a';
+    revoke execute on function add_up from public, anon;";
+
+#[derive(Default)]
+struct TestCluster(StoredCatalog, MigrationInputs);
+
+impl TestCluster {
+    fn create() -> Self {
+        let mut cluster = Self::default();
+        cluster.migrate(TABLES).unwrap();
+        cluster
+    }
+
+    fn migrate(&mut self, script: &str) -> SqlResult<MigrationSteps> {
+        let mut review = |before: &StoredCatalog, plan: &DefinitionPlan| {
+            let mut after = before.clone();
+            for change in &plan.collections {
+                after.collections.retain(|it| it.name != change.name);
+                after.collections.extend(change.after.as_ref().map(|it| StoredCollection {
+                    name: change.name.clone(),
+                    table: change.table.clone(),
+                    has_integer_ids: it.definition.contains_key("ids"),
+                }));
+            }
+            after.definitions = plan.definitions.clone().unwrap_or(after.definitions);
+            SqlResult::Ok(after)
+        };
+        plan_migration(&mut self.0, &mut self.1, script, &mut review)
+    }
+
+    fn list_statements(&mut self, script: &str) -> Vec<String> {
+        let steps = self.migrate(script).unwrap_or_else(|error| panic!("{script}: {error}")).steps;
+        let list = steps.into_iter().flat_map(|step| match step.action {
+            StepAction::Define { statements, .. } | StepAction::Run(statements) => statements,
+            StepAction::Write { head, .. } => vec![head.trim().to_owned()],
+            StepAction::Verify { .. } => Vec::new(),
+        });
+        list.collect()
+    }
+}
+
+#[test]
+fn loops_execute_definitions() {
+    let statements = TestCluster::create().list_statements(
+        "do $$ declare t text; r record; begin
+           foreach t in array array['teams', 'tasks'] loop
+             execute format('create policy %I on public.%I using (false)', t || '_none', t);
+           end loop;
+           for r in select c.oid::regclass as name from pg_catalog.pg_class c
+             join pg_attribute a on a.attrelid = c.oid where a.attname = 'edited_at' loop
+             execute 'alter table ' || r.name || ' enable row level security';
+           end loop;
+           select conname into t from pg_constraint where conrelid = 'public.tasks'::regclass
+             and pg_get_constraintdef(oid) like 'CHECK%cost%';
+           if found then execute format('alter table tasks drop constraint %I', t); end if;
+         end $$",
+    );
+    assert_eq!(
+        statements,
+        [
+            "create policy teams_none on public.teams using (false)",
+            "create policy tasks_none on public.tasks using (false)",
+            "alter table teams enable row level security",
+            "alter table tasks drop constraint tasks_cost_check",
+        ]
+    );
+}
+
+#[test]
+fn the_catalog_describes_the_definitions() {
+    let mut cluster = TestCluster::create();
+    for condition in [
+        "to_regclass('Public.Tasks') is not null and to_regclass('nothing') is null",
+        "to_regprocedure('public.add_up(int4, text)') is not null",
+        "to_regtype('stage') = 'public.stage'::regtype",
+        "has_table_privilege('anon', 'tasks', 'SELECT')",
+        "not has_table_privilege('anon', 'public.tasks', 'delete')",
+        "not has_function_privilege('anon', 'add_up(integer,text)', 'execute')",
+        "has_function_privilege('authenticated', 'add_up(integer,text)', 'execute')",
+        "(select 'authenticated' = any (roles) and cmd = 'SELECT' from pg_policies)",
+        "(select relrowsecurity from pg_class where oid = ('public.' || 'tasks')::regclass)",
+        "(select confdeltype = 'c' and conkey[1] = 2 from pg_constraint where contype = 'f')",
+        "(select data_type = 'ARRAY' and udt_name = '_text' from information_schema.columns
+          where column_name = 'tags')",
+        "(select format_type(atttypid, atttypmod) = 'numeric(8,2)' from pg_attribute
+          where attname = 'cost')",
+        "(select pg_get_function_identity_arguments(oid) = 'a integer, b text' from pg_proc)",
+        "(select count(*) = 2 from pg_enum e join pg_type t on t.oid = e.enumtypid)",
+        "exists (select 1 from pg_roles where rolname = 'anon')",
+        "not exists (select 1 from pg_extension where extname = 'pg_cron')",
+    ] {
+        let script = format!("do $$ begin if {condition} then raise 'true'; end if; end $$");
+        assert_eq!(cluster.migrate(&script).expect_err(condition).message, "true", "{condition}");
+    }
+    assert!(cluster.list_statements("select * from pg_policies").is_empty());
+}
+
+#[test]
+fn handlers_undo_definitions_and_never_hide_missing_features() {
+    let mut cluster = TestCluster::create();
+    let statements = cluster.list_statements(
+        "do $$ begin
+           begin create schema undone; create policy seen on tasks using (true);
+           exception when others then create schema handled; end;
+           if to_regnamespace('undone') is not null then raise 'kept'; end if;
+           begin update nowhere set a = 1; create schema skipped;
+           exception when undefined_table then null; end;
+         end $$",
+    );
+    assert_eq!(statements, ["create schema handled"]);
+    let script = "do $$ begin perform relpages from pg_class; exception when others then end $$";
+    assert_eq!(cluster.migrate(script).unwrap_err().code, "0A000");
+}
+
+#[test]
+fn statements_about_rows_run_between_the_definitions() {
+    let script = "do $$ declare label text := 'it''s'; n int; begin
+          alter table teams add column note text;
+          update teams set note = title;
+          create index on teams (note);
+          select count(*) into n from teams where title = label;
+          if n > 0 then raise 'taken'; end if;
+        end $$";
+    let mut cluster = TestCluster::create();
+    let failure = plan_statements(&cluster.0, &classify_script(script).unwrap()).unwrap_err();
+    assert_eq!(failure.error.code, "55000");
+    let statements = cluster.list_statements(script);
+    assert_eq!(statements.len(), 4, "{statements:?}");
+    assert_eq!(statements[1], "update teams set note = title");
+    assert!(statements[3].contains("'it''s'") && statements[3].contains("'taken'"));
+}
+
+#[test]
+fn a_condition_on_rows_is_verified_before_its_definitions() {
+    let statements = TestCluster::create().list_statements(
+        "do $$ declare n int; begin
+           select count(*) into n from tasks where cost is null;
+           if n = 0 then alter table tasks alter column cost set not null; end if;
+         end $$",
+    );
+    assert!(statements[0].contains("<> '(0)'"), "{statements:?}");
+    assert_eq!(statements[1..], ["alter table tasks alter column cost set not null"]);
+}
+
+#[test]
+fn buckets_accept_every_form_of_write() {
+    let mut cluster = TestCluster::create();
+    let script = "
+        insert into storage.buckets values ('a', 'a');
+        insert into storage.buckets (id, name, public) select 'b', 'B', true
+          where not exists (select 1 from storage.buckets where id = 'b');
+        do $$ begin if exists (select 1 from storage.buckets where id = 'a') then
+          update storage.buckets set file_size_limit = 2 * 1024 where not public; end if; end $$";
+    let buckets = cluster.migrate(script).unwrap().buckets;
+    let expected =
+        json!({ "id": "a", "public": false, "file_size_limit": 2048, "allowed_mime_types": null });
+    assert_eq!((buckets.len(), json!(buckets[0].settings)), (2, expected));
+    let script = "delete from storage.buckets where id = 'a';
+        insert into storage.buckets (id, name, public) values ('b', 'B', false)
+          on conflict (id) do update set public = excluded.public";
+    let buckets = cluster.migrate(script).unwrap().buckets;
+    assert_eq!(json!(buckets[0].updates), json!({ "public": false }));
+    assert!(buckets[1].is_deleted);
+}
+
+#[test]
+fn long_inserts_are_divided_and_updates_fill_no_table() {
+    let mut cluster = TestCluster::create();
+    cluster.migrate("update tasks set cost = 1; alter table tasks rename to chores").unwrap();
+    let rows: Vec<_> = (1..=1_000).map(|id| format!("({id}, 'a), (b')")).collect();
+    let script =
+        format!("insert into teams (id, title) values {} on conflict do nothing", rows.join(",\n"));
+    let statements = cluster.list_statements(&script);
+    assert_eq!(statements.len(), 10);
+    assert!(statements[9].ends_with("(1000, 'a), (b') on conflict do nothing"));
+    assert_eq!(cluster.migrate("alter table teams rename to crews").unwrap_err().code, "55000");
+}

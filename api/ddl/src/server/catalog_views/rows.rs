@@ -1,0 +1,501 @@
+//! The rows of the catalog views, from the current definitions.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::{RowOperation, SqlCatalog, SqlFunction, SqlResult, SqlTable, SqlValue};
+
+use super::super::cursor::StatementCursor;
+use super::super::model::{
+    API_ROLES, DefinitionModel, ModelColumn, ModelTable, ObjectKey, ValueSource,
+};
+use super::super::reader::DefinitionReader;
+use super::super::render::{quote_key, quote_name, render_next_value, render_type};
+use super::super::routines::list_search_path;
+use crate::PolicyStatement;
+use crate::definitions::tokens::{TokenCursor, tokenize};
+
+/// Stands for SQL's null among the values of a row. No name or expression can contain it.
+const NULL: &str = "\0";
+const PUBLICATION: &str = "supabase_realtime";
+const SERVICE_SCHEMAS: [&str; 4] = ["public", "auth", "storage", "extensions"];
+const SERVICE_ROLES: &str = "anon authenticated service_role postgres authenticator \
+                             supabase_admin supabase_auth_admin supabase_storage_admin";
+/// The extensions of a new Supabase project.
+const DEFAULT_EXTENSIONS: &str = "plpgsql pgcrypto uuid-ossp pg_stat_statements";
+const OPTIONAL_EXTENSIONS: &str = "citext moddatetime pg_cron pg_net pg_trgm unaccent vector";
+/// The printed and the internal names of built-in types.
+const TYPE_NAMES: [(&str, &str); 18] = [
+    ("smallint", "int2"),
+    ("integer", "int4"),
+    ("bigint", "int8"),
+    ("real", "float4"),
+    ("double precision", "float8"),
+    ("boolean", "bool"),
+    ("character", "bpchar"),
+    ("character varying", "varchar"),
+    ("time without time zone", "time"),
+    ("timestamp without time zone", "timestamp"),
+    ("timestamp with time zone", "timestamptz"),
+    ("text", "text"),
+    ("uuid", "uuid"),
+    ("json", "json"),
+    ("jsonb", "jsonb"),
+    ("date", "date"),
+    ("numeric", "numeric"),
+    ("trigger", "trigger"),
+];
+/// The views that need functions or triggers, for which the definitions have to be compiled.
+const ROUTINE_VIEWS: [&str; 6] =
+    ["pg_proc", "pg_trigger", "routines", "triggers", "objects", "grants"];
+
+/// Collects the rows of one view, and ignores those of the others.
+struct ViewRows<'v> {
+    view: &'v SqlTable,
+    rows: Vec<SqlResult<Vec<SqlValue>>>,
+}
+
+fn format_oid((schema, name): &ObjectKey) -> String {
+    if schema == "public" { quote_name(name) } else { quote_key(&(schema.clone(), name.clone())) }
+}
+
+fn format_flag(is_set: bool) -> &'static str {
+    if is_set { "true" } else { "false" }
+}
+
+fn format_answer(is_yes: bool) -> &'static str {
+    if is_yes { "YES" } else { "NO" }
+}
+
+/// An array literal, or null if there are no items.
+fn format_array(items: impl IntoIterator<Item = impl ToString>) -> String {
+    let escape = |item: String| format!("\"{}\"", item.replace('\\', "\\\\").replace('"', "\\\""));
+    let items: Vec<_> = items.into_iter().map(|item| escape(item.to_string())).collect();
+    if items.is_empty() { NULL.to_owned() } else { format!("{{{}}}", items.join(",")) }
+}
+
+fn join_names(names: &[String]) -> String {
+    names.iter().map(|name| quote_name(name)).collect::<Vec<_>>().join(", ")
+}
+
+fn list_positions(table: &ModelTable, names: &[String]) -> String {
+    let find = |name: &String| table.columns.iter().position(|column| column.name == *name);
+    format_array(names.iter().map(|name| find(name).map_or(0, |at| at + 1)))
+}
+
+fn abbreviate_action(action: &str) -> &'static str {
+    match action {
+        "cascade" => "c",
+        "restrict" => "r",
+        "set null" => "n",
+        "set default" => "d",
+        _ => "a",
+    }
+}
+
+impl DefinitionReader {
+    /// The rows of a view for the current definitions.
+    pub(in crate::server) fn list_view_rows(
+        &mut self,
+        view: &SqlTable,
+    ) -> SqlResult<Vec<Vec<SqlValue>>> {
+        self.spend(self.measure_model())?;
+        let mut rows = ViewRows { view, rows: Vec::new() };
+        if ROUTINE_VIEWS.contains(&view.definition.name.as_str()) {
+            let compiled = self.compile()?;
+            compiled.catalog().functions().for_each(|function| rows.add_function(function));
+            compiled.tables().for_each(|it| rows.add_triggers(compiled.catalog(), &it.table));
+        }
+        rows.add_shared_objects(&self.model);
+        for (key, table) in &self.model.tables {
+            rows.add_table(key, table.has_row_security);
+            for (column, number) in table.columns.iter().zip(1..) {
+                rows.add_column(&self.model, key, column, number);
+            }
+            rows.add_indexes(key, table);
+            rows.add_constraints(&self.model, key, table);
+            table.policies.iter().for_each(|policy| rows.add_policy(key, policy));
+            rows.add_table_grants(key, table);
+        }
+        if let Some(compiled) = self.compiled.as_ref().filter(|_| view.definition.name == "columns")
+        {
+            for (schema, name) in [("auth", "users"), ("storage", "objects")] {
+                compiled.catalog().table(schema, name).inspect(|it| rows.add_service_columns(it));
+            }
+        }
+        rows.rows.into_iter().collect()
+    }
+}
+
+impl ViewRows<'_> {
+    /// Adds a row. Its last values can be omitted if they are null.
+    fn add(&mut self, view: &str, values: &[&str]) {
+        if self.view.definition.name != view {
+            return;
+        }
+        let columns = self.view.definition.columns.iter().enumerate();
+        let row = columns.map(|(at, column)| match values.get(at) {
+            None | Some(&NULL) => Ok(SqlValue::Null),
+            Some(value) => SqlValue::parse(value, &column.column_type),
+        });
+        self.rows.push(row.collect());
+    }
+
+    fn add_object(&mut self, kind: &str, oid: &str, definition: &str) {
+        self.add("objects", &[kind, &oid.replace('"', ""), oid, definition]);
+    }
+
+    fn add_relation(&mut self, key: &ObjectKey, kind: &str, definition: &str, rest: [&str; 2]) {
+        let oid = format_oid(key);
+        self.add("pg_class", &[&oid, &key.1, &key.0, kind, rest[0], rest[1]]);
+        self.add_object("relation", &oid, definition);
+    }
+
+    fn add_type(&mut self, key: &ObjectKey, kind: &str) {
+        self.add("pg_type", &[&format_oid(key), &key.1, &key.0, kind]);
+        self.add_object("type", &format_oid(key), NULL);
+    }
+
+    fn add_shared_objects(&mut self, model: &DefinitionModel) {
+        for schema in model.schemas.iter().map(String::as_str).chain(SERVICE_SCHEMAS) {
+            self.add("pg_namespace", &[schema, schema]);
+            self.add("schemata", &[schema]);
+            self.add_object("schema", schema, NULL);
+        }
+        for (schema, role) in &model.schema_usage {
+            self.add("grants", &["schema", schema, role, "usage", ""]);
+        }
+        for role in SERVICE_ROLES.split(' ').chain(model.roles.iter().map(String::as_str)) {
+            self.add("pg_roles", &[role, role]);
+            self.add_object("role", role, NULL);
+        }
+        let created = model.extensions.iter().map(String::as_str);
+        for name in DEFAULT_EXTENSIONS.split(' ').chain(created).collect::<BTreeSet<_>>() {
+            self.add("pg_extension", &[name, name]);
+        }
+        for name in DEFAULT_EXTENSIONS.split(' ').chain(OPTIONAL_EXTENSIONS.split(' ')) {
+            self.add("pg_available_extensions", &[name]);
+        }
+        self.add("pg_publication", &[PUBLICATION, PUBLICATION, "false"]);
+        for (printed, internal) in TYPE_NAMES {
+            self.add("pg_type", &[printed, internal, "pg_catalog", "b"]);
+            self.add("objects", &["type", internal, printed]);
+            self.add_object("type", printed, NULL);
+        }
+        for (key, labels) in &model.enums {
+            self.add_type(key, "e");
+            for (label, order) in labels.iter().zip(1_u32..) {
+                self.add("pg_enum", &[&format_oid(key), label, &order.to_string()]);
+            }
+        }
+        model.composite_types.keys().for_each(|key| self.add_type(key, "c"));
+        model.domains.keys().for_each(|key| self.add_type(key, "d"));
+        for key in model.sequences.keys() {
+            self.add_relation(key, "S", NULL, ["false", NULL]);
+            self.add("pg_sequences", &[&key.0, &key.1]);
+            self.add("sequences", &[&key.0, &key.1]);
+        }
+        for (key, view) in &model.views {
+            let options = format_array(view.is_invoker.then_some("security_invoker=true"));
+            self.add_relation(key, "v", &view.query, ["false", &options]);
+            self.add("pg_views", &[&key.0, &key.1, &view.query]);
+            self.add("views", &[&key.0, &key.1, &view.query]);
+            self.add("tables", &[&key.0, &key.1, "VIEW"]);
+            view.grantees.iter().for_each(|role| self.add_grant(key, role, "select"));
+        }
+        let native = model.native_collections.keys().map(|name| ("public", name.as_str()));
+        let services = [("auth", "users"), ("storage", "objects"), ("storage", "buckets")];
+        for (schema, name) in native.chain(services) {
+            self.add_table(&(schema.to_owned(), name.to_owned()), true);
+        }
+        let objects = ("storage".to_owned(), "objects".to_owned());
+        model.file_policies.iter().for_each(|policy| self.add_policy(&objects, policy));
+    }
+
+    fn add_table(&mut self, key: &ObjectKey, has_row_security: bool) {
+        let is_protected = format_flag(has_row_security);
+        self.add_relation(key, "r", NULL, [is_protected, NULL]);
+        self.add("pg_tables", &[&key.0, &key.1, "postgres", is_protected]);
+        self.add("tables", &[&key.0, &key.1, "BASE TABLE"]);
+        // Realtime serves every table, whatever was added to the publication.
+        if key.0 == "public" {
+            self.add("pg_publication_tables", &[PUBLICATION, &key.0, &key.1]);
+            self.add("pg_publication_rel", &[PUBLICATION, &format_oid(key)]);
+        }
+    }
+
+    fn add_service_columns(&mut self, table: &SqlTable) {
+        let table = &table.definition;
+        for (column, number) in table.columns.iter().zip(1_u32..) {
+            let (number, printed) = (number.to_string(), column.column_type.to_string());
+            let values =
+                [&*table.schema, &table.name, &column.name, &number, "YES", NULL, &printed];
+            self.add("columns", &values);
+        }
+    }
+
+    fn add_column(
+        &mut self,
+        model: &DefinitionModel,
+        key: &ObjectKey,
+        column: &ModelColumn,
+        number: u32,
+    ) {
+        if !["columns", "pg_attribute", "pg_attrdef"].contains(&&*self.view.definition.name) {
+            return;
+        }
+        let resolved = model.resolve_type(&column.column_type);
+        let rendered = render_type(resolved);
+        let mut parts = rendered.trim_end_matches("[]").split(['(', ',', ')']);
+        let base = parts.next().unwrap_or_default();
+        let modifiers: Vec<i64> = parts.filter_map(|it| it.trim().parse().ok()).collect();
+        let known = TYPE_NAMES.iter().find(|it| it.0 == base || it.1 == base);
+        let (printed, internal) = known.copied().unwrap_or((base, base));
+        let (mut type_oid, mut udt_name) = match resolved.named() {
+            Some(named) => (format_oid(named), named.1.clone()),
+            None => (printed.to_owned(), internal.to_owned()),
+        };
+        let data_type = if resolved.is_array {
+            (type_oid, udt_name) = (type_oid + "[]", format!("_{udt_name}"));
+            "ARRAY"
+        } else if resolved.named().is_some() || ["citext", "vector"].contains(&base) {
+            "USER-DEFINED"
+        } else {
+            printed
+        };
+        let null = || NULL.to_owned();
+        let (length, precision, scale, modifier) = match modifiers[..] {
+            [precision, ref rest @ ..] if printed == "numeric" => {
+                let scale = rest.first().copied().unwrap_or(0);
+                (null(), precision.to_string(), scale.to_string(), precision * 65_536 + scale + 4)
+            }
+            [length] => (length.to_string(), null(), null(), length + 4),
+            _ => (null(), null(), null(), -1),
+        };
+        let (default, identity, generated) = match &column.source {
+            ValueSource::Default(expression) => (expression.clone(), "", ""),
+            ValueSource::Sequence(sequence) => (render_next_value(sequence), "", ""),
+            ValueSource::Identity { is_always, .. } => {
+                (null(), if *is_always { "a" } else { "d" }, "")
+            }
+            ValueSource::Generated(_) => (null(), "", "s"),
+            ValueSource::Plain => (null(), "", ""),
+        };
+        let (oid, number) = (format_oid(key), number.to_string());
+        let head = [&*key.0, &key.1, &column.name, &number, format_answer(!column.is_not_null)];
+        let types = [&*default, data_type, &udt_name, &length, &precision, &scale];
+        let is_generated = if generated.is_empty() { "NEVER" } else { "ALWAYS" };
+        let sources = [format_answer(!identity.is_empty()), is_generated];
+        self.add("columns", &[&head[..], &types[..], &sources[..]].concat());
+        let head = [&*oid, &column.name, &number, &type_oid, &modifier.to_string()];
+        let flags = [column.is_not_null, default != NULL, false].map(format_flag);
+        self.add("pg_attribute", &[&head[..], &flags[..], &[identity, generated][..]].concat());
+        if default != NULL {
+            self.add("pg_attrdef", &[&oid, &number, &default]);
+        }
+    }
+
+    fn add_indexes(&mut self, key: &ObjectKey, table: &ModelTable) {
+        let primary = (&table.primary_key_name, table.primary_key.clone(), true, "btree", None);
+        let others = table.indexes.iter().map(|it| {
+            let keys = it.keys.iter().map(|key| key.source.clone()).collect();
+            (&it.name, keys, it.is_unique, it.method.as_str(), it.condition.as_deref())
+        });
+        let all = others.chain(Some(primary).filter(|_| !table.primary_key.is_empty()));
+        for (name, keys, is_unique, method, condition) in all {
+            let definition = format!(
+                "CREATE {}INDEX {} ON {} USING {method} ({}){}",
+                if is_unique { "UNIQUE " } else { "" },
+                quote_name(name),
+                quote_key(key),
+                keys.join(", "),
+                condition.map(|it| format!(" WHERE ({it})")).unwrap_or_default()
+            );
+            let index = (key.0.clone(), name.clone());
+            self.add_relation(&index, "i", &definition, ["false", NULL]);
+            self.add("pg_indexes", &[&key.0, &key.1, name, &definition]);
+            let (index, oid) = (format_oid(&index), format_oid(key));
+            let flags = [is_unique, *name == table.primary_key_name].map(format_flag);
+            let (positions, condition) = (list_positions(table, &keys), condition.unwrap_or(NULL));
+            self.add(
+                "pg_index",
+                &[&index, &oid, flags[0], flags[1], "true", &positions, condition],
+            );
+        }
+    }
+
+    /// `rest` has the values of `pg_constraint` from `convalidated` on.
+    fn add_constraint(&mut self, key: &ObjectKey, name: &str, definition: &str, rest: &[&str]) {
+        let kind = definition.split(" (").next().unwrap_or_default();
+        let (table, letter) = (format_oid(key), kind[..1].to_lowercase());
+        let oid = format!("{name} on {table}");
+        self.add("pg_constraint", &[&[&*oid, name, &table, &key.0, &letter][..], rest].concat());
+        self.add("table_constraints", &[&key.0, &key.0, &key.1, name, kind]);
+        self.add_object("constraint", &oid, definition);
+    }
+
+    fn add_usage(&mut self, view: &str, key: &ObjectKey, name: &str, columns: &[String]) {
+        for (column, position) in columns.iter().zip(1_u32..) {
+            self.add(view, &[&key.0, &key.0, &key.1, name, column, &position.to_string()]);
+        }
+    }
+
+    fn add_constraints(&mut self, model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) {
+        let unique = table.indexes.iter().filter(|it| it.is_constraint).map(|it| {
+            (&it.name, "UNIQUE", it.keys.iter().map(|key| key.source.clone()).collect::<Vec<_>>())
+        });
+        let primary = (&table.primary_key_name, "PRIMARY KEY", table.primary_key.clone());
+        for (name, kind, columns) in unique.chain(Some(primary).filter(|it| !it.2.is_empty())) {
+            let definition = format!("{kind} ({})", join_names(&columns));
+            self.add_constraint(
+                key,
+                name,
+                &definition,
+                &["true", &list_positions(table, &columns)],
+            );
+            self.add_usage("key_column_usage", key, name, &columns);
+            self.add_usage("constraint_column_usage", key, name, &columns);
+        }
+        for it in &table.foreign_keys {
+            let referred = match model.tables.get(&it.table) {
+                _ if !it.referred.is_empty() => it.referred.clone(),
+                Some(target) => target.primary_key.clone(),
+                None => vec!["id".to_owned()],
+            };
+            let (target, columns) = (format_oid(&it.table), join_names(&it.columns));
+            let mut definition =
+                format!("FOREIGN KEY ({columns}) REFERENCES {target}({})", join_names(&referred));
+            let rules = [&it.on_delete, &it.on_update].map(|action| action.to_uppercase());
+            for (event, rule) in [("UPDATE", &rules[1]), ("DELETE", &rules[0])] {
+                definition.extend((rule != "NO ACTION").then(|| format!(" ON {event} {rule}")));
+            }
+            let actions = [&it.on_delete, &it.on_update].map(|action| abbreviate_action(action));
+            let rest =
+                ["true", &list_positions(table, &it.columns), &target, actions[0], actions[1]];
+            self.add_constraint(key, &it.name, &definition, &rest);
+            self.add_usage("key_column_usage", key, &it.name, &it.columns);
+            self.add_usage("constraint_column_usage", &it.table, &it.name, &referred);
+            self.add("referential_constraints", &[&key.0, &it.name, &rules[0], &rules[1]]);
+        }
+        for check in &table.checks {
+            let tokens = tokenize(&check.expression);
+            let columns = table.columns.iter().map(|column| column.name.clone());
+            let columns: Vec<_> =
+                columns.filter(|it| tokens.iter().any(|t| t.name() == Some(it.as_str()))).collect();
+            let clause = format!("(({}))", check.expression);
+            let rest = [format_flag(!check.is_unvalidated), &list_positions(table, &columns)];
+            self.add_constraint(key, &check.name, &format!("CHECK {clause}"), &rest);
+            self.add_usage("constraint_column_usage", key, &check.name, &columns);
+            self.add("check_constraints", &[&key.0, &check.name, &clause]);
+        }
+    }
+
+    fn add_policy(&mut self, key: &ObjectKey, policy: &PolicyStatement) {
+        let roles = if policy.roles.is_empty() {
+            format_array(["public"])
+        } else {
+            format_array(&policy.roles)
+        };
+        let [using, check] = [&policy.using, &policy.check].map(|it| it.as_deref().unwrap_or(NULL));
+        let kind = if policy.restrictive { "RESTRICTIVE" } else { "PERMISSIVE" };
+        let (name, command) = (policy.name.as_str(), policy.operation.to_uppercase());
+        self.add("pg_policies", &[&key.0, &key.1, name, kind, &roles, &command, using, check]);
+        let letter = match policy.operation.as_str() {
+            "select" => "r",
+            "insert" => "a",
+            "update" => "w",
+            "delete" => "d",
+            _ => "*",
+        };
+        let (table, is_permissive) = (format_oid(key), format_flag(!policy.restrictive));
+        let oid = format!("{name} on {table}");
+        self.add("pg_policy", &[&oid, name, &table, letter, is_permissive, using, check]);
+    }
+
+    fn add_grant(&mut self, key: &ObjectKey, role: &str, operation: &str) {
+        self.add("grants", &["relation", &format_oid(key), role, operation, ""]);
+        let grantee = if role == API_ROLES[0] { "PUBLIC" } else { role };
+        for view in ["role_table_grants", "table_privileges"] {
+            self.add(view, &[&key.0, &key.1, grantee, &operation.to_uppercase()]);
+        }
+    }
+
+    fn add_table_grants(&mut self, key: &ObjectKey, table: &ModelTable) {
+        for (role, operation) in &table.grants {
+            self.add_grant(key, role, operation);
+            let is_wanted =
+                self.view.definition.name == "column_privileges" && *operation != "delete";
+            for column in table.columns.iter().filter(|_| is_wanted) {
+                let values = [&*key.0, &key.1, role, &operation.to_uppercase(), &column.name];
+                self.add("column_privileges", &values);
+            }
+        }
+        for grant in table.column_grants.describe(key) {
+            for (role, (operation, column)) in grant.roles.iter().cycle().zip(&grant.columns) {
+                self.add("grants", &["relation", &format_oid(key), role, operation, column]);
+                let values = [&*key.0, &key.1, role, &operation.to_uppercase(), column];
+                self.add("column_privileges", &values);
+            }
+        }
+    }
+
+    fn add_function(&mut self, function: &SqlFunction) {
+        let (schema, name) = function.name();
+        let qualified = format_oid(&(schema.to_owned(), name.to_owned()));
+        let print = |it: String| it.split('(').next().unwrap_or_default().to_owned();
+        let types: Vec<_> = function.inputs().map(|it| print(it.1.to_string())).collect();
+        let oid = format!("{qualified}({})", types.join(","));
+        let names: Vec<_> = function.inputs().map(|it| it.0).collect();
+        let describe = |(name, printed): (&&str, &String)| {
+            if name.is_empty() {
+                printed.clone()
+            } else {
+                format!("{} {printed}", quote_name(name))
+            }
+        };
+        let arguments = names.iter().zip(&types).map(describe).collect::<Vec<_>>().join(", ");
+        let spelling = oid.replace('"', "").replace("character varying", "text");
+        self.add("objects", &["function", &spelling, &oid, function.source(), &arguments]);
+        self.add("objects", &["routine", &qualified.replace('"', ""), &oid]);
+        for role in function.grantees() {
+            self.add("grants", &["function", &oid, role, "execute", ""]);
+        }
+        let security = if function.is_definer() { "DEFINER" } else { "INVOKER" };
+        self.add("routines", &[schema, name, "FUNCTION", security]);
+        if self.view.definition.name != "pg_proc" {
+            return;
+        }
+        let (tokens, path) = (tokenize(function.source()), list_search_path(function.source()));
+        let body = TokenCursor(&tokens).literals().max_by_key(|it| it.len()).unwrap_or_default();
+        let setting =
+            (!path.is_empty()).then(|| format!("search_path={}", path.concat().replace(',', ", ")));
+        let result = if function.is_trigger() {
+            "trigger".to_owned()
+        } else {
+            print(function.result_type().to_string())
+        };
+        let head = [&*oid, name, schema, "f", format_flag(function.is_definer())];
+        let shape = [&*types.len().to_string(), &result, format_flag(function.returns_set())];
+        let rest = [&*types.join(", "), &format_array(&names), &format_array(setting), body];
+        self.add("pg_proc", &[&head[..], &shape[..], &rest[..]].concat());
+    }
+
+    fn add_triggers(&mut self, catalog: &SqlCatalog, table: &SqlTable) {
+        let key = (table.definition.schema.clone(), table.definition.name.clone());
+        for trigger in catalog.triggers(table) {
+            let (name, source, relation) = (trigger.name(), trigger.source(), format_oid(&key));
+            let (oid, tokens) = (format!("{name} on {relation}"), tokenize(source));
+            let mut cursor = StatementCursor::new(source, &tokens);
+            cursor.take_until(&["execute"]);
+            cursor.eat_any(&["execute function", "execute procedure"]);
+            let function = cursor.read_key().map(|it| format_oid(&it) + "()").unwrap_or_default();
+            self.add("pg_trigger", &[&oid, name, &relation, &function, "false", "O"]);
+            self.add_object("trigger", &oid, source);
+            let events = [RowOperation::Insert, RowOperation::Update, RowOperation::Delete];
+            for (event, word) in events.into_iter().zip(["INSERT", "UPDATE", "DELETE"]) {
+                if trigger.fires_on(event) {
+                    self.add("triggers", &[&key.0, name, &key.0, &key.1, word]);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Replaces the statements of a file that the planner runs itself by their plain results.
+
+use aerodb_sql::SqlResult;
+
+use super::super::blocks::is_defining;
+use super::super::catalog_views::uses_catalog;
+use super::super::load::load_stored;
+use super::super::reader::DefinitionReader;
+use super::super::{ScriptStatement, StatementKind};
+use super::{MigrationPlanner, PlacedStatement, buckets};
+use crate::definitions::tokens::{TokenCursor, tokenize};
+
+impl MigrationPlanner<'_, '_> {
+    fn needs_expansion(&self, statements: &[ScriptStatement<'_>]) -> bool {
+        let stored = self.catalog.definitions.functions.iter().map(|it| it.source.as_str());
+        let created = statements.iter().filter(|it| it.command.starts_with("CREATE"));
+        let can_call = |it: &ScriptStatement<'_>| ["SELECT", "CALL", "DO"].contains(&&*it.command);
+        statements.iter().any(|it| match it.kind {
+            StatementKind::Definition => it.command == "DO",
+            _ => uses_catalog(TokenCursor(&tokenize(it.text))),
+        }) || (statements.iter().any(can_call)
+            && stored.chain(created.map(|it| it.text)).any(is_defining))
+    }
+
+    /// Runs blocks, and statements on the catalog or on buckets. What they produce has their
+    /// position.
+    pub(super) fn expand_statements(
+        &mut self,
+        statements: &[ScriptStatement<'_>],
+    ) -> SqlResult<Vec<PlacedStatement>> {
+        let keep = |it: &ScriptStatement<'_>| (it.text.to_owned(), it.position);
+        if !self.needs_expansion(statements) {
+            return Ok(statements.iter().map(keep).collect());
+        }
+        let mut reader = DefinitionReader::new(load_stored(self.catalog).map_err(|it| it.error)?);
+        let (before, mut expanded) = (self.inputs.blocks.buckets.clone(), Vec::new());
+        for (index, statement) in statements.iter().enumerate() {
+            reader.origin = Some(index);
+            let result = reader.expand_statement(statement, &mut self.inputs.blocks);
+            let Some(effects) = result.map_err(|error| statement.locate_error(error))? else {
+                expanded.push(keep(statement));
+                continue;
+            };
+            self.planned.has_expansions |= statement.command != "SELECT" || !effects.is_empty();
+            expanded.extend(effects.into_iter().map(|text| (text, statement.position)));
+        }
+        self.planned.buckets = buckets::list_changes(&before, &self.inputs.blocks.buckets);
+        Ok(expanded)
+    }
+}

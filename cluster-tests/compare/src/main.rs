@@ -30,6 +30,7 @@ mod probe;
 mod processes;
 mod product;
 mod relations;
+mod restore;
 mod rows;
 mod search;
 mod services;
@@ -96,6 +97,8 @@ enum CompareCommand {
     Search(search::SearchComparisonArgs),
     /// Verify and time the migration of a Supabase project with `aerodb move`
     Moves(moves::ProjectMoveArgs),
+    /// Compare the time of `aerodb move` into one node with that of `pg_restore`
+    Restore(restore::RestoreComparisonArgs),
     /// Serve a constant response, as the baseline for `throughput`
     #[command(hide = true)]
     Bare(product::bare::BareServerArgs),
@@ -133,6 +136,7 @@ fn main() -> Result<()> {
         CompareCommand::Offline(args) => runtime.block_on(offline::run(&args, &mut report)),
         CompareCommand::Search(args) => runtime.block_on(search::run(&args, &mut report)),
         CompareCommand::Moves(args) => runtime.block_on(moves::run(&args, &mut report)),
+        CompareCommand::Restore(args) => runtime.block_on(restore::run(&args, &mut report)),
         CompareCommand::Bare(args) => return runtime.block_on(product::bare::serve(&args)),
     };
     // Also after an error: the tables before it are whole.

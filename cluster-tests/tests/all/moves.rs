@@ -4,6 +4,7 @@
 mod dump;
 mod integrity;
 mod mongoexport;
+mod own_statements;
 mod postgres;
 mod sql_logic;
 mod target;

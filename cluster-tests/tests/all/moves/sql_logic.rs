@@ -29,18 +29,18 @@ const UNMIGRATED_GUARD: &str = "
     create function public.greet() returns trigger language plpgsql as $$
     begin return new; end $$;";
 
-async fn start_target(sql: &str) -> (MoveTarget, TempDir) {
+pub(super) async fn start_target(sql: &str) -> (MoveTarget, TempDir) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("workshop.sql");
     std::fs::write(&path, sql).unwrap();
     (MoveTarget::start(&path, None).await, directory)
 }
 
-async fn post(client: &TestClient, path: &str, body: Value) -> Value {
+pub(super) async fn post(client: &TestClient, path: &str, body: Value) -> Value {
     client.post(path, &body).await.unwrap().ok().unwrap().body
 }
 
-async fn query_rows(service: &TestClient, sql: &str) -> Value {
+pub(super) async fn query_rows(service: &TestClient, sql: &str) -> Value {
     post(service, "/admin/sql", json!({ "sql": sql })).await["results"][0]["rows"].clone()
 }
 

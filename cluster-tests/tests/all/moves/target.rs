@@ -59,6 +59,14 @@ impl MoveTarget {
         said
     }
 
+    /// Runs it to an end at which something was not migrated, and returns its output.
+    pub(super) async fn run_to_failure(&self) -> String {
+        let status = self.spawn().wait().await.unwrap();
+        let output = std::fs::read_to_string(self.log()).unwrap();
+        assert_eq!(status.code(), Some(1), "{output}");
+        output
+    }
+
     /// Kills it once a collection has documents.
     pub(super) async fn kill_behind(&self, collection: &str) {
         let mut child = self.spawn();

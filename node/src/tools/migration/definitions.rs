@@ -12,7 +12,7 @@ use crate::shared::keys::random_key;
 
 const COLLECTIONS: &str = "/admin/collections";
 /// How often a build is looked at.
-const POLL_EVERY: Duration = Duration::from_millis(300);
+const POLL_EVERY: Duration = Duration::from_millis(100);
 /// The code of a policy whose name is taken.
 const POLICY_EXISTS: &str = "policy_exists";
 
@@ -125,9 +125,7 @@ pub(super) async fn set_references(
         return Ok(());
     }
     let is_new = |one: &&Value| new.iter().any(|wanted| wanted["field"] == one["field"]);
-    let kept = here.iter().filter(|one| !is_new(one)).map(|one| {
-        json!({ "field": one["field"], "collection": one["collection"], "on_delete": one["on_delete"] })
-    });
+    let kept = here.iter().filter(|one| !is_new(one)).map(declare_reference);
     let all: Vec<Value> = kept.chain(new.iter().map(|one| (*one).clone())).collect();
     let call = ApiRequest::patch(path(&planned.name))
         .json(&json!({ "references": all }))?
@@ -158,6 +156,37 @@ pub(super) async fn set_references(
         }
         return Ok(());
     }
+}
+
+/// Removes the indexes and references of `planned` that its collection has.
+pub(super) async fn remove_keys(
+    client: &ClusterClient,
+    planned: &CollectionPlan,
+) -> anyhow::Result<()> {
+    let collection = path(&planned.name);
+    let here: Value = client.send(&ApiRequest::get(collection.as_str())).await?.json()?;
+    let here = here["references"].as_array().cloned().unwrap_or_default();
+    let is_other = |one: &&Value| planned.references.iter().all(|it| it["field"] != one["field"]);
+    let kept: Vec<Value> = here.iter().filter(is_other).map(declare_reference).collect();
+    if kept.len() < here.len() {
+        let call = ApiRequest::patch(collection.as_str()).json(&json!({ "references": kept }))?;
+        client.send(&call.idempotency_key(random_key())).await?;
+    }
+    for name in planned.indexes.iter().filter_map(|index| index["name"].as_str()) {
+        let call = ApiRequest::delete(format!("{collection}/indexes/{}", segment(name)));
+        match client.send(&call.idempotency_key(random_key())).await {
+            Ok(_) => {}
+            Err(Error::Problem(problem)) if problem.status == 404 => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+/// The declaration of a reference that the cluster has described.
+fn declare_reference(described: &Value) -> Value {
+    let members = ["field", "collection", "on_delete"].into_iter();
+    members.map(|name| (name, described[name].clone())).collect()
 }
 
 /// Opens a collection to users, as its policies say. Restrictive ones come first: if one cannot be

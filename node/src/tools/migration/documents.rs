@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 
 use super::compare::is_same_document;
+use super::early_keys::EarlyKeys;
 use super::ledger::EarlierMoves;
 use super::result::{RefusedRecord, one_line};
 use super::taken_ids::{SourceReference, TakenIds};
@@ -157,6 +158,8 @@ pub(super) struct DocumentSender<'a> {
     pub(super) references: &'a [SourceReference],
     /// Ids that stand for other documents here than at the source.
     pub(super) taken: &'a TakenIds,
+    /// Keys that are removed if they refuse a document.
+    pub(super) early_keys: Option<&'a EarlyKeys>,
     /// The next documents are likely to be new here: the collection was empty, or those before them
     /// were new. They are then inserted without being compared.
     pub(super) is_new: Cell<bool>,
@@ -248,6 +251,7 @@ impl DocumentSender<'_> {
                 parts.extend([rest, part]);
                 continue;
             }
+            let enforced = self.early_keys.filter(|keys| keys.are_enforced());
             let error = match self.settle(client, &part).await {
                 Ok(settled) => {
                     outcome.add(settled);
@@ -259,7 +263,10 @@ impl DocumentSender<'_> {
             let Some(problem) = problem.filter(|problem| is_about_content(problem)) else {
                 return Err(error);
             };
-            if part.len() > 1 {
+            if let Some(keys) = enforced {
+                keys.remove(client).await?;
+                parts.push(part);
+            } else if part.len() > 1 {
                 let rest = part.split_off(part.len() / 2);
                 parts.extend([rest, part]);
             } else if let Some(document) = part.pop() {
@@ -455,6 +462,7 @@ mod tests {
                     earlier: &earlier,
                     references: &[],
                     taken: &taken,
+                    early_keys: None,
                     is_new: Cell::new(false),
                     replaces,
                 };
@@ -495,6 +503,7 @@ mod tests {
                 earlier: &earlier,
                 references: &SourceReference::all_of(&planned),
                 taken: &taken,
+                early_keys: None,
                 is_new: Cell::new(false),
                 replaces: true,
             };
@@ -541,6 +550,7 @@ mod tests {
                 earlier: &earlier,
                 references: &[],
                 taken: &taken,
+                early_keys: None,
                 is_new: Cell::new(is_new),
                 replaces: false,
             };

@@ -12,6 +12,7 @@ mod cluster;
 mod compare;
 mod definitions;
 mod documents;
+mod early_keys;
 mod files;
 mod functions;
 mod ledger;
@@ -42,6 +43,7 @@ use crate::shared::output::CommandOutput;
 use crate::tools::commands::function::deploy_client;
 use crate::tools::import::stop_on_signal;
 use cluster::{KnownCollections, PlanConflict};
+use early_keys::EarlyKeys;
 use functions::ProjectFunction;
 use ledger::{EarlierMoves, MOVES, MoveLedger, SettledParts};
 pub(crate) use options::MoveCommand;
@@ -403,7 +405,9 @@ impl ProjectMove<'_> {
         let marked: Vec<_> = plans.filter_map(|planned| sql.mark_generated(planned)).collect();
         for planned in &marked {
             let revision = self.known.get(&planned.name).map(|known| known.created_revision());
-            self.transfer.move_documents(planned, revision.unwrap_or_default(), false).await?;
+            self.transfer
+                .move_documents(planned, revision.unwrap_or_default(), false, None)
+                .await?;
         }
         self.transfer.move_waiting().await?;
         self.transfer.result.records.truncate(counted);
@@ -445,7 +449,7 @@ impl ProjectMove<'_> {
         collections: &[&CollectionPlan],
     ) -> anyhow::Result<BTreeMap<String, SettledParts>> {
         self.find_taken_ids(collections).await?;
-        let (mut settled, mut begins) = (BTreeMap::new(), BTreeMap::new());
+        let (mut settled, mut begins) = (BTreeMap::<String, SettledParts>::new(), BTreeMap::new());
         for planned in collections {
             let (revision, is_empty) = match self.known.get(&planned.name) {
                 Some(known) => (known.created_revision(), known.documents == 0),
@@ -453,10 +457,14 @@ impl ProjectMove<'_> {
             };
             let parts = match definitions::has_documents(planned) {
                 true => {
+                    let is_loaded =
+                        |name: &str| cluster::is_system(name) || settled.contains_key(name);
+                    let early = self.prepare_load(planned, is_empty, is_loaded).await?;
                     let marked = self.sql.as_ref().and_then(|sql| sql.mark_generated(planned));
                     let source = marked.as_ref().unwrap_or(*planned);
-                    let moved = self.transfer.move_documents(source, revision, is_empty).await?;
-                    let (parts, greatest) = moved;
+                    let moved =
+                        self.transfer.move_documents(source, revision, is_empty, early.as_ref());
+                    let (parts, greatest) = moved.await?;
                     if !parts.all && new_numbers::are_counted(planned) {
                         let counter = self.sql.as_ref().and_then(|sql| sql.find_counter(planned));
                         let begin =
@@ -488,6 +496,27 @@ impl ProjectMove<'_> {
         }
         self.transfer.move_waiting().await?;
         Ok(settled)
+    }
+
+    /// Does the work for a future SQL table that costs less before its rows than after them. An
+    /// interrupted run can have left the same keys, so they are returned for any such table.
+    async fn prepare_load(
+        &self,
+        planned: &CollectionPlan,
+        is_empty: bool,
+        is_loaded: impl Fn(&str) -> bool,
+    ) -> anyhow::Result<Option<EarlyKeys>> {
+        let sql = self.sql.as_ref().filter(|sql| sql.state == SqlState::Pending);
+        let sql = sql.filter(|sql| sql.adoption.collections.contains(&planned.name));
+        let Some(sql) = sql.filter(|_| !self.command.merge) else { return Ok(None) };
+        let (client, keys) = (self.transfer.client(), EarlyKeys::select(planned, is_loaded));
+        if let Some(keys) = keys.as_ref().filter(|_| is_empty) {
+            keys.create(client).await?;
+            // Otherwise the leader rewrites the counter for each row.
+            let last = sql.find_counter(planned).map_or(0, |counter| counter.last);
+            new_numbers::begin(client, planned, last).await?;
+        }
+        Ok(keys)
     }
 
     /// Looks which ids stand for documents that were made here, of all that others refer to.

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::documents::{
     BatchOutcome, DocumentSender, MovedDocument, ReadDocuments, read_documents,
 };
+use super::early_keys::EarlyKeys;
 use super::ledger::{EarlierMoves, MoveLedger, SettledParts};
 use super::new_numbers;
 use super::reader::{ProjectReader, unreadable};
@@ -95,6 +96,7 @@ impl ProjectTransfer {
         planned: &CollectionPlan,
         created_revision: u64,
         is_empty: bool,
+        early_keys: Option<&EarlyKeys>,
     ) -> anyhow::Result<(SettledParts, u64)> {
         let name = planned.name.clone();
         let earlier = EarlierMoves::read(self.client(), &name, created_revision).await?;
@@ -116,6 +118,7 @@ impl ProjectTransfer {
             earlier: &earlier,
             references: &references,
             taken: &self.taken,
+            early_keys,
             is_new: Cell::new(is_empty && earlier.are_none()),
             replaces: self.replaces,
         };
@@ -238,6 +241,7 @@ impl ProjectTransfer {
                 earlier: &group.earlier,
                 references: &group.references,
                 taken: &self.taken,
+                early_keys: None,
                 is_new: Cell::new(false),
                 replaces: self.replaces,
             };

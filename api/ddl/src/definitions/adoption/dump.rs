@@ -82,7 +82,7 @@ fn has_own_access(schema: &DatabaseSchema) -> bool {
             last.map_or(grants.iter().any(|it| !it.revoked), |grant| grant.revoked)
         })
     };
-    !schema.exposed_schemas.is_empty()
+    schema.tables.iter().any(|table| schema.exposed_schemas.contains(&table.schema))
         || ["anon", "authenticated"]
             .into_iter()
             .any(|role| inherited_roles(schema, role).len() > 2 || lacks_file_access(role))

@@ -344,7 +344,11 @@ impl<'s> PartSelection<'s> {
                         .filter(|policy| matches!(policy.operation.as_str(), "select" | "all"));
                     let is_skipped =
                         note.subject.contains("policy") && note.text.contains("skipped");
+                    // SQL can read the tables of a schema that is not exposed.
+                    let is_unexposed =
+                        note.subject.starts_with("schema ") && note.text.contains("expose");
                     note.kind == NoteKind::Missing
+                        && !is_unexposed
                         && (is_skipped
                             || kinds.iter().any(|kind| note.subject.starts_with(kind))
                             || reading.any(|it| {

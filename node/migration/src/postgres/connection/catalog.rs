@@ -44,7 +44,12 @@ pub(crate) const PASS_ERROR: &str = "ROLLBACK TO SAVEPOINT unread";
 
 /// Queries for the definitions, in the order in which they build on each other. Each answers with
 /// a place and a statement.
-const DEFINITIONS: [(&str, [&str; 3]); 20] = [
+const DEFINITIONS: [(&str, [&str; 3]); 24] = [
+    (
+        "SELECT 'schema ' || n.nspname, format('CREATE SCHEMA %I', n.nspname)
+         FROM pg_namespace n WHERE OWN ORDER BY n.nspname",
+        ["n.oid", "n.nspname", "pg_namespace"],
+    ),
     (
         "SELECT 'type ' || t.typname, format('CREATE TYPE %I.%I AS ENUM (%s)', n.nspname, t.typname,
             (SELECT string_agg(quote_literal(e.enumlabel), ', ' ORDER BY e.enumsortorder)
@@ -64,10 +69,25 @@ const DEFINITIONS: [(&str, [&str; 3]); 20] = [
         ["t.oid", "n.nspname", "pg_type"],
     ),
     (
-        "SELECT 'function ' || p.proname, pg_get_functiondef(p.oid)
-         FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace
-         WHERE p.prokind IN ('f', 'p') AND OWN ORDER BY n.nspname, p.proname, p.oid",
-        ["p.oid", "n.nspname", "pg_proc"],
+        "SELECT 'type ' || t.typname, format('CREATE TYPE %I.%I AS (%s)', n.nspname, t.typname,
+            (SELECT string_agg(format('%I %s', a.attname, format_type(a.atttypid, a.atttypmod)),
+                ', ' ORDER BY a.attnum)
+             FROM pg_attribute a WHERE a.attrelid = c.oid AND NOT a.attisdropped))
+         FROM pg_type t JOIN pg_class c ON c.oid = t.typrelid
+         JOIN pg_namespace n ON n.oid = t.typnamespace
+         WHERE c.relkind = 'c' AND OWN ORDER BY t.oid",
+        ["t.oid", "n.nspname", "pg_type"],
+    ),
+    (
+        "SELECT 'sequence ' || c.relname, format(
+            'CREATE SEQUENCE %I.%I START WITH %s INCREMENT BY %s MAXVALUE %s%s', n.nspname,
+            c.relname, s.seqstart, s.seqincrement, s.seqmax, CASE WHEN s.seqcycle THEN ' CYCLE' END)
+         FROM pg_sequence s JOIN pg_class c ON c.oid = s.seqrelid
+         JOIN pg_namespace n ON n.oid = c.relnamespace
+         WHERE OWN AND NOT EXISTS (SELECT FROM pg_depend o
+            WHERE o.objid = c.oid AND o.classid = 'pg_class'::regclass AND o.deptype = 'i')
+         ORDER BY 1, 2",
+        ["c.oid", "n.nspname", "pg_class"],
     ),
     (
         "SELECT 'table ' || c.relname, format('CREATE TABLE %I.%I (%s)%s', n.nspname, c.relname,
@@ -107,15 +127,20 @@ const DEFINITIONS: [(&str, [&str; 3]); 20] = [
         ["c.oid", "n.nspname", "pg_class"],
     ),
     (
-        "SELECT 'sequence ' || c.relname, format(
-            'CREATE SEQUENCE %I.%I START WITH %s INCREMENT BY %s MAXVALUE %s%s', n.nspname,
-            c.relname, s.seqstart, s.seqincrement, s.seqmax, CASE WHEN s.seqcycle THEN ' CYCLE' END)
-         FROM pg_sequence s JOIN pg_class c ON c.oid = s.seqrelid
-         JOIN pg_namespace n ON n.oid = c.relnamespace
-         WHERE OWN AND NOT EXISTS (SELECT FROM pg_depend o
-            WHERE o.objid = c.oid AND o.classid = 'pg_class'::regclass AND o.deptype = 'i')
-         ORDER BY 1, 2",
+        "SELECT 'sequence ' || c.relname, format('ALTER SEQUENCE %s owned BY %s.%I',
+            c.oid::regclass, a.attrelid::regclass, a.attname)
+         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+         JOIN pg_depend o ON o.objid = c.oid AND o.classid = 'pg_class'::regclass
+            AND o.refclassid = 'pg_class'::regclass AND o.deptype = 'a'
+         JOIN pg_attribute a ON a.attrelid = o.refobjid AND a.attnum = o.refobjsubid
+         WHERE c.relkind = 'S' AND OWN ORDER BY 1, 2",
         ["c.oid", "n.nspname", "pg_class"],
+    ),
+    (
+        "SELECT 'function ' || p.proname, pg_get_functiondef(p.oid)
+         FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace
+         WHERE p.prokind IN ('f', 'p') AND OWN ORDER BY n.nspname, p.proname, p.oid",
+        ["p.oid", "n.nspname", "pg_proc"],
     ),
     (
         "SELECT 'sequence ' || c.relname,
@@ -134,14 +159,6 @@ const DEFINITIONS: [(&str, [&str; 3]); 20] = [
         ["p.oid", "n.nspname", "pg_proc"],
     ),
     (
-        "SELECT 'view ' || c.relname, format('CREATE %s %I.%I AS %s',
-            CASE c.relkind WHEN 'v' THEN 'VIEW' ELSE 'MATERIALIZED VIEW' END, n.nspname, c.relname,
-            rtrim(pg_get_viewdef(c.oid), ';'))
-         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-         WHERE c.relkind IN ('v', 'm') AND OWN ORDER BY n.nspname, c.relname",
-        ["c.oid", "n.nspname", "pg_class"],
-    ),
-    (
         "SELECT 'constraint ' || k.conname, format('ALTER TABLE ONLY %I.%I ADD CONSTRAINT %I %s',
             n.nspname, c.relname, k.conname, pg_get_constraintdef(k.oid))
          FROM pg_constraint k JOIN pg_class c ON c.oid = k.conrelid
@@ -150,6 +167,23 @@ const DEFINITIONS: [(&str, [&str; 3]); 20] = [
             AND NOT c.relispartition AND OWN
          ORDER BY array_position(ARRAY['p', 'u', 'x', 'f'], k.contype::text), n.nspname, c.relname,
             k.conname",
+        ["c.oid", "n.nspname", "pg_class"],
+    ),
+    (
+        "SELECT 'view ' || c.relname, format('CREATE %s %I.%I%s AS %s',
+            CASE c.relkind WHEN 'v' THEN 'VIEW' ELSE 'MATERIALIZED VIEW' END, n.nspname, c.relname,
+            ' WITH (' || array_to_string(c.reloptions, ', ') || ')',
+            rtrim(pg_get_viewdef(c.oid), ';'))
+         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+         WHERE c.relkind IN ('v', 'm') AND OWN ORDER BY c.oid",
+        ["c.oid", "n.nspname", "pg_class"],
+    ),
+    (
+        "SELECT 'view ' || c.relname, format('ALTER VIEW %I.%I owner TO %I', n.nspname, c.relname,
+            r.rolname)
+         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+         JOIN pg_roles r ON r.oid = c.relowner
+         WHERE c.relkind = 'v' AND NOT r.rolsuper AND NOT r.rolbypassrls AND OWN ORDER BY 1, 2",
         ["c.oid", "n.nspname", "pg_class"],
     ),
     (
@@ -183,7 +217,7 @@ const DEFINITIONS: [(&str, [&str; 3]); 20] = [
             CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END)
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
          CROSS JOIN aclexplode(c.relacl) a
-         WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND a.grantee <> c.relowner
+         WHERE c.relkind IN ('r', 'p', 'v') AND NOT c.relispartition AND a.grantee <> c.relowner
             AND a.privilege_type IN ('SELECT', 'INSERT', 'UPDATE', 'DELETE') AND OWN
          GROUP BY n.nspname, c.relname, a.grantee ORDER BY n.nspname, c.relname, a.grantee",
         ["c.oid", "n.nspname", "pg_class"],
@@ -242,6 +276,19 @@ const SCHEDULER: &str = "
     SELECT 'extension pg_cron', 'CREATE EXTENSION pg_cron' FROM pg_extension
     WHERE extname = 'pg_cron'";
 
+/// The privileges that new objects get. An entry without a schema replaces PostgreSQL's default.
+const DEFAULT_PRIVILEGES: &str = "
+    SELECT 'default privileges', 'ALTER DEFAULT PRIVILEGES' || s.statement
+    FROM pg_default_acl d LEFT JOIN pg_namespace n ON n.oid = d.defaclnamespace
+    CROSS JOIN LATERAL (SELECT 0, ' REVOKE ALL ON FUNCTIONS FROM PUBLIC'
+        WHERE n.oid IS NULL AND d.defaclobjtype = 'f'
+        UNION ALL SELECT 1, format('%s GRANT %s ON %s TO %s', ' IN SCHEMA ' || quote_ident(n.nspname),
+            a.privilege_type, CASE d.defaclobjtype WHEN 'r' THEN 'TABLES' ELSE 'FUNCTIONS' END,
+            CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END)
+        FROM aclexplode(d.defaclacl) a WHERE a.grantee <> d.defaclrole) s (step, statement)
+    WHERE d.defaclobjtype IN ('r', 'f') AND pg_get_userbyid(d.defaclrole) = 'postgres'
+    ORDER BY s.step, 2";
+
 /// Role memberships.
 const MEMBERSHIPS: &str = "
     SELECT 'role ' || pg_get_userbyid(member),
@@ -267,7 +314,8 @@ const POLICIES: &str = "
     FROM pg_policies ORDER BY schemaname, tablename, policyname";
 
 /// The tables with rows, the names of their columns, and the `COPY` that sends them. What a view
-/// of the whole has is not asked again of its partitions.
+/// of the whole has is not asked again of its partitions. `cron.job` belongs to an extension, but
+/// has the app's jobs.
 pub(crate) const TABLES: &str = "
     SELECT n.nspname, c.relname, to_json(array_agg(a.attname ORDER BY a.attnum))::text,
         format('COPY (SELECT %s FROM %s%I.%I) TO STDOUT',
@@ -275,13 +323,15 @@ pub(crate) const TABLES: &str = "
             CASE c.relkind WHEN 'r' THEN 'ONLY ' ELSE '' END, n.nspname, c.relname)
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
-    WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND OWN
+    WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition
+        AND ((OWN) OR (n.nspname = 'cron' AND c.relname = 'job'))
     GROUP BY n.nspname, c.relname, c.relkind, c.oid ORDER BY n.nspname, c.relname";
 
 /// All queries for definitions.
 pub(crate) fn definition_queries() -> Vec<String> {
     let queries = DEFINITIONS.iter().map(|(query, parts)| own(query, *parts));
-    queries.chain([POLICIES, MEMBERSHIPS, API_SETTINGS, SCHEDULER].map(str::to_owned)).collect()
+    let global = [POLICIES, DEFAULT_PRIVILEGES, MEMBERSHIPS, API_SETTINGS, SCHEDULER];
+    queries.chain(global.map(str::to_owned)).collect()
 }
 
 /// The query for the tables with rows.

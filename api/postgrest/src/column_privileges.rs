@@ -16,18 +16,19 @@ use aerodb_api_core::postgrest_query::{SelectItem, TableSchema};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// Checks the columns that `patch` assigns with `$set`.
+/// Checks the columns that `patch` assigns with `$set`, and the primary key if it `assigns_id`.
 pub(super) fn check_assigned(
     state: &ApiState,
     caller: &Caller,
     collection: &str,
-    patch: &Value,
+    (patch, assigns_id): (&Value, bool),
 ) -> Result<(), Problem> {
     if !caller.is_bound_by_policies() {
         return Ok(());
     }
     let assigned = patch.get("$set").and_then(Value::as_object).unwrap_or_default();
     let fields = assigned.iter().map(|(name, _)| name.split('.').next().unwrap_or_default());
+    let fields = fields.chain(assigns_id.then_some("id"));
     check_fields(&*state.local()?, caller, collection, AccessOperation::Update, fields)
 }
 

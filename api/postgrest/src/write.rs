@@ -117,7 +117,8 @@ pub(super) async fn update(
     let document = write.types.row_to_document(row);
     write.assigned_id = write.find_assigned_id(&document)?;
     let patch = set(&document)?;
-    crate::column_privileges::check_assigned(&state, &caller, &name, &patch)
+    let assigned = (&patch, write.assigned_id.is_some());
+    crate::column_privileges::check_assigned(&state, &caller, &name, assigned)
         .map_err(|problem| write.in_words(problem.into()))?;
     let all =
         prepare::patch_many(&patch.to_bytes(), &write.build_limits()).map_err(Problem::from)?;

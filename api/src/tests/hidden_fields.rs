@@ -1,6 +1,8 @@
 //! No response depends on a field that is hidden from the caller.
 //!
-//! Two nodes get the same documents except for their hidden fields, and then the same requests.
+//! Two nodes get the same documents except for their hidden fields, and then the same requests,
+//! from an anonymous caller or a user. `c` is a collection with field policies, and `t` is a SQL
+//! table with column privileges.
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -16,7 +18,10 @@ const PLAIN: (&str, &str) = ("accept", "*/*");
 const JSON_PATCH: (&str, &str) = ("content-type", "application/json-patch+json");
 const RETURNING: (&str, &str) = ("prefer", "return=representation");
 
-/// Anonymous callers can read and write `title`. `score` and `list` are read-only, and `pin` is
+const MERGING: (&str, &str) = ("prefer", "resolution=merge-duplicates,return=representation");
+const ROLES: [&str; 2] = ["anon", "authenticated"];
+
+/// Callers can read and write `title`. `score` and `list` are read-only, and `pin` is
 /// write-only.
 const FIELD_LISTS: [(&str, &[&str]); 3] = [
     ("select", &["title", "score", "list"]),
@@ -33,9 +38,18 @@ const FUNCTIONS: &str = "
     create function steal() returns void language sql as 'update c set title = secret';
     create function cheat() returns void language sql as 'update c set score = 9';
     create function retitle() returns void language sql
-      as $$ update c set title = 'sql' where id = 'b' $$;";
+      as $$ update c set title = 'sql' where id = 'b' $$;
+    create table t (id text primary key, title text check (title <> ''), secret text);
+    revoke all on t from anon, authenticated;
+    grant select (id, title), insert (id, title), update (title), delete on t to anon, authenticated;
+    create view t_titles with (security_invoker) as select id, title from t;
+    create view t_secrets with (security_invoker) as select id, secret from t;
+    create function t_rows() returns setof t language sql as 'select * from t';
+    create function t_returning() returns text language sql
+      as $$ update t set title = 'r' where id = 'a' returning secret $$;";
 
 /// `METHOD PATH BODY`, with a header and the expected status. `{…}` in a path is percent-encoded.
+/// `USER` stands for the caller's ID and `ROUND` for the round. A user gets 403 instead of 401.
 type ProbeRequest = (&'static str, (&'static str, &'static str), u16);
 
 const PROBES: &[ProbeRequest] = &[
@@ -48,7 +62,7 @@ const PROBES: &[ProbeRequest] = &[
     ("GET /api/c/a/_history", PLAIN, 200),
     ("GET /api/c/_changes?limit=1000", PLAIN, 200),
     (r#"POST /api/c/query {"group_by":["score"],"aggregates":{"n":{"count":"*"}}}"#, PLAIN, 200),
-    (r#"POST /offline/v1/c/pull {"user":null}"#, PLAIN, 200),
+    (r#"POST /offline/v1/c/pull {"user":USER}"#, PLAIN, 200),
     ("GET /rest/v1/c?select=*,lists!list(id)", PLAIN, 200),
     ("GET /rest/v1/lists?select=c!list(*)", PLAIN, 200),
     ("GET /rest/v1/stored_all", PLAIN, 200),
@@ -104,6 +118,46 @@ const PROBES: &[ProbeRequest] = &[
     (r#"PATCH /rest/v1/c?id=eq.b&select=secret {"title":"no"}"#, RETURNING, 401),
     (r#"PATCH /rest/v1/c?id=eq.none {"score":1}"#, RETURNING, 401),
     ("DELETE /rest/v1/c?id=eq.new", RETURNING, 200),
+    ("HEAD /api/c/a", PLAIN, 200),
+    ("POST /api/c/explain {}", PLAIN, 0),
+    (r#"POST /offline/v1/c/pull {"user":USER,"filter":{"secret":"hush-a"}}"#, PLAIN, 403),
+    (
+        r#"POST /offline/v1/c/push {"user":USER,"client":"xROUND","changes":[{"key":"k","operations":[{"op":"patch","id":"d","patch":{"title":"pushed"}}]}]}"#,
+        PLAIN,
+        200,
+    ),
+    (
+        r#"POST /transactions {"operations":[{"op":"patch","collection":"c","id":"d","patch":{"title":"both"}}]}"#,
+        PLAIN,
+        200,
+    ),
+    (
+        r#"POST /rest/v1/rpc/transaction {"operations":[{"op":"get","collection":"c","id":"a"}]}"#,
+        PLAIN,
+        200,
+    ),
+    (r#"POST /rest/v1/c {"id":"d","title":"merged"}"#, MERGING, 200),
+    (r#"POST /api/c {"id":"d","title":"taken"}"#, PLAIN, 409),
+    ("DELETE /api/c/d", PLAIN, 204),
+    ("GET /rest/v1/t?select=id,title&order=id", PLAIN, 200),
+    ("GET /rest/v1/t_titles?order=id", PLAIN, 200),
+    ("GET /api/t/a", PLAIN, 200),
+    ("GET /rest/v1/t", PLAIN, 401),
+    ("GET /rest/v1/t?select=id&order=secret", PLAIN, 401),
+    ("GET /rest/v1/t_secrets", PLAIN, 401),
+    ("GET /rest/v1/t_secrets?select=id&secret=eq.hush-a", PLAIN, 401),
+    ("POST /rest/v1/rpc/t_rows {}", PLAIN, 401),
+    ("POST /rest/v1/rpc/t_returning {}", PLAIN, 401),
+    (r#"PATCH /rest/v1/t?id=eq.a&select=title {"title":"rest"}"#, RETURNING, 200),
+    (r#"PATCH /rest/v1/t?id=eq.a {"title":"all"}"#, RETURNING, 401),
+    (r#"PATCH /rest/v1/t?id=eq.a {"id":"a"}"#, PLAIN, 401),
+    (r#"PATCH /rest/v1/t?id=eq.a {"title":""}"#, PLAIN, 400),
+    (r#"PATCH /rest/v1/t?secret=eq.hush-a {"title":"hit"}"#, PLAIN, 401),
+    (r#"PATCH /api/t/a {"title":"native"}"#, PLAIN, 200),
+    (r#"POST /rest/v1/t {"id":"a"}"#, PLAIN, 409),
+    (r#"POST /rest/v1/t {"id":"n","secret":"x"}"#, PLAIN, 401),
+    ("DELETE /rest/v1/t?id=eq.a&select=secret", RETURNING, 401),
+    ("DELETE /rest/v1/t?id=eq.a&select=id,title", RETURNING, 200),
 ];
 
 async fn define_collections(api: &TestApi) {
@@ -112,7 +166,7 @@ async fn define_collections(api: &TestApi) {
     // The violation of `anyOf` is about the whole document.
     let schema = json!({ "anyOf": [{ "properties": { "title": { "type": "string" } } }] });
     let index = json!({ "name": "words", "text": ["title", "secret"] });
-    let open = json!({ "name": "open", "operation": "all", "roles": ["anon"], "using": {} });
+    let open = json!({ "name": "open", "operation": "all", "roles": ROLES, "using": {} });
     for (method, path, body) in [
         ("POST", "/admin/collections", json!({ "name": "lists" })),
         (
@@ -130,7 +184,8 @@ async fn define_collections(api: &TestApi) {
         api.done(method, path, Some(KEY), &body).await;
     }
     for (operation, fields) in FIELD_LISTS {
-        let policy = json!({ "name": operation, "operation": operation, "roles": ["anon"], "fields": fields });
+        let policy =
+            json!({ "name": operation, "operation": operation, "roles": ROLES, "fields": fields });
         api.done("POST", "/admin/collections/c/policies", Some(KEY), &policy).await;
     }
     api.run_sql(FUNCTIONS).await;
@@ -155,6 +210,8 @@ async fn write_documents(api: &TestApi, random: &mut StdRng) -> Value {
         api.done("PUT", &format!("/api/c/{id}"), Some(KEY), &document).await;
         first.get_or_insert_with(|| document["secret"].clone());
     }
+    let secret = ["null", "'hush-a'", "'hush-b'"][random.random_range(0..3)];
+    api.run_sql(&format!("insert into t values ('a', 'tea', {secret})")).await;
     first.unwrap()
 }
 
@@ -179,17 +236,73 @@ fn remove_stamps(value: &mut Value) {
     }
 }
 
-async fn probe(api: &TestApi, (request, header, expected): ProbeRequest) -> (u16, Vec<Value>) {
-    let mut parts = request.splitn(3, ' ');
-    let (method, path) = (parts.next().unwrap(), parts.next().unwrap());
-    let path = path.replace('{', "%7B").replace('}', "%7D").replace('"', "%22");
-    let built = Request::builder().method(method).uri(path).header(header.0, header.1);
-    let body = Body::from(parts.next().unwrap_or_default());
-    let (head, body) = api.service.answer(built.body(body).unwrap()).await.into_parts();
-    let body = axum::body::to_bytes(body, ANSWER_BYTES_MAX).await.unwrap();
-    let (status, text) = (head.status.as_u16(), std::str::from_utf8(&body).unwrap());
+/// One node and the caller who sends it the requests.
+struct ProbedNode {
+    served: SocketServer,
+    /// The ID and access token of a user.
+    user: Option<(String, String)>,
+}
+
+impl ProbedNode {
+    async fn start(is_signed_in: bool) -> Self {
+        let served = SocketServer::start(ApiOptions::default()).await;
+        define_collections(&served.api).await;
+        if !is_signed_in {
+            return Self { served, user: None };
+        }
+        let new =
+            json!({ "email": "a@example.com", "password": "correct horse", "email_confirm": true });
+        served.api.done("POST", "/auth/v1/admin/users", Some(KEY), &new).await;
+        let session =
+            served.api.done("POST", "/auth/v1/token?grant_type=password", None, &new).await;
+        let read = |value: &Value| value.as_str().unwrap().to_owned();
+        Self { served, user: Some((read(&session["user"]["id"]), read(&session["access_token"]))) }
+    }
+
+    /// The status and body of the response to `METHOD PATH BODY`.
+    async fn send(&self, request: &str, header: (&str, &str)) -> (u16, String) {
+        let mut parts = request.splitn(3, ' ');
+        let (method, path) = (parts.next().unwrap(), parts.next().unwrap());
+        let path = path.replace('{', "%7B").replace('}', "%7D").replace('"', "%22");
+        let mut built = Request::builder().method(method).uri(path).header(header.0, header.1);
+        if let Some((_, token)) = &self.user {
+            built = built.header("authorization", format!("Bearer {token}"));
+        }
+        let user = json!(self.user.as_ref().map(|(id, _)| id)).to_string();
+        let body = Body::from(parts.next().unwrap_or_default().replace("USER", &user));
+        let response = self.served.api.service.answer(built.body(body).unwrap()).await;
+        let (head, body) = response.into_parts();
+        let body = axum::body::to_bytes(body, ANSWER_BYTES_MAX).await.unwrap();
+        (head.status.as_u16(), String::from_utf8_lossy(&body).into_owned())
+    }
+}
+
+/// A request for each operation of the OpenAPI document, on the document `a` of `c`. Those of
+/// `/auth` are left out, because they read no collection and would end the session.
+fn list_route_requests() -> Vec<String> {
+    let document = serde_json::to_value(crate::openapi::openapi("")).unwrap();
+    let paths = document["paths"].as_object().unwrap().iter();
+    let mut requests = Vec::new();
+    for (path, operations) in paths.filter(|(path, _)| !path.starts_with("/auth/")) {
+        let path = path.replace("{collection}", "c").replace("{id}", "a").replace(['{', '}'], "");
+        for (method, body) in [("get", ""), ("post", "{}"), ("put", "{}"), ("patch", "{}")] {
+            if operations.get(method).is_some() {
+                requests.push(format!("{} {path} {body}", method.to_uppercase()));
+            }
+        }
+    }
+    requests
+}
+
+async fn probe(
+    node: &ProbedNode,
+    (request, header, expected): ProbeRequest,
+    round: u64,
+) -> (u16, Vec<Value>) {
+    let (status, text) = node.send(&request.replace("ROUND", &round.to_string()), header).await;
+    let expected = if expected == 401 && node.user.is_some() { 403 } else { expected };
     // 0 stands for any refusal.
-    let is_expected = status == expected || (expected == 0 && head.status.is_client_error());
+    let is_expected = status == expected || (expected == 0 && (400..500).contains(&status));
     assert!(is_expected, "{request}: {status} {text}");
     assert!(status >= 400 || !text.contains(MARK), "{request}: {text}");
     let lines = text.lines().map(|line| match serde_json::from_str::<Value>(line) {
@@ -204,11 +317,12 @@ async fn probe(api: &TestApi, (request, header, expected): ProbeRequest) -> (u16
 }
 
 /// All changes, as a realtime subscriber receives them.
-async fn replay_changes(served: &SocketServer) -> Vec<Value> {
+async fn replay_changes(ProbedNode { served, user }: &ProbedNode) -> Vec<Value> {
     served.api.done("PUT", "/api/c/end", Some(KEY), &json!({ "secret": MARK })).await;
     let mut socket = served.client("").await;
     let mut join = everything("c");
-    (join["resume"], join["access_token"]) = (json!({ "since": 1 }), "".into());
+    let token = user.as_ref().map_or("", |(_, token)| token.as_str());
+    (join["resume"], join["access_token"]) = (json!({ "since": 1 }), token.into());
     assert_eq!(socket.join("replay", join).await["status"], "ok");
     let mut changes = Vec::new();
     loop {
@@ -223,27 +337,41 @@ async fn replay_changes(served: &SocketServer) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn responses_do_not_depend_on_hidden_fields() {
-    let first = SocketServer::start(ApiOptions::default()).await;
-    let second = SocketServer::start(ApiOptions::default()).await;
-    define_collections(&first.api).await;
-    define_collections(&second.api).await;
+async fn responses_to_anonymous_callers_do_not_depend_on_hidden_fields() {
+    compare_responses(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn responses_to_users_do_not_depend_on_hidden_fields() {
+    compare_responses(true).await;
+}
+
+async fn compare_responses(is_signed_in: bool) {
+    let first = ProbedNode::start(is_signed_in).await;
+    let second = ProbedNode::start(is_signed_in).await;
     let mut random = StdRng::seed_from_u64(68);
     for round in 0..ROUNDS {
-        let secret = write_documents(&first.api, &mut random).await;
-        write_documents(&second.api, &mut random).await;
+        let secret = write_documents(&first.served.api, &mut random).await;
+        write_documents(&second.served.api, &mut random).await;
         for request in PROBES {
-            let (one, other) =
-                (probe(&first.api, *request).await, probe(&second.api, *request).await);
-            assert_eq!(one, other, "round {round}: {}", request.0);
+            let one = probe(&first, *request, round).await;
+            assert_eq!(one, probe(&second, *request, round).await, "round {round}: {}", request.0);
         }
-        let stored = first.api.get("/api/c/a").await.json();
+        let stored = first.served.api.get("/api/c/a").await.json();
         assert_eq!((&stored["title"], &stored["secret"]), (&json!("p"), &secret));
         assert_eq!(stored["pin"], "hush-a", "a replacement keeps hidden fields");
     }
     let changes = replay_changes(&first).await;
     assert!(changes.len() > 3 * ROUNDS as usize);
     assert_eq!(changes, replay_changes(&second).await);
-    first.end().await;
-    second.end().await;
+    // Other responses have metrics and generated IDs, so only their statuses are comparable.
+    let requests = list_route_requests();
+    assert!(requests.len() > 100, "{requests:?}");
+    for request in requests {
+        let (one, other) = (first.send(&request, PLAIN).await, second.send(&request, PLAIN).await);
+        assert_eq!(one.0, other.0, "{request}");
+        assert!(!one.1.contains("hush-") && !other.1.contains("hush-"), "{request}: {one:?}");
+    }
+    first.served.end().await;
+    second.served.end().await;
 }

@@ -180,6 +180,10 @@ impl MembershipLookup for StatementLookup<'_> {
         Ok(Some(values))
     }
 
+    fn is_too_large(&self, error: &DecideError) -> bool {
+        matches!(error, DecideError::Refused(refused) if refused.code == "query_too_expensive")
+    }
+
     fn prepare_predicate(
         &self,
         policies: &CollectionPolicies,

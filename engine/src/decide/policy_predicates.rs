@@ -69,6 +69,10 @@ impl MembershipLookup for StatementState<'_> {
             DecideError::Failed(error) => error.into(),
         })
     }
+
+    fn is_too_large(&self, error: &QueryError) -> bool {
+        matches!(error, QueryError::Policy(refused) if refused.code == "query_too_expensive")
+    }
 }
 
 impl ScanSource for StatementState<'_> {

@@ -56,7 +56,9 @@ impl PredicateInputs {
             let named = definitions.extract_if(.., |(name, _)| mentions(&source, name));
             pending.extend(named.map(|(_, definition)| definition.to_lowercase()));
             for table in schema.tables() {
-                if !mentions(&source, &table.table.definition.name)
+                // A deferred lookup names the collection.
+                let names = [&table.table.definition.name, &table.collection];
+                if !names.iter().any(|name| mentions(&source, name))
                     || !inputs.collections.insert(table.id())
                 {
                     continue;

@@ -13,6 +13,7 @@
 //! A filter can contain SQL predicates, which [`predicates`] evaluates.
 
 mod checks;
+mod deferred_lookups;
 mod dependencies;
 mod predicate_host;
 mod predicates;
@@ -273,6 +274,11 @@ pub(crate) trait MembershipLookup {
     /// `$nin` would hold for everything.
     fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, Self::Error>;
 
+    /// Whether `error` says that a lookup has too many values or documents.
+    fn is_too_large(&self, _error: &Self::Error) -> bool {
+        false
+    }
+
     /// Evaluates a predicate of `policies` for a caller and a time, as far as it does not depend on
     /// the document. By default it matches nothing.
     fn prepare_predicate(
@@ -400,7 +406,13 @@ impl CollectionPolicies {
             if policy.has_predicates && self.is_redundant(policy, who, operation, side) {
                 continue;
             }
-            let filter = match Filter::parse_in(template, &scope) {
+            let mut parsed = Filter::parse_in(template, &scope);
+            let is_deferred = !self.sql_columns.is_empty()
+                && scope.failure.borrow_mut().take_if(|it| lookup.is_too_large(it)).is_some();
+            if is_deferred {
+                parsed = Filter::parse_in(&deferred_lookups::defer_lookups(template), &scope);
+            }
+            let filter = match parsed {
                 Ok(ResolvedFilter::Filter(filter)) => {
                     let filter = filter.with_column_types(&self.sql_columns);
                     Ok(filter.comparing_date_times(&self.date_time_fields))
@@ -414,7 +426,7 @@ impl CollectionPolicies {
                 return Err(failure);
             }
             let filter = match filter {
-                Ok(filter) if policy.has_predicates => filter
+                Ok(filter) if policy.has_predicates || is_deferred => filter
                     .resolve_predicates(&mut |it| {
                         lookup.prepare_predicate(self, (who, now_ms), it.source)
                     })?

@@ -12,6 +12,7 @@ use aerodb_sql::{
 };
 use parking_lot::Mutex;
 
+use super::deferred_lookups::DeferredLookup;
 use super::predicate_host::{LookupAccess, LookupHost};
 use super::{CollectionPolicies, MembershipLookup};
 use crate::body;
@@ -139,6 +140,16 @@ impl<'a> PredicateRun<'a> {
         self.spent.set(self.spent.get().saturating_add(steps));
     }
 
+    /// Charges for work outside the interpreter, and fails once the run has no steps left.
+    pub(super) fn spend(&self, steps: u64) -> Result<(), QueryError> {
+        self.charge(steps);
+        if self.spent() <= self.limits.steps_max {
+            return Ok(());
+        }
+        let message = "the lookups of a policy exceed steps_max: select fewer rows";
+        Err(fail_policy(&SqlError::new("54000", message).with_kind(ErrorKind::Limit)))
+    }
+
     /// A run for the policies of a table that this one reads.
     pub(super) fn descend(&self, steps_max: u64) -> Result<Self, QueryError> {
         if self.depth == POLICY_DEPTH_MAX {
@@ -254,20 +265,32 @@ impl MembershipLookup for PredicateRun<'_> {
         self.members.values(of)
     }
 
+    fn is_too_large(&self, error: &QueryError) -> bool {
+        self.members.is_too_large(error)
+    }
+
     fn prepare_predicate(
         &self,
         policies: &CollectionPolicies,
         (who, now_ms): (&Principal, u64),
         source: Arc<str>,
     ) -> Result<PredicateOutcome, QueryError> {
+        let described = sql::describe_caller(who);
+        let caller = Arc::new(PredicateCaller { who: who.clone(), now_ms, described });
+        let for_each_row = |prepared: Arc<dyn RowTest>| {
+            let (source, caller, prepared) = (source.clone(), Some(caller.clone()), Some(prepared));
+            PredicateOutcome::PerRow(RowPredicate { source, caller, prepared, evaluator: None })
+        };
+        if let Some(lookup) = DeferredLookup::parse(policies, &source, &caller)? {
+            return Ok(for_each_row(Arc::new(lookup)));
+        }
         let schema = self.scans.catalog().sql().clone();
         let bound = policies.bind_predicate(&schema, &source).map_err(|mut error| {
             error.message = format!("in a row-level security policy: {}", error.message);
             error.position = None;
             fail_policy(&error)
         })?;
-        let (table, described) = (policies.find_table(&schema).cloned(), sql::describe_caller(who));
-        let caller = Arc::new(PredicateCaller { who: who.clone(), now_ms, described });
+        let table = policies.find_table(&schema).cloned();
         let scope = PredicateScope { caller: caller.clone(), schema, lookups: Mutex::default() };
         let mut active = Vec::from_iter(policies.collection);
         self.check_recursion(&scope, &bound, &mut active, &mut BTreeSet::new())?;
@@ -277,10 +300,7 @@ impl MembershipLookup for PredicateRun<'_> {
         };
         let paths = list_paths(&table, &condition).map_err(|error| fail_policy(&error))?;
         let results = Mutex::default();
-        let prepared: Arc<dyn RowTest> =
-            Arc::new(PreparedPredicate { scope, table, condition, paths, results });
-        let (caller, prepared) = (Some(caller), Some(prepared));
-        Ok(PredicateOutcome::PerRow(RowPredicate { source, caller, prepared, evaluator: None }))
+        Ok(for_each_row(Arc::new(PreparedPredicate { scope, table, condition, paths, results })))
     }
 }
 

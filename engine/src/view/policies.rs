@@ -168,6 +168,10 @@ impl MembershipLookup for StateView {
         Ok(Some(values))
     }
 
+    fn is_too_large(&self, error: &QueryError) -> bool {
+        matches!(error, QueryError::TooExpensive(_))
+    }
+
     fn prepare_predicate(
         &self,
         policies: &CollectionPolicies,

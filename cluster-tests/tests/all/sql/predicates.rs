@@ -31,7 +31,14 @@ const SCHEMA: &str = "
     create policy editors on cards for update using (sits_in(team, 'lead'));
     create policy parents on loops using (exists (select from loops p where p.id = loops.parent));
     create policy shared on storage.objects using (sits_in((storage.foldername(name))[1]));
-    insert into cards values ('r', 'red', null), ('b', 'blue', null);";
+    create table pins (id text primary key, card text references cards);
+    create table memos (id text primary key, team text, body text);
+    alter table memos enable row level security;
+    create policy teammates on memos using (sits_in(team));
+    create index on memos using gin (to_tsvector('english', body));
+    insert into cards values ('r', 'red', null), ('b', 'blue', null);
+    insert into pins values ('1', 'r'), ('2', 'b');
+    insert into memos values ('r', 'red', 'green tea'), ('b', 'blue', 'black tea');";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn policies_with_predicates_apply_on_every_route() {
@@ -47,6 +54,7 @@ async fn policies_with_predicates_apply_on_every_route() {
     service.query_rows(&seats).await.unwrap();
     assert_checks_pass(&[
         ("reads", check_reads(&ann.client).await),
+        ("embedding and the feed", check_other_reads(&ann.client).await),
         ("writes", check_writes(&ann.client, &ben.client).await),
         ("files", check_files(&service, &ann.client, &ben.client).await),
         ("offline sync", check_offline_sync(&service, &ben.client).await),
@@ -63,6 +71,21 @@ async fn check_reads(ann: &TestClient) -> Result<()> {
     ann.get("/api/cards/r/_history").await?.ok()?;
     ann.get("/api/cards/b").await?.expect_status(404)?;
     expect_sqlstate(&ann.get("/rest/v1/loops").await?, "42P17")
+}
+
+async fn check_other_reads(ann: &TestClient) -> Result<()> {
+    for (path, expected) in [
+        ("pins?select=cards(id)&order=id", json!([{ "cards": { "id": "r" } }, { "cards": null }])),
+        ("pins?select=id,cards!inner()", json!([{ "id": "1" }])),
+        ("cards?select=count()", json!([{ "count": 1 }])),
+        ("memos?select=id&body=wfts(english).tea", json!([{ "id": "r" }])),
+    ] {
+        let rows = ann.get(&format!("/rest/v1/{path}")).await?;
+        ensure!(rows.body == expected, "{path}: {rows}");
+    }
+    let feed = ann.get("/api/cards/_changes?limit=100").await?.ok()?.body.to_string();
+    ensure!(feed.contains(r#""red""#) && !feed.contains(r#""blue""#), "{feed}");
+    Ok(())
 }
 
 async fn check_writes(ann: &TestClient, ben: &TestClient) -> Result<()> {

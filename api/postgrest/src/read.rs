@@ -15,7 +15,7 @@ use super::relations::no_table;
 use super::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery, freshness};
 use super::row_formats::respond_with_rows;
 use super::rows::{DocumentRow, check_columns};
-use super::sql_views::involves_view;
+use super::sql_views::requires_sql;
 use super::stored_queries::StoredQuery;
 use aerodb_api_core::access::DocumentReader;
 use aerodb_api_core::caller::{Caller, RouteAccess};
@@ -86,7 +86,7 @@ async fn answer(
     as_of::resolve_header(state, &mut parts.headers).await?;
     let asked = UrlQuery::parse(&parts)?;
     let reader = RowReader::of(state, caller, &parts.headers)?;
-    let needs_sql = |asked: &UrlQuery| involves_view(&state.catalog(), &name, &asked.items);
+    let needs_sql = |asked: &UrlQuery| requires_sql(&state.catalog(), &name, &asked.items);
     if needs_sql(&asked) {
         let answer = Box::pin(reader.read_with_sql(&name, asked, &parts)).await;
         return answer.map_err(|failure| failure.for_caller(caller));

@@ -42,6 +42,8 @@ pub(super) struct ForeignKey {
     pub(super) target: String,
     /// No two rows refer to the same one.
     pub(super) is_unique: bool,
+    /// The name that SQL gave to the constraint.
+    declared_name: Option<String>,
 }
 
 /// A relation that a selection may mean.
@@ -105,9 +107,6 @@ fn by_constraint(
     if let Some(key) = own.into_iter().find(is_it) {
         return vec![RelationCandidate::to_one(key)];
     }
-    if !name.ends_with(CONSTRAINT_END) {
-        return Vec::new();
-    }
     let others = tables(catalog).flat_map(ForeignKey::all);
     let referring = others.filter(|key| key.target == collection && is_it(key));
     referring.map(RelationCandidate::to_many).collect()
@@ -167,14 +166,23 @@ impl ForeignKey {
             let is_unique = is_unique(collection, &column);
             let is_renamed = column == "id" && !collection.id_name.is_empty();
             let name = if is_renamed { &collection.id_name } else { &column }.clone();
-            Some(Self { table: collection.name.clone(), column, name, target, is_unique })
+            let names = collection.sql_table.as_ref().map(|table| &table.constraint_names);
+            let declared_name = names.and_then(|names| names.get(&index.name)).cloned();
+            Some(Self {
+                table: collection.name.clone(),
+                column,
+                name,
+                target,
+                is_unique,
+                declared_name,
+            })
         });
         keys.collect()
     }
 
     /// The name that the constraint has in PostgreSQL.
     pub(super) fn constraint(&self) -> String {
-        constraint_name(&self.table, &self.name)
+        self.declared_name.clone().unwrap_or_else(|| constraint_name(&self.table, &self.name))
     }
 
     /// Whether the hint behind `!`, if there is one, means this reference.

@@ -1,16 +1,17 @@
 //! Infers the relationships of views as PostgREST does: a view takes part in a foreign key if it
-//! has an unchanged copy of the key's column.
+//! has an unchanged copy of the key's columns.
 
 use std::sync::Arc;
 
 use aerodb_engine::Catalog;
 use aerodb_engine::sql::TableKind;
-use aerodb_engine::sql::interpreter::{RowType, UNDECLARED_FIELDS};
+use aerodb_engine::sql::interpreter::{IndexKind, RowType, UNDECLARED_FIELDS};
+use aerodb_proto::{Collection, SqlForeignKey};
 use serde_json::json;
 
 use crate::error::RestError;
 use crate::relations::{ForeignKey, has_key_over, no_table, not_related, tables};
-use aerodb_api_core::postgrest_query::EmbeddedResource;
+use aerodb_api_core::postgrest_query::{EmbeddedResource, SelectItem};
 use aerodb_api_core::sql::EXPOSED_SCHEMA;
 
 /// A table or a view in the exposed schema.
@@ -25,23 +26,32 @@ pub(super) struct RowSource {
 /// How the rows of `target` belong to a parent row.
 pub(super) struct SourceLink {
     pub(super) target: RowSource,
-    pub(super) parent_column: String,
-    pub(super) target_column: String,
+    /// Pairs of a column of the parent and the column of the target that equals it.
+    pub(super) columns: Vec<(String, String)>,
     /// A table between the two, with its columns for the parent and for the target.
     pub(super) junction: Option<(String, [String; 2])>,
     pub(super) is_to_one: bool,
     /// The names by which a hint can choose it. Errors suggest the first one.
     hints: Vec<String>,
+    /// No native reference stands for its key.
+    needs_sql: bool,
 }
 
 /// A foreign key between two tables.
 struct TableKey {
-    native: ForeignKey,
     constraint: String,
-    /// The collection and the column that refer.
-    from: (u32, String),
-    /// The collection and the column that are referred to.
-    to: (u32, String),
+    /// The collection that refers.
+    table: String,
+    /// The collection that is referred to.
+    target: String,
+    /// The collection's ID and the name of each column that refers.
+    from: Vec<(u32, String)>,
+    /// The same for the columns that are referred to.
+    to: Vec<(u32, String)>,
+    /// No two rows refer to the same one.
+    is_unique: bool,
+    /// The field of its native reference, if it has one.
+    field: Option<String>,
 }
 
 impl RowSource {
@@ -73,23 +83,50 @@ impl RowSource {
     }
 }
 
+/// The foreign keys of `collection` that have several columns, or refer to another unique key than
+/// the primary one.
+fn list_sql_keys(collection: &Collection) -> impl Iterator<Item = &SqlForeignKey> {
+    let keys = collection.sql_table.iter().flat_map(|table| &table.foreign_keys);
+    keys.filter(|key| !key.has_reference)
+}
+
+/// Whether the primary key or a unique index of `collection` has exactly these columns.
+fn is_unique_key(catalog: &Catalog, collection: &Collection, columns: &[String]) -> bool {
+    let Some(table) = catalog.sql().table(collection.id) else { return false };
+    let fields: Vec<_> = columns.iter().filter_map(|it| table.table.find_field(it).ok()).collect();
+    table.table.definition.indexes.iter().any(|index| {
+        index.kind != IndexKind::Plain
+            && index.fields.len() == fields.len()
+            && index.fields.iter().all(|field| fields.contains(field))
+    })
+}
+
 fn list_keys(catalog: &Catalog) -> Vec<TableKey> {
     let mut keys = Vec::new();
     for collection in tables(catalog) {
         for native in ForeignKey::all(collection) {
             let Some(target) = catalog.get(&native.target) else { continue };
             let id_name = if target.id_name.is_empty() { "id" } else { target.id_name.as_str() };
-            let index = collection.indexes.iter().find(|index| {
-                index.reference.is_some()
-                    && index.fields.first().is_some_and(|field| field.path == native.column)
-            });
-            let names = collection.sql_table.as_ref().map(|table| &table.constraint_names);
-            let declared = names.zip(index).and_then(|(names, index)| names.get(&index.name));
             keys.push(TableKey {
-                constraint: declared.cloned().unwrap_or_else(|| native.constraint()),
-                from: (collection.id, native.name.clone()),
-                to: (target.id, id_name.to_owned()),
-                native,
+                constraint: native.constraint(),
+                table: native.table,
+                target: native.target,
+                from: vec![(collection.id, native.name)],
+                to: vec![(target.id, id_name.to_owned())],
+                is_unique: native.is_unique,
+                field: Some(native.column),
+            });
+        }
+        for key in list_sql_keys(collection) {
+            let Some(target) = catalog.get(&key.collection) else { continue };
+            keys.push(TableKey {
+                constraint: key.name.clone(),
+                table: collection.name.clone(),
+                target: target.name.clone(),
+                from: key.columns.iter().map(|name| (collection.id, name.clone())).collect(),
+                to: key.referenced.iter().map(|name| (target.id, name.clone())).collect(),
+                is_unique: is_unique_key(catalog, collection, &key.columns),
+                field: None,
             });
         }
     }
@@ -104,17 +141,31 @@ fn follow_key(
     target: &RowSource,
 ) -> Vec<SourceLink> {
     let (near, far) = if is_forward { (&key.from, &key.to) } else { (&key.to, &key.from) };
+    let link = |columns: Vec<(String, String)>| {
+        let mut hints = vec![key.constraint.clone()];
+        if let [(parent_column, target_column)] = &columns[..] {
+            hints.extend([parent_column.clone(), target_column.clone()]);
+        }
+        SourceLink {
+            target: target.clone(),
+            columns,
+            junction: None,
+            is_to_one: is_forward || key.is_unique,
+            hints,
+            needs_sql: key.field.is_none(),
+        }
+    };
+    let ([near], [far]) = (&near[..], &far[..]) else {
+        // Of several columns, only the first copy of each counts.
+        let pairs = near.iter().zip(far).map(|(near, far)| {
+            parent.list_copies(near).into_iter().zip(target.list_copies(far)).next()
+        });
+        return pairs.collect::<Option<Vec<_>>>().map(link).into_iter().collect();
+    };
     let mut links = Vec::new();
     for parent_column in parent.list_copies(near) {
         for target_column in target.list_copies(far) {
-            links.push(SourceLink {
-                target: target.clone(),
-                hints: vec![key.constraint.clone(), parent_column.clone(), target_column.clone()],
-                parent_column: parent_column.clone(),
-                target_column,
-                junction: None,
-                is_to_one: is_forward || key.native.is_unique,
-            });
+            links.push(link(vec![(parent_column.clone(), target_column)]));
         }
     }
     links
@@ -128,21 +179,25 @@ fn list_junctions(
     target: &RowSource,
 ) -> Vec<SourceLink> {
     let mut links = Vec::new();
-    for near in keys {
-        let Some(parent_column) = parent.list_copies(&near.to).into_iter().next() else { continue };
-        let Some(junction) = catalog.get(&near.native.table) else { continue };
-        for far in keys.iter().filter(|far| far.from.0 == near.from.0 && far.from != near.from) {
-            if let Some(target_column) = target.list_copies(&far.to).into_iter().next()
-                && has_key_over(junction, &near.native.column, &far.native.column)
+    let keys = keys.iter().filter(|key| key.from.len() == 1 && key.to.len() == 1);
+    let find_copy =
+        |source: &RowSource, key: &TableKey| source.list_copies(&key.to[0]).into_iter().next();
+    let name_field = |key: &TableKey| key.field.clone().unwrap_or_else(|| key.from[0].1.clone());
+    for near in keys.clone() {
+        let Some(parent_column) = find_copy(parent, near) else { continue };
+        let Some(junction) = catalog.get(&near.table) else { continue };
+        for far in keys.clone().filter(|far| far.table == near.table && far.from != near.from) {
+            if let Some(target_column) = find_copy(target, far)
+                && has_key_over(junction, &name_field(near), &name_field(far))
             {
-                let columns = [near.from.1.clone(), far.from.1.clone()];
+                let columns = [near.from[0].1.clone(), far.from[0].1.clone()];
                 links.push(SourceLink {
                     target: target.clone(),
-                    parent_column: parent_column.clone(),
-                    target_column,
+                    columns: vec![(parent_column.clone(), target_column)],
                     junction: Some((junction.name.clone(), columns)),
                     is_to_one: false,
                     hints: vec![junction.name.clone()],
+                    needs_sql: near.field.is_none() || far.field.is_none(),
                 });
             }
         }
@@ -160,20 +215,40 @@ fn list_named(
     let mut links = Vec::new();
     for key in keys {
         let is_constraint = key.constraint == name;
-        if (is_constraint || parent.list_copies(&key.from).iter().any(|column| column == name))
-            && let Some(target) = RowSource::find(catalog, &key.native.target)
+        let is_column =
+            matches!(&key.from[..], [only] if parent.list_copies(only).iter().any(|it| it == name));
+        if (is_constraint || is_column)
+            && let Some(target) = RowSource::find(catalog, &key.target)
         {
             let found = follow_key(key, true, parent, &target).into_iter();
-            links.extend(found.filter(|link| is_constraint || link.parent_column == name));
+            let is_named = |link: &SourceLink| link.columns.iter().any(|(own, _)| own == name);
+            links.extend(found.filter(|link| is_constraint || is_named(link)));
         }
         if is_constraint
             && links.is_empty()
-            && let Some(target) = RowSource::find(catalog, &key.native.table)
+            && let Some(target) = RowSource::find(catalog, &key.table)
         {
             links.extend(follow_key(key, false, parent, &target));
         }
     }
     links
+}
+
+/// Whether `items` embed a table along a foreign key that only SQL knows.
+pub(super) fn embeds_by_sql_key(catalog: &Catalog, name: &str, items: &[SelectItem]) -> bool {
+    let embedded = items.iter().filter_map(|item| match item {
+        SelectItem::Embedded(wanted) => Some(wanted),
+        _ => None,
+    });
+    let mut embedded = embedded.peekable();
+    if embedded.peek().is_none() || tables(catalog).flat_map(list_sql_keys).next().is_none() {
+        return false;
+    }
+    let Some(parent) = RowSource::find(catalog, name) else { return false };
+    embedded.any(|wanted| match &list_links(catalog, &parent, wanted)[..] {
+        [link] => link.needs_sql || embeds_by_sql_key(catalog, &link.target.name, &wanted.items),
+        links => links.iter().any(|link| link.needs_sql),
+    })
 }
 
 /// The source `name`. With `may_suggest`, a refusal names a similar table.
@@ -200,6 +275,15 @@ pub(super) fn find_link(
     wanted: &EmbeddedResource,
     may_suggest: bool,
 ) -> Result<SourceLink, RestError> {
+    let mut links = list_links(catalog, parent, wanted);
+    if links.len() > 1 {
+        return Err(report_ambiguous(&parent.name, &wanted.target, &links));
+    }
+    links.pop().ok_or_else(|| not_related(catalog, &parent.name, wanted, may_suggest))
+}
+
+/// The links from `parent` that `wanted` can mean.
+fn list_links(catalog: &Catalog, parent: &RowSource, wanted: &EmbeddedResource) -> Vec<SourceLink> {
     let (keys, name) = (list_keys(catalog), wanted.target.as_str());
     let hint = wanted.hint.as_ref().filter(|hint| *hint != name);
     let is_hinted = |link: &SourceLink| hint.is_none_or(|hint| link.hints.contains(hint));
@@ -221,16 +305,14 @@ pub(super) fn find_link(
     if links.is_empty() {
         links = list_named(catalog, &keys, parent, name);
     }
-    if links.len() > 1 {
-        return Err(report_ambiguous(&parent.name, name, &links));
-    }
-    links.pop().ok_or_else(|| not_related(catalog, &parent.name, wanted, may_suggest))
+    links
 }
 
 fn report_ambiguous(parent: &str, target: &str, links: &[SourceLink]) -> RestError {
     let describe = |link: &SourceLink| {
-        let SourceLink { parent_column, target_column, hints, .. } = link;
-        let columns = format!("{parent}({parent_column}) and {target}({target_column})");
+        let SourceLink { columns, hints, .. } = link;
+        let (near, far): (Vec<String>, Vec<String>) = columns.iter().cloned().unzip();
+        let columns = format!("{parent}({}) and {target}({})", near.join(", "), far.join(", "));
         json!({
             "embedding": format!("{parent} with {target}"),
             "relationship": format!("{} using {columns}", hints[0]),

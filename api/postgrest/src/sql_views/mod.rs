@@ -1,4 +1,4 @@
-//! `GET /rest/v1/{view}`, and reads of tables that embed a view.
+//! `GET /rest/v1/{view}`, and reads that embed a view or follow a key that only SQL enforces.
 //!
 //! `select` translates the request into one SQL query, which runs with the caller's rights. Its
 //! filters, order and range therefore reach the indexes beneath the view. `links` infers how views
@@ -31,8 +31,13 @@ pub(super) fn is_view(catalog: &Catalog, name: &str) -> bool {
         && catalog.get(name).is_none()
 }
 
+/// Whether a read has to run as SQL, because it involves a view or a key without a reference.
+pub(super) fn requires_sql(catalog: &Catalog, name: &str, items: &[SelectItem]) -> bool {
+    involves_view(catalog, name, items) || links::embeds_by_sql_key(catalog, name, items)
+}
+
 /// Whether `name` is a view, or `items` embed one.
-pub(super) fn involves_view(catalog: &Catalog, name: &str, items: &[SelectItem]) -> bool {
+fn involves_view(catalog: &Catalog, name: &str, items: &[SelectItem]) -> bool {
     is_view(catalog, name)
         || items.iter().any(|item| match item {
             SelectItem::Embedded(inner) => involves_view(catalog, &inner.target, &inner.items),
@@ -49,7 +54,7 @@ pub(super) fn refuse_write(name: &str, operation: &str) -> RestFailure {
 }
 
 impl RowReader<'_> {
-    /// Responds with the rows of `name`, which is a view or embeds one.
+    /// Responds with the rows of `name`, for a request that [`requires_sql`].
     pub(super) async fn read_with_sql(
         &self,
         name: &str,

@@ -134,15 +134,18 @@ fn render_aggregate(relation: SqlRelation<'_>, aggregate: &SelectedAggregate) ->
 
 /// The condition that a row of `link`'s target, named `alias`, belongs to one of `parent`.
 fn render_link(parent: SqlRelation<'_>, link: &SourceLink, alias: &str) -> String {
-    let near = format!("{}.{}", quote_name(parent.alias), quote_name(&link.parent_column));
-    let far = format!("{}.{}", quote_name(alias), quote_name(&link.target_column));
-    let Some((junction, [to_parent, to_target])) = &link.junction else {
-        return format!("{far} = {near}");
-    };
-    let (pair, junction) = (quote_name(&format!("link to {alias}")), quote_relation(junction));
-    let (to_parent, to_target) = (quote_name(to_parent), quote_name(to_target));
-    let keys = format!("select {pair}.{to_target} from {junction} {pair}");
-    format!("{far} in ({keys} where {pair}.{to_parent} = {near})")
+    let conditions = link.columns.iter().map(|(near, far)| {
+        let near = format!("{}.{}", quote_name(parent.alias), quote_name(near));
+        let far = format!("{}.{}", quote_name(alias), quote_name(far));
+        let Some((junction, [to_parent, to_target])) = &link.junction else {
+            return format!("{far} = {near}");
+        };
+        let (pair, junction) = (quote_name(&format!("link to {alias}")), quote_relation(junction));
+        let (to_parent, to_target) = (quote_name(to_parent), quote_name(to_target));
+        let keys = format!("select {pair}.{to_target} from {junction} {pair}");
+        format!("{far} in ({keys} where {pair}.{to_parent} = {near})")
+    });
+    conditions.collect::<Vec<_>>().join(" and ")
 }
 
 /// The expression of each key of `order`.

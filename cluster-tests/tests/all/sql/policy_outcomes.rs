@@ -47,6 +47,14 @@ const SCHEMA: &str = "
     create policy own on boxes
       using (shelf in (select id from shelves where holder = auth.uid()));
 
+    create table badges (id text primary key, code text unique, site text, unique (site, code));
+    create table visits (
+      id text primary key, badge text references badges (code),
+      shelf text constraint stored_on references shelves);
+    create table scans (
+      id text primary key, site text, code text,
+      foreign key (site, code) references badges (site, code));
+
     create schema inner_circle;
     grant usage on schema inner_circle to authenticated;
     create table inner_circle.passes (id text primary key, holder uuid);
@@ -70,6 +78,9 @@ async fn policies_fail_or_filter_as_in_postgresql() {
         "insert into shelves values ('s', '{id}', 'old'), ('other', null, null);
          insert into ranks values ('1', '{id}', 'chief'), ('2', '{id}', 'cook');
          insert into plans values ('p');
+         insert into badges values ('b', 'code', 'north');
+         insert into visits values ('v', 'code', 's');
+         insert into scans values ('x', 'north', 'code');
          insert into maps values ('m');
          insert into drafts values ('d', false);
          insert into boxes values ('mine', 's'), ('theirs', 'other');
@@ -82,6 +93,7 @@ async fn policies_fail_or_filter_as_in_postgresql() {
         ("new rows that are read", check_new_rows(&service, &ann).await),
         ("failing policies", check_failing_policies(&ann).await),
         ("other schemas", check_other_schemas(&ann).await),
+        ("embedding", check_embedding(&ann).await),
         ("files", check_files(&service, &ann).await),
         ("large lookups", check_large_lookups(&service, &ann, &id).await),
     ]);
@@ -141,6 +153,16 @@ async fn check_other_schemas(ann: &TestClient) -> Result<()> {
     let direct = ann.get("/api/inner_circle_passes/a").await?;
     ensure!(direct.status.is_client_error(), "{direct}");
     expect_body(ann, "/rest/v1/inner_circle_passes", json!([])).await
+}
+
+/// Keys that are not to a primary key, and a hint that names a constraint.
+async fn check_embedding(ann: &TestClient) -> Result<()> {
+    let visits = json!([{ "badges": { "id": "b" }, "shelves": { "id": "s" } }]);
+    expect_body(ann, "/rest/v1/visits?select=badges(id),shelves(id)", visits).await?;
+    let badges = json!([{ "visits": [{ "id": "v" }], "scans": [{ "id": "x" }] }]);
+    expect_body(ann, "/rest/v1/badges?select=visits(id),scans(id)", badges).await?;
+    let hinted = json!([{ "shelves": { "id": "s" } }]);
+    expect_body(ann, "/rest/v1/visits?select=shelves!stored_on(id)", hinted).await
 }
 
 /// The policy for deletes fails, which must not affect other operations.

@@ -274,7 +274,17 @@ async fn blocks_mix_definitions_rows_and_buckets() {
 
     project.write(
         "20260303_guarded.sql",
-        "do $$ begin if not exists (select 1 from items) then drop table items; end if; end $$;",
+        "do $$ begin
+           if exists (select 1 from items where id = 5) then create table five (id int); end if;
+           if (select count(*) from items) = 0 then drop table items; end if;
+         end $$;",
+    );
+    project.run(&cluster, &["up"], 0, &[]).await;
+    assert_eq!(client.query_rows("select count(*) from five").await.unwrap(), json!([[0]]));
+    project.write(
+        "20260304_surprised.sql",
+        "insert into five values (5);
+         do $$ begin if not exists (select 1 from five) then drop table items; end if; end $$;",
     );
     project.run(&cluster, &["up"], 1, &["depend on rows"]).await;
     assert_eq!(client.query_rows("select count(*) from items").await.unwrap(), json!([[2_999]]));

@@ -12,8 +12,9 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{SqlResult, TableDefinition};
 use serde_json::{Map, Value};
 
 pub(super) use deferral::has_definitions;
@@ -27,8 +28,11 @@ use crate::definitions::tokens::{TokenCursor, tokenize};
 use deferral::{DividedBlock, KnownFunctions, divide_block};
 use host::BlockHost;
 
+/// Returns the rows that a table has before the migration, with each column as text.
+pub type RowSampler = dyn Fn(&TableDefinition) -> Vec<Vec<Option<String>>> + Send + Sync;
+
 /// What a migration's blocks can use besides the definitions.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct BlockContext {
     /// The value of `now()`, in microseconds since 1970.
     pub now_micros: i64,
@@ -36,6 +40,8 @@ pub struct BlockContext {
     pub seed: [u8; 32],
     /// The settings of each bucket, by ID.
     pub buckets: BTreeMap<String, Map<String, Value>>,
+    /// Without one, tables are taken for empty.
+    pub sampler: Option<Arc<RowSampler>>,
 }
 
 impl DefinitionReader {

@@ -44,7 +44,8 @@ const VIEWS: [(&str, &str); 38] = [
     ("pg_indexes", "schemaname tablename indexname indexdef"),
     (
         "pg_index",
-        "indexrelid indrelid indisunique:bool indisprimary:bool indisvalid:bool indkey:ints indpred",
+        "indexrelid indrelid indisunique:bool indisprimary:bool indisvalid:bool indkey:ints \
+         indpred",
     ),
     ("pg_policies", "schemaname tablename policyname permissive roles:array cmd qual with_check"),
     ("pg_policy", "oid polname polrelid polcmd polpermissive:bool polqual polwithcheck"),

@@ -1,5 +1,6 @@
-//! The interpreter's host while a block is planned. It has the catalog views and the buckets, and
-//! all other tables are empty. Whatever a block derives from that is verified on the leader.
+//! The interpreter's host while a block is planned. It has the catalog views and the buckets.
+//! Other tables have their rows from before the migration, or none, so whatever a block derives
+//! from them is verified when the migration reaches it.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +42,7 @@ const EXPANSION_BYTES_MAX: usize = 8 << 20;
 /// The errors of a name that only the app's definitions can have.
 const UNKNOWN_NAME_CODES: [&str; 4] = ["42P01", "42704", "42883", "3F000"];
 const WRONG_ASSUMPTION: &str = "raise exception 'the definitions of this DO block depend on rows, \
-    and were planned for empty tables' using errcode = '0A000', hint = 'Move the definitions out \
+    which differ from those that it was planned for' using errcode = '0A000', hint = 'Move the definitions out \
     of the condition or loop that reads the rows.';";
 
 /// What a handler returns to.
@@ -62,11 +63,13 @@ pub(super) struct BlockHost<'h> {
     /// The running blocks, innermost last.
     blocks: Vec<Rc<DividedBlock>>,
     savepoints: Vec<BlockSavepoint>,
-    /// The current definitions with the views, and the rows of the views, until a definition.
+    /// The current definitions with the views, and rows by table, until the next definition.
     catalog: Option<Rc<SqlCatalog>>,
     view_rows: BTreeMap<String, Vec<Vec<SqlValue>>>,
-    /// The tables that the running query has taken for empty.
-    assumed_empty: BTreeSet<String>,
+    /// Whether the leader can repeat the running query. Otherwise it sees empty tables.
+    is_repeatable: bool,
+    /// The tables that the running query has read.
+    assumed_tables: BTreeSet<String>,
     /// Whether the running query has read the clock or drawn random bytes.
     is_volatile: Cell<bool>,
     caller: SqlCaller,
@@ -105,7 +108,8 @@ impl<'h> BlockHost<'h> {
             savepoints: Vec::new(),
             catalog: None,
             view_rows: BTreeMap::new(),
-            assumed_empty: BTreeSet::new(),
+            is_repeatable: false,
+            assumed_tables: BTreeSet::new(),
             is_volatile: Cell::new(false),
             caller: SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true },
         }
@@ -218,9 +222,9 @@ impl<'h> BlockHost<'h> {
         self.run_in(&catalog, query, source)
     }
 
-    /// Adds a statement that fails unless the query has the result that it had on empty tables.
+    /// Adds a statement that fails unless the query has the result that it has now.
     fn verify_assumption(&mut self, query: &BlockQuery<'_>, is_repeatable: bool) -> SqlResult<()> {
-        let (tables, variables) = (std::mem::take(&mut self.assumed_empty), query.variables());
+        let (tables, variables) = (std::mem::take(&mut self.assumed_tables), query.variables());
         let condition = if is_repeatable {
             let source = insert_parameters(query.source(), &variables);
             let digest = format!(
@@ -228,7 +232,7 @@ impl<'h> BlockHost<'h> {
             );
             let expected = self.run_query(query, &digest)?.rows.concat();
             let expected = expected.first().map(ToString::to_string).unwrap_or_default();
-            self.assumed_empty.clear();
+            self.assumed_tables.clear();
             format!("({digest}) <> {}", quote_text(&expected))
         } else {
             let tests = tables.iter().map(|table| format!("exists (select 1 from {table})"));
@@ -236,6 +240,23 @@ impl<'h> BlockHost<'h> {
         };
         let statement = format!("if {condition} then {WRONG_ASSUMPTION} end if;");
         self.defer(render_statements(&[statement], &variables))
+    }
+
+    fn sample_rows(&mut self, table: &SqlTable) -> Vec<StoredRow> {
+        let sampler = self.context.as_ref().and_then(|context| context.sampler.as_ref());
+        let Some(sampler) = sampler.filter(|_| self.is_repeatable) else { return Vec::new() };
+        let (definition, fields) = (&table.definition, table.row_type.fields());
+        let parse_row = |row: Vec<Option<String>>| {
+            let texts = row.into_iter().chain(std::iter::repeat(None));
+            let values = texts.zip(fields).map(|(text, (_, field_type))| {
+                text.and_then(|it| SqlValue::parse(&it, field_type).ok()).unwrap_or_default()
+            });
+            values.collect::<Vec<_>>()
+        };
+        let key = quote_key(&(definition.schema.clone(), definition.name.clone()));
+        let rows = self.view_rows.entry(key);
+        let rows = rows.or_insert_with(|| sampler(definition).into_iter().map(parse_row).collect());
+        rows.iter().map(|row| StoredRow { key: "".into(), values: row.clone() }).collect()
     }
 
     fn list_buckets(&self) -> SqlResult<Vec<StoredRow>> {
@@ -266,13 +287,15 @@ impl SqlHost for BlockHost<'_> {
             self.defer_write(query, tokens)?;
             return build_result(None);
         }
+        self.is_repeatable = !is_write && !uses_catalog(tokens);
+        let was_repeatable = self.is_repeatable;
         let result = self.run_query(query, &replace_catalog_names(source));
         if self.is_volatile.take() && self.context.is_none() {
             return Err(require_migration());
         }
-        if !self.assumed_empty.is_empty() {
-            let is_pure = !is_write && !uses_catalog(tokens) && self.effects.len() == effect_count;
-            self.verify_assumption(query, is_pure && result.is_ok())?;
+        if !self.assumed_tables.is_empty() {
+            let is_pure = was_repeatable && self.effects.len() == effect_count && result.is_ok();
+            self.verify_assumption(query, is_pure)?;
         }
         // A missing column of a view is a missing feature, which no handler may hide.
         result.map_err(|error| match error.code.as_str() {
@@ -363,8 +386,10 @@ impl SqlHost for BlockHost<'_> {
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         let (table, name) = (request.table, &request.table.definition.name);
         if !is_catalog_table(table) {
-            self.assumed_empty.insert(quote_key(&(table.definition.schema.clone(), name.clone())));
-            return Ok(ScanPage { rows: Vec::new(), next: None });
+            self.assumed_tables.insert(quote_key(&(table.definition.schema.clone(), name.clone())));
+            let rows = self.sample_rows(table);
+            rows.iter().try_for_each(|row| meter.count_read(SqlValue::count_bytes(&row.values)))?;
+            return Ok(ScanPage { rows, next: None });
         }
         if is_bucket_table(table) {
             return Ok(ScanPage { rows: self.list_buckets()?, next: None });

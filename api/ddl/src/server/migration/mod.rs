@@ -118,7 +118,7 @@ pub struct MigrationSteps {
 }
 
 /// What the planner knows besides the definitions. Planning a script updates it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct MigrationInputs {
     /// The collections that may have rows.
     pub populated: BTreeSet<String>,

@@ -9,6 +9,7 @@ mod definitions;
 mod planning;
 mod records;
 mod runner;
+mod samples;
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
@@ -77,7 +78,7 @@ pub(crate) struct SqlMigrationStatus {
     current: Option<MigrationProgress>,
     /// For `check`, the notices about the definitions.
     notices: Vec<String>,
-    /// For `check`, whether a file rewrites a table, changes buckets or has a block that is planned.
+    /// For `check`, whether a file rewrites a table, changes buckets or has a planned block.
     needs_migration: bool,
     /// For `advance`, the buckets that a `ready` migration still needs.
     #[schema(value_type = Vec<Object>)]
@@ -136,8 +137,8 @@ pub(in crate::routes::admin) async fn change(
     match request {
         SqlMigrationRequest::Check { files } => {
             check_idle(&view)?;
-            let planning = state.clone();
-            let check = move || planning::check_files(&planning, &view, &files);
+            let (planning, reader) = (state.clone(), caller.clone());
+            let check = move || planning::check_files(&planning, &reader, &view, &files);
             (status.notices, status.needs_migration) = run_planner(&state, &caller, check).await?;
         }
         SqlMigrationRequest::Mark { files } => {

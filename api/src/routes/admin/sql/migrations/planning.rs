@@ -1,6 +1,7 @@
 //! Plans migration files, with what is needed to keep access closed and to revert.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use aerodb_ddl::{
     BlockContext, CollectionChange, DefinitionPlan, MigrationInputs, MigrationStep, StepAction,
@@ -15,6 +16,7 @@ use super::super::{builds, changes, stored};
 use super::SqlMigrationFile;
 use super::definitions::{compute_fingerprint, compute_view_fingerprint};
 use super::records::MigrationPlan;
+use aerodb_api_core::caller::Caller;
 use aerodb_api_core::project::ProjectPart;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
@@ -35,10 +37,11 @@ struct SimulatedCluster<'a> {
 /// Plans `files` in order. Returns their warnings, and whether one cannot run as a plain script.
 pub(super) fn check_files(
     state: &ApiState,
-    view: &StateView,
+    caller: &Caller,
+    view: &Arc<StateView>,
     files: &[SqlMigrationFile],
 ) -> Result<(Vec<String>, bool), Problem> {
-    let (mut cluster, mut needs_migration) = (SimulatedCluster::read(state, view)?, false);
+    let (mut cluster, mut needs_migration) = (SimulatedCluster::read(state, caller, view)?, false);
     for file in files {
         let script = cluster.plan_file(file)?.script;
         let mut actions = script.steps.iter().map(|step| &step.action);
@@ -59,10 +62,11 @@ pub(super) fn check_files(
 /// Plans one file on the current state.
 pub(super) fn plan_start(
     state: &ApiState,
-    view: &StateView,
+    caller: &Caller,
+    view: &Arc<StateView>,
     file: &SqlMigrationFile,
 ) -> Result<MigrationPlan, Problem> {
-    let mut cluster = SimulatedCluster::read(state, view)?;
+    let mut cluster = SimulatedCluster::read(state, caller, view)?;
     let before = cluster.catalog.clone();
     let mut plan = cluster.plan_file(file)?;
     let is_move =
@@ -103,7 +107,11 @@ pub(super) fn plan_start(
 }
 
 impl<'a> SimulatedCluster<'a> {
-    fn read(state: &'a ApiState, view: &'a StateView) -> Result<Self, Problem> {
+    fn read(
+        state: &'a ApiState,
+        caller: &Caller,
+        view: &'a Arc<StateView>,
+    ) -> Result<Self, Problem> {
         let mut populated = BTreeSet::new();
         for collection in view.collections() {
             if view.stats(&collection)?.documents > 0 {
@@ -117,6 +125,7 @@ impl<'a> SimulatedCluster<'a> {
             now_micros: state.now_ms().cast_signed() * 1_000,
             seed: rand::random(),
             buckets: buckets.collect(),
+            sampler: Some(super::samples::create_sampler(state, caller, view)),
         };
         let inputs = MigrationInputs { populated, uncertain: BTreeSet::new(), blocks };
         Ok(Self { state, view, catalog: stored::read_catalog(view), inputs, notices: Vec::new() })

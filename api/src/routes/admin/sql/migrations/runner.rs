@@ -79,7 +79,8 @@ impl MigrationRunner<'_> {
         }
         let (ledger, state, planned) =
             (MigrationLedger::read(&view)?, self.state.clone(), file.clone());
-        let plan = move || planning::plan_start(&state, &view, &planned);
+        let caller = self.caller.clone();
+        let plan = move || planning::plan_start(&state, &caller, &view, &planned);
         let plan = run_planner(self.state, self.caller, plan).await?;
         let progress = MigrationProgress {
             version: file.version.clone(),
@@ -159,7 +160,17 @@ impl MigrationRunner<'_> {
                 return self.define(current, "sql_defined", plan_step).await.map(drop);
             }
             StepAction::Run(statements) => {
-                return self.run_statements(run, statements).await;
+                let sql = proto::RunSql { statements, ..Default::default() };
+                let mut texts = sql.statements.iter();
+                let has_inserts =
+                    texts.any(|it| it.get(..6).is_some_and(|it| it.eq_ignore_ascii_case("insert")));
+                if has_inserts || view.sql_schema().can_write(&sql) != Ok(false) {
+                    return self.run_statements(run, sql.statements).await;
+                }
+                // Assertions can read far more rows outside the leader's transaction.
+                let request = SqlRequest { mode: SqlMode::ReadOnly, ..SqlRequest::new(sql) };
+                run_sql(self.state, self.caller, request).await?;
+                return self.submit(run.clone().finish_step().save()?).await;
             }
             StepAction::Write { rows, head, fires_triggers } => {
                 self.write_batch(run, &rows, &head, fires_triggers).await
@@ -205,7 +216,7 @@ impl MigrationRunner<'_> {
         Ok((started, change_catalog(self.state, self.caller, None, set, entry).await?.revision))
     }
 
-    /// Runs the statements of a step in one transaction, or each in its own if that exceeds a limit.
+    /// Runs a step's statements in one transaction, or each alone if that exceeds a limit.
     async fn run_statements(&self, run: &RunState, all: Vec<String>) -> Result<(), Problem> {
         let (mut next, count) = (run.clone(), all.len());
         if run.halvings == 0 {

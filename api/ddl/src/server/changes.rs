@@ -10,14 +10,16 @@ use super::cursor::{advise, exceed, refuse};
 use super::foreign_keys::check_key_targets;
 use super::load::{load_native, load_stored, read_sources};
 use super::model::{
-    DefinitionModel, ModelTable, ObjectKey, StatementOrigin, describe_key, name_collection,
+    API_ROLES, DefinitionModel, ModelTable, ObjectKey, StatementOrigin, describe_key,
+    name_collection,
 };
 use super::reader::DefinitionReader;
 use super::records::{describe_definitions, describe_native, describe_table};
-use super::render::{render_definitions, render_table};
+use super::render::{quote_key, render_definitions, render_table};
 use super::rewrites::{TableVersion, describe_rewrite};
+use super::row_constraints::list_triggered;
 use super::translate::translate_model;
-use super::validate::{bind_expressions, check_storage};
+use super::validate::{bind_expressions, check_storage, run_probe};
 use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog};
 use crate::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 
@@ -63,9 +65,11 @@ pub(super) fn plan_changes(
     mut reader: DefinitionReader,
     is_incremental: bool,
 ) -> Result<DefinitionPlan, DefinitionError> {
-    let wanted = describe_wanted(old, &mut reader)?;
+    let mut wanted = describe_wanted(old, &mut reader)?;
     let plan = translate_model(&reader.model, &wanted.compiled);
     review_notes(&old.plan, &plan, &mut reader)?;
+    let unverified = add_row_constraints(old, &reader.model, &plan, &mut wanted)?;
+    wanted.definitions.closed_access.clone_from(&plan.closed_access);
     let strip = |plan: &CollectionPlan| CollectionPlan { notes: Vec::new(), ..plan.clone() };
     let mut collections = Vec::new();
     for after in &plan.collections {
@@ -86,7 +90,8 @@ pub(super) fn plan_changes(
         {
             let from = TableVersion { model: &old.model, table: old_table, record: old_record };
             let to = TableVersion { model: &reader.model, table, record };
-            change.requires_empty = describe_rewrite(key, from, to, &wanted.compiled);
+            let rewrite = describe_rewrite(key, from, to, &wanted.compiled);
+            change.requires_empty = rewrite.or_else(|| unverified.get(key).cloned());
             let differs =
                 |member: &&str| before.definition.get(*member) != after.definition.get(*member);
             change.is_recreated = ["ids", "id_name"].iter().any(differs);
@@ -132,6 +137,44 @@ pub(super) fn plan_changes(
     })
 }
 
+/// Adds the triggers that enforce constraints to the records. Returns, for each table with a new
+/// one, why it must be empty.
+fn add_row_constraints(
+    old: &StoredState<'_>,
+    model: &DefinitionModel,
+    plan: &ProjectPlan,
+    wanted: &mut WantedState,
+) -> Result<BTreeMap<ObjectKey, String>, DefinitionError> {
+    let mut unverified = BTreeMap::new();
+    for collection in &plan.collections {
+        let Some((key, record)) = wanted.records.get_mut(&collection.name) else { continue };
+        let Some((key, table)) = model.tables.get_key_value(key) else { continue };
+        for constraint in list_triggered(key, table, collection) {
+            let (function, trigger) = constraint.render_trigger();
+            let name = &constraint.index.name;
+            if old.stored.definitions.functions.iter().all(|it| it.source != function.source) {
+                let violation = constraint.render_violation();
+                let query = format!("select 1 from {} where {violation}", quote_key(key));
+                run_probe(&wanted.compiled, &query).map_err(|mut error| {
+                    error.message = format!("constraint {name}: {}", error.message);
+                    error.position = None;
+                    attribute(table.origin)(error)
+                })?;
+                let reason = format!(
+                    "validating constraint {name} requires table {} to be empty, unless a \
+                     migration checks its rows (`aerodb sql --batched`)",
+                    describe_key(key)
+                );
+                unverified.insert(key.clone(), reason);
+            }
+            record.triggers.push(trigger);
+            wanted.definitions.functions.push(function);
+        }
+    }
+    wanted.definitions.functions.sort_by(|a, b| a.source.cmp(&b.source));
+    Ok(unverified)
+}
+
 fn is_same(before: &CollectionPlan, after: &CollectionPlan) -> bool {
     before.definition == after.definition
         && before.indexes == after.indexes
@@ -174,8 +217,7 @@ fn describe_wanted(
     }
     let mut definitions =
         SqlDefinitions { source: render_definitions(model), ..describe_definitions(model) };
-    // The order of functions means nothing, and must not look like a change.
-    definitions.functions.sort_by(|a, b| a.source.cmp(&b.source));
+    // The order of triggers and functions means nothing, and must not look like a change.
     definitions.service_triggers.sort();
     let wanted = WantedState { compiled, records, definitions };
     check_round_trip(old.stored, &wanted)?;
@@ -256,17 +298,31 @@ fn list_table_notices(
         let mut notices = Vec::new();
         let holders = table.grants.iter().chain(table.column_grants.list_holders());
         let roles: BTreeSet<_> = holders.map(|(role, _)| role.as_str()).collect();
-        let roles = roles.into_iter().collect::<Vec<_>>().join(" and ");
+        let (roles, others): (Vec<_>, Vec<_>) =
+            roles.into_iter().partition(|role| API_ROLES.contains(role));
+        if let Some(role) = others.first().filter(|_| !table.has_row_security) {
+            let message = format!(
+                "the grant on table {name} to the role {role} has no effect without row-level \
+                 security; enable it, and create a policy for the role"
+            );
+            notices.push(("warning", message));
+        }
+        if key.0 == "public" && name_collection(key) != key.1 {
+            let collection = name_collection(key);
+            notices.push(("warning", format!("the API serves table {name} as {collection}")));
+        }
+        let roles = roles.join(" and ");
         if key.0 != "public" {
             let message = format!(
-                "table {name} is the collection {}, which only security definer functions, \
-                 operators and the service key can access",
+                "table {name} is the collection {}, which the app's callers can reach only \
+                 through functions, views and policies",
                 name_collection(key)
             );
             notices.push(("notice", message));
         } else if !table.has_row_security && !roles.is_empty() {
             let message = format!(
-                "row-level security is disabled on table {name}, so all its rows are open to {roles}"
+                "row-level security is disabled on table {name}, so all its rows are open to \
+                 {roles}"
             );
             notices.push(("warning", message));
         }
@@ -284,7 +340,7 @@ fn add_routine_notices(old: &StoredState<'_>, wanted: &WantedState, reader: &mut
             let name = function.name().1;
             reader.notify(
                 "warning",
-                format!("function {name} calls {missing}, which does not exist"),
+                format!("function {name} uses {missing}, which is not available"),
             );
         }
     }

@@ -2,12 +2,12 @@
 
 use aerodb_sql::{SqlError, SqlResult};
 
-use super::cursor::{StatementCursor, exceed, refuse};
+use super::cursor::{StatementCursor, exceed};
 use super::model::{IndexKey, ModelCheck, ModelIndex, ObjectKey, choose_name, describe_key};
 use super::reader::{DefinitionReader, report_duplicate_relation, report_missing_relation};
 use super::tables::{USE_COLLECTION_API, read_row_expression};
 use crate::ForeignKey;
-use crate::definitions::tokens::tokenize;
+use crate::definitions::tokens::{TokenKind, tokenize};
 
 /// The constraints and indexes of one table or domain.
 pub(super) const CONSTRAINTS_MAX: usize = 256;
@@ -32,25 +32,111 @@ impl DefinitionReader {
             return Err(SqlError::new("42710", message));
         }
         let reference = if column.is_some() { "references" } else { "foreign key" };
-        match cursor.eat_any(&["primary key", "unique", "check", reference]) {
+        match cursor.eat_any(&["primary key", "unique", "check", "exclude", reference]) {
             Some("check") => self.add_check(cursor, key, name)?,
             Some(kind @ ("primary key" | "unique")) => {
                 self.add_key(cursor, key, (name, column), kind == "primary key")?;
             }
+            Some("exclude") => self.add_exclusion(cursor, key, name)?,
             Some(_) => self.add_foreign_key(cursor, key, (name, column))?,
-            None if cursor.is_at("exclude") => {
-                return Err(cursor.refuse_next("Check for conflicts in a BEFORE trigger."));
-            }
             None => return Err(cursor.refuse_next("Remove this clause.")),
         }
-        // Constraints are checked after each statement, and nothing can defer them.
-        while cursor.eat_any(&["not deferrable", "deferrable", "initially immediate"]).is_some() {}
-        if cursor.is_at("initially deferred") {
-            return Err(cursor.refuse_next("Order the writes so that each statement is valid."));
-        }
+        self.read_timing(cursor, key);
         // Existing rows are always checked against a foreign key.
         cursor.eat("not valid");
         Ok(())
+    }
+
+    /// Constraints are checked after each statement, and nothing can defer them.
+    fn read_timing(&mut self, cursor: &mut StatementCursor<'_>, key: &ObjectKey) {
+        let timings = ["not deferrable", "deferrable", "initially immediate", "initially deferred"];
+        while let Some(timing) = cursor.eat_any(&timings) {
+            if timing == "initially deferred" {
+                let message = format!(
+                    "the deferred constraints of table {} are checked after each statement; order \
+                     the writes so that each one is valid",
+                    describe_key(key)
+                );
+                self.notify("warning", message);
+            }
+        }
+    }
+
+    /// Reads what follows `ALTER` in `ALTER CONSTRAINT`.
+    pub(super) fn alter_constraint(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        cursor.expect("constraint")?;
+        let name = cursor.read_name()?;
+        if !self.edit_table(key, USE_COLLECTION_API)?.has_constraint(&name) {
+            return Err(report_missing_constraint(&name, key));
+        }
+        self.read_timing(cursor, key);
+        Ok(())
+    }
+
+    fn add_exclusion(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        name: Option<String>,
+    ) -> SqlResult<()> {
+        let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
+        let elements = cursor.read_group(|cursor| {
+            let key = read_index_key(cursor)?;
+            cursor.expect("with")?;
+            let operator = cursor.eat_any(&["=", "& &"]);
+            let operator = operator.ok_or_else(|| cursor.reject("the operator = or &&"))?;
+            Ok((key, operator.replace(' ', "")))
+        })?;
+        read_index_options(cursor)?;
+        let condition = cursor.eat("where").then(|| cursor.read_enclosed()).transpose()?;
+        let (keys, operators) = elements.into_iter().unzip();
+        let method = method.unwrap_or_else(|| "btree".to_owned());
+        let index = ModelIndex { keys, operators, method, condition, ..Default::default() };
+        self.add_index(key, name, ModelIndex { is_constraint: true, ..index })
+    }
+
+    /// Adds an index, under a generated name if it has none.
+    fn add_index(
+        &mut self,
+        key: &ObjectKey,
+        name: Option<String>,
+        mut index: ModelIndex,
+    ) -> SqlResult<()> {
+        if index.keys.len() > KEY_COLUMNS_MAX {
+            return Err(exceed("key_columns_max", KEY_COLUMNS_MAX));
+        }
+        index.name = match name {
+            Some(name) => self.claim_index_name(key, name)?,
+            None => self.name_index(key, &index),
+        };
+        let table = self.edit_table(key, USE_INDEX_API)?;
+        index.list_columns().try_for_each(|column| table.require_column(column).map(drop))?;
+        table.indexes.push(ModelIndex { origin: table.origin, ..index });
+        Ok(())
+    }
+
+    /// The name that PostgreSQL generates for an index.
+    pub(super) fn name_index(&self, key: &ObjectKey, index: &ModelIndex) -> String {
+        let name_key = |key: &IndexKey| match &tokenize(&key.source)[..] {
+            _ if !key.is_expression => key.source.clone(),
+            [function, open, .., close]
+                if function.kind == TokenKind::Word && open.is("(") && close.is(")") =>
+            {
+                function.text.clone()
+            }
+            _ => "expr".to_owned(),
+        };
+        let parts: Vec<_> = index.keys.iter().map(name_key).collect();
+        let label = match (index.is_constraint, index.is_unique) {
+            (false, _) => "idx",
+            (true, true) => "key",
+            (true, false) => "excl",
+        };
+        self.choose_relation_name(key, &parts.join("_"), label)
     }
 
     fn check_constraint_count(&mut self, key: &ObjectKey) -> SqlResult<()> {
@@ -76,11 +162,11 @@ impl DefinitionReader {
             let names: std::collections::BTreeSet<_> =
                 tokens.iter().filter_map(|token| token.name()).collect();
             let mut used = table.columns.iter().filter(|it| names.contains(it.name.as_str()));
-            let stem = match (used.next(), used.next()) {
-                (Some(only), None) => format!("{}_{}", key.1, only.name),
-                _ => key.1.clone(),
+            let column = match (used.next(), used.next()) {
+                (Some(only), None) => only.name.as_str(),
+                _ => "",
             };
-            choose_name(&stem, "check", |name| table.has_constraint(name))
+            choose_name(&key.1, column, "check", |name| table.has_constraint(name))
         });
         table.checks.push(ModelCheck { name, expression, is_unvalidated: cursor.eat("not valid") });
         Ok(())
@@ -112,35 +198,34 @@ impl DefinitionReader {
         (mut name, column): (Option<String>, Option<&str>),
         is_primary: bool,
     ) -> SqlResult<()> {
-        read_null_treatment(cursor)?;
+        let mut has_equal_nulls = read_null_treatment(cursor);
         let columns = if cursor.eat("using index") {
             let index = cursor.read_name()?;
-            let columns = self.take_unique_index(key, &index)?;
+            let taken = self.take_unique_index(key, &index)?;
             name.get_or_insert(index);
-            columns
+            has_equal_nulls = taken.has_equal_nulls;
+            taken.keys.into_iter().map(|key| key.source).collect()
         } else {
             self.read_columns(cursor, key, column)?
         };
-        skip_index_options(cursor)?;
-        let name = match name {
-            Some(name) => self.claim_index_name(key, name)?,
-            None if is_primary => self.choose_index_name(key, &key.1, "pkey"),
-            None => self.choose_index_name(key, &format!("{}_{}", key.1, columns.join("_")), "key"),
-        };
-        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        read_index_options(cursor)?;
         if !is_primary {
             let keys = columns.into_iter().map(|source| IndexKey { source, ..Default::default() });
-            table.indexes.push(ModelIndex {
-                name,
+            let index = ModelIndex {
                 keys: keys.collect(),
                 is_unique: true,
+                has_equal_nulls,
                 is_constraint: true,
                 method: "btree".to_owned(),
-                condition: None,
-                origin: table.origin,
-            });
-            return Ok(());
+                ..ModelIndex::default()
+            };
+            return self.add_index(key, name, index);
         }
+        let name = match name {
+            Some(name) => self.claim_index_name(key, name)?,
+            None => self.choose_relation_name(key, "", "pkey"),
+        };
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
         if !table.primary_key.is_empty() {
             let message = format!("multiple primary keys for table \"{}\" are not allowed", key.1);
             return Err(SqlError::new("42P16", message));
@@ -153,8 +238,8 @@ impl DefinitionReader {
         Ok(())
     }
 
-    /// Removes the index of `USING INDEX`, and returns its columns.
-    fn take_unique_index(&mut self, key: &ObjectKey, name: &str) -> SqlResult<Vec<String>> {
+    /// Removes the index of `USING INDEX`, and returns it.
+    fn take_unique_index(&mut self, key: &ObjectKey, name: &str) -> SqlResult<ModelIndex> {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         let Some(at) = table.indexes.iter().position(|index| index.name == name) else {
             return Err(SqlError::new("42704", format!("index \"{name}\" does not exist")));
@@ -166,7 +251,7 @@ impl DefinitionReader {
                 format!("index \"{name}\" cannot back a primary key or unique constraint");
             return Err(SqlError::new("42809", message));
         }
-        Ok(index.keys.into_iter().map(|key| key.source).collect())
+        Ok(index)
     }
 
     fn claim_index_name(&self, table: &ObjectKey, name: String) -> SqlResult<String> {
@@ -178,8 +263,13 @@ impl DefinitionReader {
         }
     }
 
-    pub(super) fn choose_index_name(&self, table: &ObjectKey, stem: &str, label: &str) -> String {
-        choose_name(stem, label, |name| {
+    pub(super) fn choose_relation_name(
+        &self,
+        table: &ObjectKey,
+        columns: &str,
+        label: &str,
+    ) -> String {
+        choose_name(&table.1, columns, label, |name| {
             self.model.has_relation(&(table.0.clone(), name.to_owned()))
                 || self.model.tables.get(table).is_some_and(|it| it.has_constraint(name))
         })
@@ -214,9 +304,9 @@ impl DefinitionReader {
             }
         }
         let table = self.edit_table(key, USE_COLLECTION_API)?;
-        let stem = format!("{}_{}", key.1, columns.join("_"));
-        let name =
-            name.unwrap_or_else(|| choose_name(&stem, "fkey", |it| table.has_constraint(it)));
+        let stem = columns.join("_");
+        let name = name
+            .unwrap_or_else(|| choose_name(&key.1, &stem, "fkey", |it| table.has_constraint(it)));
         let (on_delete, on_update) = (on_delete.to_owned(), on_update.to_owned());
         table.foreign_keys.push(ForeignKey {
             name,
@@ -258,9 +348,12 @@ impl DefinitionReader {
         }
         table.checks.retain(|check| check.name != name);
         table.foreign_keys.retain(|foreign_key| foreign_key.name != name);
-        table.indexes.retain(|index| !index.is_constraint || index.name != name);
+        let indexes =
+            table.indexes.extract_if(.., |it| it.is_constraint && it.name == name).count();
         if table.primary_key_name == name {
             self.drop_primary_key(key, cascades)?;
+        } else if indexes > 0 {
+            self.drop_unique_users(key, &format!("constraint {name}"), cascades)?;
         }
         Ok(())
     }
@@ -279,35 +372,25 @@ impl DefinitionReader {
         self.check_constraint_count(&key)?;
         let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
         let keys = cursor.read_group(read_index_key)?;
-        if keys.len() > KEY_COLUMNS_MAX {
-            return Err(exceed("key_columns_max", KEY_COLUMNS_MAX));
-        }
-        skip_index_options(cursor)?;
+        let has_equal_nulls = read_index_options(cursor)?;
         let condition = cursor.eat("where").then(|| cursor.read_expression(&[])).transpose()?;
-        let name = match name.map(|name| self.claim_index_name(&key, name)) {
-            Some(Ok(name)) => name,
-            Some(Err(error)) => return self.fail_unless(is_optional, error),
-            None => {
-                let parts =
-                    keys.iter().map(|it| if it.is_expression { "expr" } else { &it.source });
-                let stem = format!("{}_{}", key.1, parts.collect::<Vec<_>>().join("_"));
-                self.choose_index_name(&key, &stem, "idx")
-            }
-        };
-        let table = self.edit_table(&key, USE_INDEX_API)?;
-        for column in keys.iter().filter(|it| !it.is_expression) {
-            table.require_column(&column.source)?;
+        let method = method.unwrap_or_else(|| "btree".to_owned());
+        let index = ModelIndex { keys, is_unique, method, condition, ..Default::default() };
+        match self.add_index(&key, name, ModelIndex { has_equal_nulls, ..index }) {
+            Err(error) if error.code == "42P07" => self.fail_unless(is_optional, error),
+            result => result,
         }
-        let (method, origin) = (method.unwrap_or_else(|| "btree".to_owned()), table.origin);
-        let is_constraint = false;
-        let index = ModelIndex { name, keys, is_unique, is_constraint, method, condition, origin };
-        table.indexes.push(index);
-        Ok(())
     }
 
-    pub(super) fn drop_index(&mut self, key: &ObjectKey, is_optional: bool) -> SqlResult<()> {
+    pub(super) fn drop_index(
+        &mut self,
+        key: &ObjectKey,
+        is_optional: bool,
+        cascades: bool,
+    ) -> SqlResult<()> {
         let mut tables = self.model.tables.iter_mut();
-        let Some((_, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1)) else {
+        let Some((owner, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1))
+        else {
             let mut error = report_missing_relation(key);
             error.code = "42704".to_owned();
             return self.fail_unless(is_optional, error);
@@ -318,7 +401,8 @@ impl DefinitionReader {
         }
         table.indexes.retain(|index| index.name != key.1);
         table.origin = self.origin;
-        Ok(())
+        let owner = owner.clone();
+        self.drop_unique_users(&owner, &format!("index {}", key.1), cascades)
     }
 }
 
@@ -346,32 +430,29 @@ fn read_index_key(cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
     }
     let mut operator_class = String::new();
     // Collations, operator classes and the order of nulls only decide which queries use the index.
-    if ![",", ")", "asc", "desc", "nulls"].iter().any(|word| cursor.is_at(word)) {
+    if ![",", ")", "asc", "desc", "nulls", "with"].iter().any(|word| cursor.is_at(word)) {
         operator_class = cursor.read_key()?.1;
+        cursor.is_at("(").then(|| cursor.take_group()).transpose()?;
     }
     let is_descending = cursor.eat_any(&["asc", "desc"]) == Some("desc");
     cursor.eat_any(&["nulls first", "nulls last"]);
     Ok(IndexKey { source, is_expression, is_descending, operator_class })
 }
 
-fn read_null_treatment(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-    if cursor.is_at("nulls not distinct") {
-        let alternative = "Make the columns NOT NULL, with a default that stands for no value.";
-        return Err(cursor.locate(refuse("NULLS NOT DISTINCT", alternative)));
-    }
-    cursor.eat("nulls distinct");
-    Ok(())
+/// Returns whether nulls are equal to each other.
+fn read_null_treatment(cursor: &mut StatementCursor<'_>) -> bool {
+    cursor.eat_any(&["nulls not distinct", "nulls distinct"]) == Some("nulls not distinct")
 }
 
-/// Skips the options that only tune PostgreSQL.
-fn skip_index_options(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+/// Skips the options that only tune PostgreSQL. Returns whether nulls are equal to each other.
+fn read_index_options(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
     if cursor.eat("include") {
         cursor.take_group()?;
     }
-    read_null_treatment(cursor)?;
+    let has_equal_nulls = read_null_treatment(cursor);
     if cursor.eat("with") {
         cursor.take_group()?;
     }
-    cursor.eat("tablespace pg_default");
-    Ok(())
+    cursor.eat_any(&["tablespace pg_default", "using index tablespace pg_default"]);
+    Ok(has_equal_nulls)
 }

@@ -4,19 +4,30 @@ use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, advise};
 use super::model::{ObjectKey, ValueSource, describe_key, mentions, name_collection};
+use super::query_names::QueryNames;
 use super::reader::{DefinitionReader, refuse_object, report_missing_relation};
 use super::routines::find_signature;
 use super::tables::USE_COLLECTION_API;
 use super::types::report_missing_type;
-use crate::PolicyStatement;
 use crate::definitions::tokens::{TokenCursor, tokenize};
+use crate::{ForeignKey, PolicyStatement};
 
 impl DefinitionReader {
     pub(super) fn drop_objects(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         if cursor.is_at("trigger") {
             return self.define_routine(cursor);
         }
-        if cursor.eat("function") {
+        if cursor.eat_any(&["role", "user"]).is_some() {
+            return self.drop_roles(cursor);
+        }
+        // None of these is stored.
+        if cursor.eat_any(&["publication", "statistics", "event trigger if exists"]).is_some()
+            || cursor.eat_any(&["materialized view if exists", "rule if exists"]).is_some()
+        {
+            cursor.take_until(&[]);
+            return Ok(());
+        }
+        if cursor.eat_any(&["function", "procedure"]).is_some() {
             let cascades = cursor.tokens.0.last().is_some_and(|last| last.is("cascade"));
             cursor.tokens = TokenCursor(&[]);
             return self.drop_functions(cursor.text, cascades);
@@ -52,9 +63,10 @@ impl DefinitionReader {
                 "sequence" => self.drop_sequence(key, is_optional, cascades)?,
                 "schema" => self.drop_schema(&key.1, is_optional, cascades)?,
                 "extension" => {
-                    self.notify("notice", "built-in functions stay available".to_owned())
+                    self.model.extensions.remove(&key.1);
+                    self.notify("notice", "built-in functions stay available".to_owned());
                 }
-                _ => self.drop_index(key, is_optional)?,
+                _ => self.drop_index(key, is_optional, cascades)?,
             }
         }
         Ok(())
@@ -88,6 +100,7 @@ impl DefinitionReader {
         let (objects, mut removed) = (("storage".to_owned(), "objects".to_owned()), Vec::new());
         let mut bytes = 0;
         let tables = self.model.tables.iter_mut().map(|(key, table)| (key, &mut table.policies));
+        let tables = tables.chain(&mut self.model.service_policies);
         for (key, policies) in tables.chain([(&objects, &mut self.model.file_policies)]) {
             let depends = |policy: &mut PolicyStatement| {
                 policy.using.iter().chain(&policy.check).any(|condition| {
@@ -102,11 +115,16 @@ impl DefinitionReader {
         self.spend(bytes / 128).map(|()| removed)
     }
 
-    /// Removes the foreign keys that reference a table, and describes them.
-    fn remove_references(&mut self, target: &ObjectKey) -> Vec<String> {
+    /// Removes the dependent ones of the foreign keys that reference a table, and describes them.
+    fn remove_references(
+        &mut self,
+        target: &ObjectKey,
+        is_dependent: impl Fn(&ForeignKey) -> bool,
+    ) -> Vec<String> {
         let mut removed = Vec::new();
         for (key, table) in &mut self.model.tables {
-            let dependents = table.foreign_keys.extract_if(.., |it| it.table == *target);
+            let dependents =
+                table.foreign_keys.extract_if(.., |it| it.table == *target && is_dependent(it));
             removed
                 .extend(dependents.map(|it| format!("constraint {} on table {}", it.name, key.1)));
         }
@@ -134,7 +152,7 @@ impl DefinitionReader {
             dropped.push(key);
         }
         for key in dropped {
-            let mut dependents = self.remove_references(key);
+            let mut dependents = self.remove_references(key, |_| true);
             dependents.extend(self.remove_policies(|_, condition| reads_table(condition, key))?);
             dependents.extend(self.remove_broken_views(&key.1)?);
             dependents.extend(self.remove_broken_functions(&key.1)?);
@@ -145,11 +163,27 @@ impl DefinitionReader {
 
     pub(super) fn drop_primary_key(&mut self, key: &ObjectKey, cascades: bool) -> SqlResult<()> {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
-        table.primary_key.clear();
+        let columns = std::mem::take(&mut table.primary_key);
         let object = format!("constraint {}", std::mem::take(&mut table.primary_key_name));
         self.is_stale = true;
-        let dependents = self.remove_references(key);
+        let dependents =
+            self.remove_references(key, |it| it.referred.is_empty() || it.referred == columns);
         self.report_dependents(&object, dependents, cascades)
+    }
+
+    /// Removes the foreign keys that needed the dropped unique index or constraint `name`.
+    pub(super) fn drop_unique_users(
+        &mut self,
+        key: &ObjectKey,
+        name: &str,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        let Some(table) = self.model.tables.get(key).cloned() else { return Ok(()) };
+        self.spend(table.columns.len())?;
+        let dependents = self.remove_references(key, |it| {
+            !it.referred.is_empty() && !super::foreign_keys::is_unique(&table, &it.referred)
+        });
+        self.report_dependents(name, dependents, cascades)
     }
 
     pub(super) fn drop_column(
@@ -169,6 +203,10 @@ impl DefinitionReader {
     fn remove_column(&mut self, key: &ObjectKey, name: &str, cascades: bool) -> SqlResult<()> {
         self.spend(self.measure_model())?;
         let object = format!("column {name} of table {}", describe_key(key));
+        let holders = self.list_column_holders(name);
+        let mut dependents = self.remove_column_triggers(key, name)?;
+        dependents
+            .extend(self.remove_references(key, |it| it.referred.iter().any(|it| it == name)));
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         table.columns.retain(|column| column.name != name);
         table.column_grants.rename_column(name, None);
@@ -184,23 +222,25 @@ impl DefinitionReader {
         let generated = table.columns.iter().filter(|column| {
             matches!(&column.source, ValueSource::Generated(source) if mentions(source, name))
         });
-        let mut blockers: Vec<_> = generated.map(|it| format!("column {}", it.name)).collect();
+        let generated: Vec<_> = generated.map(|column| column.name.clone()).collect();
         if table.primary_key.iter().any(|column| column == name) {
             self.drop_primary_key(key, cascades)?;
         }
         self.drop_owned_sequences(key, Some(name));
         self.is_stale = true;
-        let has_name =
-            |condition: TokenCursor<'_>| condition.0.iter().any(|token| token.name() == Some(name));
-        let mut dependents = self.remove_policies(|table, condition| {
-            table == key && has_name(condition) && !condition.contains("from")
-        })?;
+        let reads_column = |table: &ObjectKey, condition: TokenCursor<'_>, is_certain: bool| {
+            let names = QueryNames::read(condition.0, Some(table));
+            let uses = names.find_columns(name, |table| holders.get(table).copied());
+            uses.iter()
+                .any(|it| it.relation.key.as_ref() == Some(key) && it.is_certain == is_certain)
+        };
+        dependents.extend(generated.iter().map(|name| format!("column {name}")));
+        dependents.extend(self.remove_policies(|table, it| reads_column(table, it, true))?);
         dependents.extend(self.remove_broken_views(name)?);
         self.report_dependents(&object, dependents, cascades)?;
-        // In a subquery, the name may be another table's column, so `CASCADE` must not guess.
-        blockers.extend(self.remove_policies(|table, condition| {
-            has_name(condition) && (table == key || reads_table(condition, key))
-        })?);
+        generated.iter().try_for_each(|name| self.remove_column(key, name, true))?;
+        // The name may be another relation's column, so `CASCADE` must not guess.
+        let blockers = self.remove_policies(|table, it| reads_column(table, it, false))?;
         self.report_dependents(&object, blockers, false)
     }
 
@@ -235,7 +275,8 @@ impl DefinitionReader {
         if let Err(error) = self.require_known_schema(name) {
             return self.fail_unless(is_optional, error);
         }
-        if !self.model.schemas.remove(name) {
+        self.is_public_dropped |= name == "public";
+        if !self.model.schemas.remove(name) && name != "public" {
             return Err(SqlError::new("42501", format!("schema {name} cannot be dropped")));
         }
         let functions = self.compile()?.catalog().functions().filter(|it| it.name().0 == name);
@@ -270,5 +311,5 @@ impl DefinitionReader {
 }
 
 fn reads_table(condition: TokenCursor<'_>, key: &ObjectKey) -> bool {
-    condition.read_tables().any(|table| table.resolve() == *key)
+    QueryNames::read(condition.0, None).relations.iter().any(|it| it.key.as_ref() == Some(key))
 }

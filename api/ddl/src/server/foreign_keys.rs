@@ -138,7 +138,7 @@ fn check_key_target(
 }
 
 /// Whether the primary key or a unique index has exactly these columns, in any order.
-fn is_unique(table: &ModelTable, columns: &[String]) -> bool {
+pub(super) fn is_unique(table: &ModelTable, columns: &[String]) -> bool {
     let is_same =
         |key: Vec<&String>| key.len() == columns.len() && key.iter().all(|it| columns.contains(it));
     is_same(table.primary_key.iter().collect())

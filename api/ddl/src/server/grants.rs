@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use aerodb_sql::{SqlError, SqlResult};
 
-use super::cursor::{StatementCursor, exceed, refuse};
+use super::cursor::{StatementCursor, exceed};
 use super::model::{API_ROLES, ModelTable, ObjectKey, is_key};
 use super::reader::{DefinitionReader, report_missing_relation};
+use super::roles::{is_internal_role, read_membership};
 use crate::ROW_OPERATIONS;
 use crate::definitions::names::is_app_schema;
 use crate::tables::COLUMN_OPERATIONS;
@@ -15,7 +16,7 @@ use crate::tables::COLUMN_OPERATIONS;
 const ROLES_MAX: usize = 64;
 pub(super) const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced: the \
     service key keeps its access to all tables, functions and schemas";
-const PRIVILEGES: [&str; 13] = [
+const PRIVILEGES: [&str; 16] = [
     "all privileges",
     "all",
     "select",
@@ -29,6 +30,9 @@ const PRIVILEGES: [&str; 13] = [
     "usage",
     "create",
     "execute",
+    "connect",
+    "temporary",
+    "temp",
 ];
 
 /// The privileges and roles of a statement.
@@ -69,10 +73,7 @@ impl PrivilegeChange {
     fn read_grantees(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         cursor.expect(if self.is_granted { "to" } else { "from" })?;
         self.roles = read_roles(cursor)?;
-        self.roles.retain(|role| {
-            !role.starts_with("supabase_")
-                && !["postgres", "authenticator", "dashboard_user"].contains(&role.as_str())
-        });
+        self.roles.retain(|role| !is_internal_role(role));
         cursor.eat_any(&["with grant option", "cascade", "restrict"]);
         Ok(())
     }
@@ -131,14 +132,26 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         is_granted: bool,
     ) -> SqlResult<()> {
+        if !cursor.tokens.contains("on") {
+            return read_membership(cursor, is_granted);
+        }
         let mut change = PrivilegeChange::read(cursor, is_granted)?;
         if !is_granted && cursor.tokens.0.iter().any(|token| token.name() == Some("service_role")) {
             self.warn_of_service_role();
         }
-        if ["function", "routine", "all functions", "all routines"]
-            .iter()
-            .any(|it| cursor.is_at(it))
-        {
+        let mut routine = *cursor;
+        if routine.eat_any(&["function", "procedure", "routine"]).is_some() {
+            // Every role can execute the built-in functions that SQL may call at all.
+            if is_granted
+                && !is_app_schema(&routine.read_key()?.0)
+                && !routine.tokens.contains(") ,")
+            {
+                cursor.take_until(&[]);
+                return Ok(());
+            }
+            return self.define_routine(cursor);
+        }
+        if routine.eat_any(&["all functions", "all procedures", "all routines"]).is_some() {
             return self.define_routine(cursor);
         }
         let kinds = [
@@ -161,14 +174,14 @@ impl DefinitionReader {
         if kind == "database" {
             return Ok(());
         }
+        self.skip_service_objects(&mut objects, kind.ends_with("schema"), &change)?;
         if kind.ends_with("schema") {
             objects.iter().try_for_each(|(_, schema)| self.require_known_schema(schema))?;
         }
         match kind {
             "schema" => return self.change_schema_usage(&objects, &change),
             "all tables in schema" => {
-                objects =
-                    [self.list_tables(&objects, &change)?, self.list_views(&objects)].concat();
+                objects = [self.list_tables(&objects), self.list_views(&objects)].concat();
             }
             // The statement names only Supabase's internal roles, and often its internal tables.
             "table" if change.roles.is_empty() => return Ok(()),
@@ -193,13 +206,40 @@ impl DefinitionReader {
         let entries = grants.len() + change.columns.len() * (1 + change.roles.len());
         self.spend(objects.len() * (1 + entries) / 8)?;
         self.change_view_privileges(&mut objects, &grants, is_granted, !change.columns.is_empty())?;
-        // Callers already have every privilege on files, subject to policies.
-        for key in objects.iter().filter(|key| !is_granted || !is_key(key, "storage", "objects")) {
+        for key in &objects {
             let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;
             change.apply(&mut table.grants, grants.iter().cloned());
             change.apply_to_columns(table)?;
         }
         Ok(())
+    }
+
+    /// Removes Supabase's own schemas or their tables from `objects`. Their privileges are fixed:
+    /// callers have all of them on files, subject to policies, and none on other tables.
+    fn skip_service_objects(
+        &mut self,
+        objects: &mut Vec<ObjectKey>,
+        are_schemas: bool,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        let names_callers = change.roles.iter().any(|role| role != "service_role");
+        let skipped =
+            objects.extract_if(.., |it| !is_app_schema(if are_schemas { &it.1 } else { &it.0 }));
+        for key in skipped.collect::<Vec<_>>().iter().filter(|_| names_callers) {
+            let is_files = is_key(key, "storage", "objects") || are_schemas && key.1 == "storage";
+            if is_files && !change.is_granted {
+                // Their owner granted them, so the same statement revokes nothing in Supabase.
+                let message = "no privileges on storage were revoked; control access with policies";
+                self.notify("warning", message.to_owned());
+            } else if !is_files && change.is_granted && !are_schemas {
+                let message = format!(
+                    "no privileges on {}.{} were granted; read it in a security definer function",
+                    key.0, key.1
+                );
+                self.notify("warning", message);
+            }
+        }
+        self.spend(objects.len() / 8)
     }
 
     fn warn_of_service_role(&mut self) {
@@ -223,25 +263,12 @@ impl DefinitionReader {
     }
 
     /// The tables of `ALL TABLES IN SCHEMA`.
-    fn list_tables(
-        &mut self,
-        schemas: &[ObjectKey],
-        change: &PrivilegeChange,
-    ) -> SqlResult<Vec<ObjectKey>> {
+    fn list_tables(&mut self, schemas: &[ObjectKey]) -> Vec<ObjectKey> {
         let schemas: BTreeSet<_> = schemas.iter().map(|(_, schema)| schema.as_str()).collect();
-        if !change.roles.is_empty() {
-            schemas.iter().try_for_each(|schema| self.require_own_schema(schema))?;
-        }
         if schemas.contains("public") {
             self.warn_of_native_collections();
         }
-        Ok(self
-            .model
-            .tables
-            .keys()
-            .filter(|key| schemas.contains(key.0.as_str()))
-            .cloned()
-            .collect())
+        self.model.tables.keys().filter(|key| schemas.contains(key.0.as_str())).cloned().collect()
     }
 
     fn change_schema_usage(
@@ -251,17 +278,14 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         self.spend(schemas.len() * change.roles.len())?;
         for (_, schema) in schemas.iter().filter(|_| change.includes("usage")) {
-            if !is_app_schema(schema) && !change.is_granted && !change.roles.is_empty() {
-                self.require_own_schema(schema)?;
-            } else if is_app_schema(schema) {
-                let roles = change.roles.iter().filter(|role| *role != "service_role");
-                let usage = roles.map(|role| (schema.clone(), role.clone()));
-                change.apply(&mut self.model.schema_usage, usage);
-                if schema == "public" && !change.is_granted {
-                    self.warn_of_native_collections();
-                }
+            let roles = change.roles.iter().filter(|role| *role != "service_role");
+            change
+                .apply(&mut self.model.schema_usage, roles.map(|it| (schema.clone(), it.clone())));
+            if schema == "public" && !change.is_granted {
+                self.warn_of_native_collections();
             }
         }
+        self.is_stale = true;
         Ok(())
     }
 
@@ -290,9 +314,11 @@ impl DefinitionReader {
             self.warn_of_service_role();
         }
         // A table's or function's file resets these roles, and so cannot depend on the defaults.
-        if let Some(role) = change.roles.iter().find(|role| !API_ROLES.contains(&role.as_str())) {
-            let what = format!("a default privilege for the role {role}");
-            return Err(refuse(&what, "Grant on each object."));
+        let others = change.roles.extract_if(.., |role| !API_ROLES.contains(&role.as_str()));
+        for role in others.filter(|_| verb == "grant").collect::<Vec<_>>() {
+            let message =
+                format!("default privileges for {role} have no effect; grant each object");
+            self.notify("warning", message);
         }
         let grants = match kind {
             "tables" => change.list_table_grants(),

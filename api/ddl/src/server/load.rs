@@ -4,6 +4,7 @@ use super::cursor::refuse;
 use super::model::{DefinitionModel, name_collection};
 use super::reader::DefinitionReader;
 use super::render::render_table_head;
+use super::row_constraints::is_generated;
 use super::script::{ScriptStatement, classify_script};
 use super::{DefinitionError, SqlFile, StoredCatalog, StoredCollection};
 use crate::definitions::tokens::{TokenCursor, tokenize};
@@ -81,7 +82,7 @@ fn is_schema_wide(statement: &ScriptStatement<'_>) -> bool {
 fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
     let (verb, object) = statement.command.split_once(' ').unwrap_or((&statement.command, ""));
     match (verb, object) {
-        (_, "SCHEMA" | "EXTENSION") => 0,
+        (_, "SCHEMA" | "EXTENSION" | "ROLE") => 0,
         (_, "DEFAULT PRIVILEGES") => 1,
         (_, "TYPE") | ("DO", _) => 2,
         (_, "DOMAIN") => 3,
@@ -89,7 +90,7 @@ fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
         ("CREATE" | "DROP", "SEQUENCE") => 5,
         (_, "TABLE" | "INDEX") => 6,
         (_, "SEQUENCE") => 7,
-        ("CREATE" | "DROP", "FUNCTION" | "VIEW") => 8,
+        ("CREATE" | "DROP", "FUNCTION" | "PROCEDURE" | "VIEW") => 8,
         ("GRANT" | "REVOKE", _) if is_schema_wide(statement) => 9,
         _ => 10,
     }
@@ -123,11 +124,13 @@ pub(super) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, Def
         } else if !table.columns.is_empty() {
             continue;
         }
-        model.triggers.insert(collection.name.clone(), table.triggers.clone());
+        let triggers = table.triggers.iter().filter(|source| !is_generated(source));
+        model.triggers.insert(collection.name.clone(), triggers.cloned().collect());
     }
     let views = stored.definitions.views.iter();
     model.views = views.map(|it| ((it.schema.clone(), it.name.clone()), it.clone())).collect();
     model.functions.clone_from(&stored.definitions.functions);
+    model.functions.retain(|function| !is_generated(&function.source));
     model.service_triggers.clone_from(&stored.definitions.service_triggers);
     let mut model = read_sources(model, &files)?;
     for table in model.tables.values_mut() {

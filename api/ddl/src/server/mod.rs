@@ -10,6 +10,7 @@ mod changes;
 mod column_grants;
 mod constraints;
 mod cursor;
+mod dependents;
 mod drops;
 mod foreign_keys;
 mod grants;
@@ -17,21 +18,27 @@ mod load;
 mod migration;
 mod model;
 mod policies;
+mod query_names;
 mod reader;
 mod records;
 mod renames;
 mod render;
 mod restrictions;
 mod rewrites;
+mod roles;
 mod routines;
+mod row_constraints;
 mod script;
 mod search_indexes;
 mod sequences;
+mod table_copies;
 mod table_renames;
 mod tables;
 #[cfg(test)]
 mod tests;
 mod translate;
+mod triggers;
+mod type_changes;
 mod types;
 mod validate;
 mod views;
@@ -42,9 +49,10 @@ use aerodb_proto::{SqlDefinitions, SqlNotice, SqlTableSchema};
 use aerodb_sql::{SqlError, SqlResult, contain_panics};
 use serde_json::Value;
 
+pub use blocks::{BlockContext, RowSampler};
 pub use migration::{
-    MigrationBucket, MigrationStep, MigrationSteps, PlanReviewer, RowSelection, StepAction,
-    TemporaryColumn, list_write_targets, plan_migration,
+    MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer, RowSelection,
+    StepAction, TemporaryColumn, list_write_targets, plan_migration,
 };
 pub use render::{render_definitions_file, render_table_file};
 pub use restrictions::{CreatedObjects, list_early_restrictions};

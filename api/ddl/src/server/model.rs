@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_proto::{SqlFunctionSource, SqlViewSource};
 use aerodb_sql::{SqlError, SqlResult};
 
+use crate::definitions::names::free_name;
 use crate::definitions::tokens::tokenize;
 use crate::{ForeignKey, PolicyStatement, ROW_OPERATIONS};
 
@@ -24,6 +25,9 @@ pub(super) type DefaultPrivilege = (String, String, &'static str);
 pub(super) struct DefinitionModel {
     /// The schemas besides `public`.
     pub(super) schemas: BTreeSet<String>,
+    /// The extensions and roles that statements have created.
+    pub(super) extensions: BTreeSet<String>,
+    pub(super) roles: BTreeSet<String>,
     /// Pairs of a schema and a role with `USAGE` on it.
     pub(super) schema_usage: BTreeSet<(String, String)>,
     pub(super) default_privileges: BTreeSet<DefaultPrivilege>,
@@ -38,6 +42,8 @@ pub(super) struct DefinitionModel {
     pub(super) native_collections: BTreeMap<String, bool>,
     /// The policies of `storage.objects`.
     pub(super) file_policies: Vec<PolicyStatement>,
+    /// The policies of Supabase's other tables, which are recorded but open nothing.
+    pub(super) service_policies: BTreeMap<ObjectKey, Vec<PolicyStatement>>,
     pub(super) functions: Vec<SqlFunctionSource>,
     /// `CREATE TRIGGER` statements by collection.
     pub(super) triggers: BTreeMap<String, Vec<String>>,
@@ -129,7 +135,11 @@ pub(super) struct ModelIndex {
     pub(super) name: String,
     pub(super) keys: Vec<IndexKey>,
     pub(super) is_unique: bool,
-    /// It belongs to a `UNIQUE` constraint.
+    /// `NULLS NOT DISTINCT`.
+    pub(super) has_equal_nulls: bool,
+    /// The operator of each key, if it belongs to an `EXCLUDE` constraint.
+    pub(super) operators: Vec<String>,
+    /// It belongs to a `UNIQUE` or `EXCLUDE` constraint.
     pub(super) is_constraint: bool,
     pub(super) method: String,
     pub(super) condition: Option<String>,
@@ -226,6 +236,17 @@ impl ValueSource {
     }
 }
 
+impl ModelIndex {
+    /// The keys that are plain columns.
+    pub(super) fn list_columns(&self) -> impl Iterator<Item = &str> {
+        self.keys.iter().filter(|key| !key.is_expression).map(|key| key.source.as_str())
+    }
+
+    pub(super) fn restricts_rows(&self) -> bool {
+        self.is_unique || !self.operators.is_empty()
+    }
+}
+
 impl ModelTable {
     pub(super) fn find_column(&self, name: &str) -> Option<&ModelColumn> {
         self.columns.iter().find(|column| column.name == name)
@@ -250,7 +271,8 @@ impl ModelTable {
 
 /// The collection of a table.
 pub(super) fn name_collection((schema, name): &ObjectKey) -> String {
-    if schema == "public" { name.clone() } else { format!("{schema}_{name}") }
+    let name = if schema == "public" { name.clone() } else { format!("{schema}_{name}") };
+    free_name(&name, |_| false)
 }
 
 /// A name as messages show it.
@@ -272,13 +294,22 @@ pub(super) fn truncate_name(name: &str, reserved_bytes: usize) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX - reserved_bytes)]
 }
 
-/// A name like those that PostgreSQL generates, such as `todos_title_key1`.
-pub(super) fn choose_name(stem: &str, label: &str, is_taken: impl Fn(&str) -> bool) -> String {
-    let suffixes = (0_u32..).map(|number| match number {
-        0 => format!("_{label}"),
-        _ => format!("_{label}{number}"),
+/// The name that PostgreSQL generates, such as `todos_title_key1`. `columns` can be empty. If the
+/// name is too long, the longer one of its two parts is shortened.
+pub(super) fn choose_name(
+    table: &str,
+    columns: &str,
+    label: &str,
+    is_taken: impl Fn(&str) -> bool,
+) -> String {
+    let mut names = (0_u32..).map(|number| {
+        let label = if number == 0 { label.to_owned() } else { format!("{label}{number}") };
+        let room = NAME_BYTES_MAX - label.len() - 1 - usize::from(!columns.is_empty());
+        let first = table.len().min(room.div_ceil(2).max(room.saturating_sub(columns.len())));
+        let columns = &columns[..columns.floor_char_boundary(room - first)];
+        let parts = [&table[..table.floor_char_boundary(first)], columns, &label];
+        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("_")
     });
-    let mut names = suffixes.map(|end| format!("{}{end}", truncate_name(stem, end.len())));
     names.find(|name| !is_taken(name)).unwrap_or_default()
 }
 

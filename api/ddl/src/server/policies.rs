@@ -7,6 +7,7 @@ use super::grants::read_roles;
 use super::model::{ObjectKey, describe_key, format_origin, is_key};
 use super::reader::DefinitionReader;
 use crate::PolicyStatement;
+use crate::definitions::names::is_app_schema;
 
 /// The SQL policies of one table. The translation limits the native policies that they become.
 const TABLE_POLICIES_MAX: usize = 256;
@@ -15,6 +16,9 @@ impl DefinitionReader {
     fn edit_policies(&mut self, key: &ObjectKey) -> SqlResult<&mut Vec<PolicyStatement>> {
         if is_key(key, "storage", "objects") {
             return Ok(&mut self.model.file_policies);
+        }
+        if !is_app_schema(&key.0) {
+            return Ok(self.model.service_policies.entry(key.clone()).or_default());
         }
         let alternative = "Use `aerodb policy`, or /admin/collections/NAME/policies.";
         Ok(&mut self.edit_table(key, alternative)?.policies)
@@ -43,6 +47,15 @@ impl DefinitionReader {
             return Err(exceed("table_policies_max", TABLE_POLICIES_MAX));
         }
         policies.push(policy);
+        if self.model.service_policies.contains_key(&key) {
+            let alternative = if is_key(&key, "realtime", "messages") {
+                "control private channels with policies on the collection _messages"
+            } else {
+                "only operators and the service key can use that table"
+            };
+            let message = format!("policies on {} open nothing: {alternative}", describe_key(&key));
+            self.notify("warning", message);
+        }
         Ok(())
     }
 
@@ -64,7 +77,7 @@ impl DefinitionReader {
     pub(super) fn drop_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (is_optional, (name, key)) = (cursor.eat("if exists"), read_policy_name(cursor)?);
         cursor.read_cascade();
-        let dropped = if is_optional && !self.has_table(&key) {
+        let dropped = if is_optional && !self.has_table(&key) && is_app_schema(&key.0) {
             None
         } else {
             self.edit_policies(&key)?.extract_if(.., |policy| policy.name == name).next()

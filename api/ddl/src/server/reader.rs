@@ -2,10 +2,11 @@
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::SqlNotice;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, is_tuning_setting};
 
 use super::cursor::{StatementCursor, advise, exceed, refuse};
 use super::model::{DefinitionModel, ModelTable, ObjectKey, StatementOrigin, describe_key, is_key};
+use super::roles::read_stored_setting;
 use super::script::{
     START, advance_position, clears_search_path, find_definition_block, shift_error,
 };
@@ -20,19 +21,21 @@ const DEFINITION_STEPS_MAX: usize = 5_000_000;
 const NOTICES_MAX: usize = 200;
 
 /// Settings that cannot change what a definition means.
-const INERT_SETTINGS: [&str; 11] = [
+const INERT_SETTINGS: [&str; 8] = [
     "check_function_bodies",
-    "client_min_messages",
     "default_table_access_method",
     "default_tablespace",
     "default_with_oids",
     "idle_in_transaction_session_timeout",
-    "lock_timeout",
     "row_security",
-    "statement_timeout",
     "transaction_timeout",
     "xmloption",
 ];
+/// Further extensions that do nothing until SQL names their functions or types, which fails.
+const ABSENT_EXTENSIONS: &str = "autoinc cube dblink earthdistance fuzzystrmatch hstore hypopg \
+    index_advisor insert_username intarray ltree pg_hashids pg_jsonschema pg_prewarm pg_repack \
+    pg_stat_monitor pg_tle pgaudit pgmq pgroonga pgtap plpgsql_check postgis postgres_fdw rum \
+    tablefunc tsm_system_rows wrappers";
 const BUILT_IN_EXTENSIONS: [&str; 7] =
     ["citext", "moddatetime", "pg_net", "pgcrypto", "plpgsql", "uuid-ossp", "vector"];
 /// Dumps and migrations create these whether or not the app uses them. They do nothing until SQL
@@ -49,18 +52,6 @@ const INERT_EXTENSIONS: [&str; 11] = [
     "pgsodium",
     "supabase_vault",
     "unaccent",
-];
-/// The exception names that a definition block can ignore.
-pub(super) const CONDITIONS: [(&str, &str); 9] = [
-    ("duplicate_column", "42701"),
-    ("duplicate_function", "42723"),
-    ("duplicate_object", "42710"),
-    ("duplicate_schema", "42P06"),
-    ("duplicate_table", "42P07"),
-    ("undefined_column", "42703"),
-    ("undefined_function", "42883"),
-    ("undefined_object", "42704"),
-    ("undefined_table", "42P01"),
 ];
 
 pub(super) struct DefinitionReader {
@@ -79,6 +70,8 @@ pub(super) struct DefinitionReader {
     pub(super) dropped_sequences: Vec<ObjectKey>,
     /// The former collections of renamed tables.
     pub(super) renamed_collections: Vec<String>,
+    /// `DROP SCHEMA public` has emptied it, and it has not been created again.
+    pub(super) is_public_dropped: bool,
     steps: usize,
 }
 
@@ -94,6 +87,7 @@ impl DefinitionReader {
             revalidates_all: false,
             dropped_sequences: Vec::new(),
             renamed_collections: Vec::new(),
+            is_public_dropped: false,
             steps: 0,
         }
     }
@@ -154,16 +148,29 @@ impl DefinitionReader {
         if clears_search_path(cursor.tokens) {
             return Ok(());
         }
-        let verbs =
-            ["create", "alter", "drop", "grant", "revoke", "comment on", "set", "reset", "analyze"];
+        let verbs = [
+            "create",
+            "alter",
+            "drop",
+            "grant",
+            "revoke",
+            "comment on",
+            "set constraints",
+            "set",
+            "reset",
+            "analyze",
+            "vacuum",
+            "reindex",
+            "lock",
+        ];
         match cursor.eat_any(&verbs) {
             Some("create") => self.create_object(cursor)?,
             Some("alter") => self.alter_object(cursor)?,
             Some("drop") => self.drop_objects(cursor)?,
             Some("comment on") => self.accept_comment(cursor)?,
             Some("set") => accept_setting(cursor)?,
-            Some("reset" | "analyze") => drop(cursor.take_until(&[])),
-            Some(verb) => self.change_privileges(cursor, verb == "grant")?,
+            Some(verb @ ("grant" | "revoke")) => self.change_privileges(cursor, verb == "grant")?,
+            Some(_) => drop(cursor.take_until(&[])),
             // PostgREST reloads its schema cache on this signal. Definitions apply at once here.
             None if cursor.eat("notify pgrst") => drop(cursor.take_until(&[])),
             None => return Err(cursor.refuse_next("Only definitions are allowed here.")),
@@ -173,13 +180,13 @@ impl DefinitionReader {
 
     fn create_object(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let replaces = cursor.eat("or replace");
-        if cursor.eat("function") {
+        if cursor.eat_any(&["function", "procedure"]).is_some() {
             return self.create_function(cursor);
         }
         if cursor.eat("view") {
             return self.create_view(cursor, replaces);
         }
-        if cursor.is_at("trigger") {
+        if cursor.is_at("trigger") || cursor.is_at("constraint trigger") {
             return self.define_routine(cursor);
         }
         let kinds = [
@@ -193,6 +200,10 @@ impl DefinitionReader {
             "sequence",
             "schema",
             "extension",
+            "role",
+            "user",
+            "publication",
+            "statistics",
         ];
         match if replaces { None } else { cursor.eat_any(&kinds) } {
             Some("table" | "unlogged table") => self.create_table(cursor),
@@ -202,6 +213,11 @@ impl DefinitionReader {
             Some("sequence") => self.create_sequence(cursor),
             Some("schema") => self.create_schema(cursor),
             Some("extension") => self.accept_extension(cursor),
+            Some("role" | "user") => self.create_role(cursor),
+            Some("publication" | "statistics") => {
+                cursor.take_until(&[]);
+                Ok(())
+            }
             Some(kind) => self.create_index(cursor, kind != "index"),
             None => Err(refuse_object(cursor)),
         }
@@ -219,6 +235,14 @@ impl DefinitionReader {
             "default privileges",
             "publication",
             "view",
+            "index",
+            "trigger",
+            "procedure",
+            "routine",
+            "role",
+            "user",
+            "database",
+            "extension",
         ];
         match cursor.eat_any(&kinds) {
             Some("table") => self.alter_table(cursor),
@@ -226,7 +250,16 @@ impl DefinitionReader {
             Some("policy") => self.alter_policy(cursor),
             Some("type" | "domain") => self.alter_type(cursor),
             Some("sequence") => self.alter_sequence(cursor),
-            Some("function") => self.alter_function(cursor),
+            Some("function" | "procedure" | "routine") => self.alter_function(cursor),
+            Some("index") => self.alter_index(cursor),
+            Some("trigger") => self.rename_trigger(cursor),
+            Some("role" | "user") => self.alter_role(cursor),
+            Some("database") => cursor.read_name().and_then(|_| read_stored_setting(cursor)),
+            // Built-in functions are in every schema and have one version.
+            Some("extension") => {
+                cursor.take_until(&[]);
+                Ok(())
+            }
             Some("default privileges") => self.alter_default_privileges(cursor),
             Some("schema") => {
                 self.require_known_schema(&cursor.read_name()?)?;
@@ -241,6 +274,9 @@ impl DefinitionReader {
         let (is_optional, name) = (cursor.eat("if not exists"), cursor.read_name()?);
         if cursor.eat("authorization") {
             read_owner_role(cursor)?;
+        }
+        if name == "public" && std::mem::take(&mut self.is_public_dropped) {
+            return Ok(());
         }
         if self.require_known_schema(&name).is_ok() {
             let error = SqlError::new("42P06", format!("schema \"{name}\" already exists"));
@@ -301,7 +337,7 @@ impl DefinitionReader {
     fn accept_comment(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         if cursor.eat("table") {
             let key = cursor.read_key()?;
-            if !self.has_table(&key) {
+            if !self.has_table(&key) && is_app_schema(&key.0) {
                 return Err(report_missing_relation(&key));
             }
         }
@@ -316,7 +352,8 @@ impl DefinitionReader {
     fn accept_extension(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         cursor.eat("if not exists");
         let name = cursor.read_name()?;
-        if INERT_EXTENSIONS.contains(&name.as_str()) {
+        let is_absent = ABSENT_EXTENSIONS.split(' ').any(|known| known == name);
+        if is_absent || INERT_EXTENSIONS.contains(&name.as_str()) {
             let message = format!(
                 "extension {name} is not installed: its functions and types do not exist, so SQL \
                  that uses them fails"
@@ -327,6 +364,7 @@ impl DefinitionReader {
                 format!("Remove it. Built in are {}.", BUILT_IN_EXTENSIONS.join(", "));
             return Err(refuse(&format!("extension \"{name}\""), &alternative));
         }
+        self.model.extensions.insert(name);
         // The schema and the version do not matter for built-in functions.
         cursor.take_until(&[]);
         Ok(())
@@ -334,9 +372,10 @@ impl DefinitionReader {
 
     /// Realtime serves every collection, subject to its policies.
     fn accept_publication(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let name = cursor.read_name()?;
-        if name != "supabase_realtime" {
-            return Err(SqlError::new("42704", format!("publication \"{name}\" does not exist")));
+        cursor.read_name()?;
+        if cursor.is_at("set (") {
+            cursor.expect("set")?;
+            return cursor.take_group().map(drop);
         }
         let Some(action) = cursor.eat_any(&["add table", "set table", "drop table"]) else {
             return read_owner(cursor);
@@ -371,16 +410,14 @@ pub(super) fn refuse_object(cursor: &StatementCursor<'_>) -> SqlError {
         "Use a view, or a table that triggers maintain."
     } else if is_any(&["recursive"]) {
         "Use a view with WITH RECURSIVE."
-    } else if is_any(&["role", "user", "group"]) {
-        "Roles need no definition: set a user's role, and name it in policies and grants."
-    } else if is_any(&["procedure", "aggregate", "operator", "cast"]) {
+    } else if is_any(&["aggregate", "operator", "cast"]) {
         "Use a function."
-    } else if is_any(&["rule", "constraint", "event"]) {
+    } else if is_any(&["rule"]) {
         "Use a row trigger."
+    } else if is_any(&["event"]) {
+        "Run its statements in each migration."
     } else if is_any(&["temp", "temporary"]) {
-        "Use a CTE or an ordinary table."
-    } else if is_any(&["index", "trigger"]) {
-        "Drop it and create it again."
+        "Use a CTE, or run the script with `aerodb migration`."
     } else {
         "Define tables, views, indexes, policies, types, sequences, functions or triggers."
     })
@@ -405,9 +442,13 @@ fn read_owner_role(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     Err(start.locate(refuse(&format!("the owner {role}"), "All objects belong to postgres.")))
 }
 
-fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+pub(super) fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     cursor.eat_any(&["local", "session"]);
-    let (start, name) = (*cursor, cursor.read_name()?);
+    let start = *cursor;
+    let mut name = if cursor.eat("time zone") { "timezone".into() } else { cursor.read_name()? };
+    if cursor.eat(".") {
+        name = format!("{name}.{}", cursor.read_name()?);
+    }
     cursor.eat_any(&["to", "="]);
     let values = cursor.tokens.0.iter().flat_map(|token| token.text.split(','));
     let values: Vec<_> = values.map(|value| value.trim().to_lowercase()).collect();
@@ -415,10 +456,13 @@ fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         "search_path" => &["", "$user", "default", "extensions", "pg_catalog", "pg_temp", "public"],
         "client_encoding" => &["utf8"],
         "standard_conforming_strings" => &["on"],
+        "timezone" | "TimeZone" => &["utc", "default"],
+        "role" => &["postgres", "none"],
+        "session_replication_role" => &["origin", "default"],
         _ => &[],
     };
     let is_default = !allowed.is_empty() && values.iter().all(|it| allowed.contains(&it.as_str()));
-    if !is_default && !INERT_SETTINGS.contains(&name.as_str()) {
+    if !is_default && !is_tuning_setting(&name) && !INERT_SETTINGS.contains(&name.as_str()) {
         let alternative = "Remove it, and qualify names that are not in public.";
         return Err(start.locate(refuse(&format!("this SET {name}"), alternative)));
     }

@@ -1,5 +1,7 @@
 //! The catalog records from which the engine compiles tables, types and routines.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use aerodb_proto::{
     Collection, SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDefinitions, SqlDomain,
     SqlEnum, SqlSchemaUsage, SqlSequence, SqlTableSchema,
@@ -77,6 +79,7 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         functions: model.functions.clone(),
         views: model.views.values().cloned().collect(),
         service_triggers: model.service_triggers.clone(),
+        closed_access: Vec::new(),
         source: String::new(),
     }
 }
@@ -138,7 +141,8 @@ pub(super) fn describe_table(
     key: &ObjectKey,
     table: &ModelTable,
 ) -> SqlTableSchema {
-    let (schema, name) = if key.0 == "public" { Default::default() } else { key.clone() };
+    let is_implied = key.0 == "public" && name_collection(key) == key.1;
+    let (schema, name) = if is_implied { Default::default() } else { key.clone() };
     let checks = table.checks.iter();
     let mut checks: Vec<_> = checks
         .map(|it| SqlCheck { name: it.name.clone(), expression: it.expression.clone() })
@@ -153,12 +157,17 @@ pub(super) fn describe_table(
     let key_index = (table.primary_key.len() > 1)
         .then(|| (free_name(&format!("{}_pkey", key.1), |_| false), &table.primary_key_name));
     let indexes = table.indexes.iter().map(|it| (free_name(&it.name, |_| false), &it.name));
+    let (mut targets, mut stems) = (BTreeSet::new(), BTreeMap::new());
     let references = table.foreign_keys.iter().filter_map(|foreign_key| {
         let column = foreign_key.columns.first().filter(|_| has_reference(model, foreign_key))?;
+        targets.insert((column, &foreign_key.table)).then_some(())?;
         let field = find_own_field(table, column).unwrap_or(column.as_str());
         let plain = |it: char| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' };
         let stem: String = field.chars().take(REFERENCE_FIELD_CHARS_MAX).map(plain).collect();
-        Some((format!("_ref_{stem}"), &foreign_key.name))
+        // The engine numbers further references whose names would be the same.
+        let count = *stems.entry(stem.clone()).and_modify(|count| *count += 1).or_insert(1);
+        let number = if count > 1 { format!("_{count}") } else { String::new() };
+        Some((format!("_ref_{stem}{number}"), &foreign_key.name))
     });
     let names = indexes.chain(key_index).chain(references).filter(|(native, name)| native != *name);
     SqlTableSchema {

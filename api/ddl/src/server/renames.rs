@@ -1,15 +1,66 @@
-//! `ALTER TABLE ... RENAME COLUMN`.
+//! `ALTER TABLE ... RENAME COLUMN`, and the uses of columns in policies and views.
+
+use std::collections::BTreeMap;
 
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, refuse};
 use super::model::{ObjectKey, ValueSource};
+use super::query_names::{QueryNames, apply_edits};
 use super::reader::DefinitionReader;
 use super::render::quote_name;
 use super::tables::USE_COLLECTION_API;
-use crate::definitions::tokens::{TokenCursor, tokenize};
+use crate::definitions::tokens::tokenize;
 
 impl DefinitionReader {
+    /// Whether each table has the column `name`.
+    pub(super) fn list_column_holders(&self, name: &str) -> BTreeMap<ObjectKey, bool> {
+        let tables = self.model.tables.iter();
+        tables.map(|(key, table)| (key.clone(), table.find_column(name).is_some())).collect()
+    }
+
+    /// Qualifies the uses of `name` in the policies and views that read the table `key`, which is
+    /// about to get such a column. They would otherwise come to mean that column.
+    pub(super) fn qualify_captured(&mut self, key: &ObjectKey, name: &str) -> SqlResult<()> {
+        let holders = self.list_column_holders(name);
+        self.edit_queries(name, |names, _| {
+            let mut reads = names.relations.iter().filter(|it| it.written.is_some());
+            if !reads.any(|relation| relation.key.as_ref() == Some(key)) {
+                return Ok(Vec::new());
+            }
+            let uses = names.find_columns(name, |table| holders.get(table).copied()).into_iter();
+            let edits = uses.filter(|used| used.can_be_captured && used.is_certain).map(|used| {
+                let at = used.token.offset;
+                (at..at, quote_name(&used.relation.label) + ".")
+            });
+            Ok(edits.collect())
+        })
+    }
+
+    /// Makes policies and views follow a column that is about to be renamed.
+    fn follow_column(&mut self, key: &ObjectKey, from: &str, to: &str) -> SqlResult<()> {
+        let holders = self.list_column_holders(from);
+        self.edit_queries(from, |names, query| {
+            let uses = names.find_columns(from, |table| holders.get(table).copied());
+            let mut edits = Vec::new();
+            for used in uses.iter().filter(|used| used.relation.key.as_ref() == Some(key)) {
+                if !used.is_certain {
+                    let what = format!("renaming column {from}, which {} may read,", query.subject);
+                    return Err(refuse(&what, "Drop that first, and create it again afterwards."));
+                }
+                let mut name = quote_name(to);
+                if used.can_be_captured {
+                    name = format!("{}.{name}", quote_name(&used.relation.label));
+                }
+                if used.names_output {
+                    name = format!("{name} as {}", quote_name(from));
+                }
+                edits.push((used.token.offset..used.token.end, name));
+            }
+            Ok(edits)
+        })
+    }
+
     /// Reads what follows `RENAME`.
     pub(super) fn rename_column(
         &mut self,
@@ -20,20 +71,16 @@ impl DefinitionReader {
         let from = cursor.read_name()?;
         cursor.expect("to")?;
         let to = cursor.read_name()?;
-        self.spend(self.measure_model())?;
-        // In a subquery, the name may be another table's column.
-        let ambiguous = self.remove_policies(|table, condition| {
-            condition.0.iter().any(|token| token.name() == Some(from.as_str()))
-                && condition.read_tables().any(|read| table == key || read.resolve() == *key)
-        })?;
-        if let Some(policy) = ambiguous.first() {
-            let what = format!("renaming column {from}, which a subquery in {policy} may read,");
-            return Err(refuse(&what, "Drop the policy first, and create it again afterwards."));
-        }
         let table = self.edit_table(key, USE_COLLECTION_API)?;
+        table.require_column(&from)?;
         if table.find_column(&to).is_some() {
             return Err(SqlError::new("42701", format!("column \"{to}\" already exists")));
         }
+        self.begin_source_edits()?;
+        self.qualify_captured(key, &to)?;
+        self.follow_column(key, &from, &to)?;
+        self.rename_trigger_column(key, &from, &to)?;
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
         table.require_column(&from)?.name.clone_from(&to);
         table.rewritten_columns.extend([from.clone(), to.clone()]);
         table.column_grants.rename_column(&from, Some(&to));
@@ -42,13 +89,10 @@ impl DefinitionReader {
                 name.clone_from(&to);
             }
         };
-        let substitute = |source: &mut String| *source = replace_column(source, &from, &to);
+        let substitute = |source: &mut String| *source = replace_column(source, key, &from, &to);
         table.primary_key.iter_mut().for_each(rename);
         table.foreign_keys.iter_mut().flat_map(|it| &mut it.columns).for_each(rename);
         table.checks.iter_mut().map(|it| &mut it.expression).for_each(substitute);
-        for policy in &mut table.policies {
-            policy.using.iter_mut().chain(&mut policy.check).for_each(substitute);
-        }
         for column in &mut table.columns {
             if let ValueSource::Generated(expression) = &mut column.source {
                 substitute(expression);
@@ -68,22 +112,17 @@ impl DefinitionReader {
         references.filter(|it| it.table == *key).flat_map(|it| &mut it.referred).for_each(rename);
         let owners = self.model.sequences.values_mut().filter_map(|it| it.owner.as_mut());
         owners.filter(|it| it.0 == *key).map(|it| &mut it.1).for_each(rename);
-        (self.is_stale, self.revalidates_all) = (true, true);
         Ok(())
     }
 }
 
-/// Replaces a name wherever it is not a function, a qualifier or the type of a cast.
-fn replace_column(expression: &str, from: &str, to: &str) -> String {
+/// Replaces a column in an expression that reads only the table `key`.
+fn replace_column(expression: &str, key: &ObjectKey, from: &str, to: &str) -> String {
     let tokens = tokenize(expression);
-    let (mut replaced, mut copied) = (String::new(), 0);
-    for (at, token) in tokens.iter().enumerate().filter(|(_, it)| it.name() == Some(from)) {
-        let is_cast = tokens[..at].last().is_some_and(|it| it.is(":"));
-        if !is_cast && !TokenCursor(&tokens[at + 1..]).eat_any(&["(", "."]) {
-            replaced.push_str(&expression[copied..token.offset]);
-            replaced.push_str(&quote_name(to));
-            copied = token.end;
-        }
-    }
-    replaced + &expression[copied..]
+    let names = QueryNames::read(&tokens, Some(key));
+    let uses = names.find_columns(from, |_| Some(true)).into_iter();
+    apply_edits(
+        expression,
+        uses.map(|it| (it.token.offset..it.token.end, quote_name(to))).collect(),
+    )
 }

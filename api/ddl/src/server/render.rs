@@ -9,6 +9,7 @@ use super::model::{
     ModelIndex, ModelSequence, ModelTable, ObjectKey, ValueSource,
 };
 use super::routines::find_signature;
+use super::row_constraints::is_generated;
 use crate::{PolicyStatement, ROW_OPERATIONS};
 
 /// PostgreSQL's reserved words, and others that start a clause where a name can stand.
@@ -38,7 +39,7 @@ pub(super) fn quote_key((schema, name): &ObjectKey) -> String {
     format!("{}.{}", quote_name(schema), quote_name(name))
 }
 
-fn quote_string(text: &str) -> String {
+pub(super) fn quote_string(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
@@ -64,13 +65,14 @@ pub(super) fn render_next_value(sequence: &ObjectKey) -> String {
 
 /// The project file of a table, or of a native collection's triggers.
 pub fn render_table_file(table: &SqlTableSchema) -> String {
-    table.source.clone() + &join_statements(&table.triggers)
+    let triggers: Vec<_> = table.triggers.iter().filter(|it| !is_generated(it)).cloned().collect();
+    table.source.clone() + &join_statements(&triggers)
 }
 
 /// The project file of the definitions that belong to no collection.
 pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
     let mut sections = vec![definitions.source.clone()];
-    for function in &definitions.functions {
+    for function in definitions.functions.iter().filter(|it| !is_generated(&it.source)) {
         let signature = find_signature(&function.source);
         let mut statements = vec![
             function.source.clone(),
@@ -193,7 +195,12 @@ fn render_constraints(table: &ModelTable) -> Vec<String> {
         add(&table.primary_key_name, format!("primary key ({})", list_names(&table.primary_key)));
     }
     for index in table.indexes.iter().filter(|index| index.is_constraint) {
-        add(&index.name, format!("unique ({})", render_keys(&index.keys)));
+        if index.is_unique {
+            let nulls = if index.has_equal_nulls { " nulls not distinct" } else { "" };
+            add(&index.name, format!("unique{nulls} ({})", render_keys(&index.keys)));
+        } else {
+            add(&index.name, render_exclusion(index));
+        }
     }
     for key in &table.foreign_keys {
         let (columns, target) = (list_names(&key.columns), quote_key(&key.table));
@@ -211,6 +218,15 @@ fn render_constraints(table: &ModelTable) -> Vec<String> {
     }
     constraints.extend(table.checks.iter().map(render_check));
     constraints
+}
+
+fn render_exclusion(index: &ModelIndex) -> String {
+    let elements = index.keys.chunks(1).zip(&index.operators);
+    let elements = elements.map(|(key, operator)| format!("{} with {operator}", render_keys(key)));
+    let (method, elements) = (quote_name(&index.method), elements.collect::<Vec<_>>().join(", "));
+    let mut definition = format!("exclude using {method} ({elements})");
+    definition.extend(index.condition.iter().map(|condition| format!(" where ({condition})")));
+    definition
 }
 
 fn render_check(check: &ModelCheck) -> String {
@@ -239,6 +255,7 @@ fn render_index(index: &ModelIndex, table: &str) -> String {
         statement += &format!(" using {}", quote_name(&index.method));
     }
     statement += &format!(" ({})", render_keys(&index.keys));
+    statement.extend(index.has_equal_nulls.then_some(" nulls not distinct"));
     statement.extend(index.condition.iter().map(|condition| format!(" where {condition}")));
     statement
 }
@@ -255,11 +272,14 @@ fn render_policy(policy: &PolicyStatement, table: &str) -> String {
     statement
 }
 
-/// Schemas, default privileges, types, unowned sequences and the policies of files.
+/// Everything besides functions, views and triggers that belongs to no table of the app.
 pub(super) fn render_definitions(model: &DefinitionModel) -> String {
     let schemas = model.schemas.iter();
     let mut statements: Vec<_> =
         schemas.map(|schema| format!("create schema {}", quote_name(schema))).collect();
+    let extensions = model.extensions.iter().map(|name| quote_name(name));
+    statements.extend(extensions.map(|name| format!("create extension if not exists {name}")));
+    statements.extend(model.roles.iter().map(|name| format!("create role {}", quote_name(name))));
     statements.extend(render_privileges(model));
     for (key, labels) in &model.enums {
         let labels = labels.iter().map(|label| quote_string(label)).collect::<Vec<_>>().join(", ");
@@ -283,6 +303,9 @@ pub(super) fn render_definitions(model: &DefinitionModel) -> String {
         statements.push(format!("create sequence {}{}", quote_key(key), render_steps(sequence)));
     }
     statements.extend(model.file_policies.iter().map(|it| render_policy(it, "storage.objects")));
+    for (key, policies) in &model.service_policies {
+        statements.extend(policies.iter().map(|it| render_policy(it, &quote_key(key))));
+    }
     join_statements(&statements)
 }
 

@@ -5,11 +5,25 @@ use std::collections::BTreeSet;
 use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::{SqlError, SqlResult};
 
-use super::cursor::StatementCursor;
-use super::model::{ObjectKey, mentions, name_collection};
+use super::cursor::{StatementCursor, refuse};
+use super::dependents::replace_key;
+use super::model::{ObjectKey, describe_key, mentions, name_collection};
+use super::query_names::apply_edits;
 use super::reader::{DefinitionReader, read_owner};
 use super::records::{describe_definitions, list_collections};
-use crate::definitions::tokens::{TokenCursor, tokenize};
+use super::render::quote_key;
+use super::type_changes::read_new_key;
+use crate::definitions::tokens::{SqlToken, TokenCursor, tokenize};
+
+/// The kind of the options that need not replace an earlier one.
+const ADDED_OPTION: &str = "other";
+/// The starts of the statements that create a function.
+const CREATE_VERBS: [&str; 4] = [
+    "create or replace function",
+    "create function",
+    "create or replace procedure",
+    "create procedure",
+];
 
 impl DefinitionReader {
     /// The steps that one pass over all definitions takes.
@@ -116,11 +130,15 @@ impl DefinitionReader {
         Ok(broken)
     }
 
-    /// Changes the owner, the security mode or the search path, by rewriting the source.
+    /// Changes a function's name or options, by rewriting its source.
     pub(super) fn alter_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let mut source = self.select_function(read_signature(cursor)?)?;
+        let mut name = *cursor;
+        let (key, mut source) = (name.read_key()?, self.select_function(read_signature(cursor)?)?);
         if cursor.is_at("owner to") {
             return read_owner(cursor);
+        }
+        if let Some(to) = read_new_key(cursor, &key)? {
+            return self.rename_function(&source, &key, &to);
         }
         while !cursor.is_done() {
             let Some((kind, option)) = read_option(cursor) else {
@@ -130,6 +148,37 @@ impl DefinitionReader {
             source = replace_option(&source, kind, option)?;
         }
         self.define(&source).map_err(|error| cursor.locate(error))
+    }
+
+    fn rename_function(&mut self, source: &str, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
+        self.require_own_schema(&to.0)?;
+        let functions = self.compile()?.catalog().functions();
+        let overloads = functions.filter(|it| it.name() == (&*from.0, &*from.1)).count();
+        let tokens = tokenize(source);
+        let mut cursor = StatementCursor::new(source, &tokens);
+        cursor.eat_any(&CREATE_VERBS);
+        let start = cursor.offset();
+        cursor.read_key()?;
+        let renamed = apply_edits(source, vec![(start..cursor.offset(), quote_key(to))]);
+        if self.select_function(&find_signature(&renamed)).is_ok() {
+            let message = format!("function {} already exists", describe_key(to));
+            return Err(SqlError::new("42723", message));
+        }
+        self.begin_source_edits()?;
+        let functions = self.model.functions.iter_mut();
+        functions.filter(|it| it.source == source).for_each(|it| it.source.clone_from(&renamed));
+        let is_call = |_: &[SqlToken], after: &[SqlToken]| TokenCursor(after).starts_with("(");
+        let mut is_called = false;
+        self.model.edit_sources(|source| {
+            let edited = replace_key(source, from, to, is_call);
+            is_called |= edited != *source;
+            *source = edited;
+        });
+        if is_called && overloads > 1 {
+            let what = format!("renaming the overloaded function {}, which is in use,", from.1);
+            return Err(refuse(&what, "Create the new function, and change its callers."));
+        }
+        Ok(())
     }
 
     /// The source of the function that a signature selects. Only `DROP` resolves signatures, so
@@ -166,21 +215,42 @@ fn slice_between<'t>(start: StatementCursor<'t>, cursor: &StatementCursor<'t>) -
 pub(super) fn find_signature(source: &str) -> String {
     let tokens = tokenize(source);
     let mut cursor = StatementCursor::new(source, &tokens);
-    cursor.eat_any(&["create or replace function", "create function"]);
+    cursor.eat_any(&CREATE_VERBS);
     read_signature(&mut cursor).unwrap_or_default().to_owned()
 }
 
 /// Reads an option that `ALTER FUNCTION` can change, and returns its kind and its source.
 fn read_option<'t>(cursor: &mut StatementCursor<'t>) -> Option<(&'static str, &'t str)> {
     let (start, mut ahead) = (*cursor, *cursor);
+    let read_value = |cursor: &mut StatementCursor<'_>| {
+        let number = cursor.read_integer().map(|it| it.to_string());
+        number.or_else(|_| cursor.read_string()).or_else(|_| cursor.read_name())
+    };
     let kind = if ahead.eat_any(&["security definer", "security invoker"]).is_some() {
         "security"
-    } else if ahead.eat("set") && ahead.read_name().is_ok_and(|name| name == "search_path") {
-        ahead.eat_any(&["to", "="])?;
-        ahead.read_list(|item| item.read_string().or_else(|_| item.read_name())).ok()?;
-        "search_path"
+    } else if ahead.eat_any(&["immutable", "stable", "volatile"]).is_some() {
+        "volatility"
+    } else if ahead
+        .eat_any(&["strict", "returns null on null input", "called on null input"])
+        .is_some()
+    {
+        "strictness"
+    } else if ahead.eat_any(&["reset search_path", "reset all"]).is_some() {
+        *cursor = ahead;
+        return Some(("search_path", ""));
+    } else if ahead.eat("set") {
+        let name = ahead.read_key().ok()?.1;
+        if !ahead.eat("from current") {
+            ahead.eat_any(&["to", "="])?;
+            ahead.read_list(read_value).ok()?;
+        }
+        if name == "search_path" { "search_path" } else { ADDED_OPTION }
+    } else if ahead.eat_any(&["cost", "rows", "parallel"]).is_some() {
+        read_value(&mut ahead).ok()?;
+        ADDED_OPTION
     } else {
-        return None;
+        ahead.eat_any(&["leakproof", "not leakproof"])?;
+        ADDED_OPTION
     };
     *cursor = ahead;
     Some((kind, slice_between(start, cursor)))
@@ -189,17 +259,19 @@ fn read_option<'t>(cursor: &mut StatementCursor<'t>) -> Option<(&'static str, &'
 fn replace_option(source: &str, kind: &str, option: &str) -> SqlResult<String> {
     let tokens = tokenize(source);
     let mut cursor = StatementCursor::new(source, &tokens);
-    cursor.eat_any(&["create or replace function", "create function"]);
-    let (mut replaced, mut copied) = ("create or replace function ".to_owned(), cursor.offset());
+    let verb = cursor.eat_any(&CREATE_VERBS).unwrap_or_default();
+    let object = verb.rsplit(' ').next().unwrap_or_default();
+    let (mut replaced, mut copied) = (format!("create or replace {object} "), cursor.offset());
     read_signature(&mut cursor)?;
-    while !cursor.is_done() && !cursor.is_at("return") {
+    while !cursor.is_done() && !cursor.is_at("return") && !cursor.is_at("begin atomic") {
         let start = cursor.offset();
         match read_option(&mut cursor) {
-            Some((found, _)) if found == kind => {
+            Some((found, _)) if found == kind && kind != ADDED_OPTION => {
                 replaced.push_str(&source[copied..start]);
                 copied = cursor.offset();
             }
             Some(_) => {}
+            None if cursor.is_at("(") => drop(cursor.take_group()?),
             None => cursor.tokens.0 = &cursor.tokens.0[1..],
         }
     }

@@ -4,9 +4,7 @@ use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, exceed, refuse};
 use super::model::{ModelSequence, ObjectKey, ValueSource};
-use super::reader::{
-    DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
-};
+use super::reader::{DefinitionReader, report_duplicate_relation, report_missing_relation};
 use super::tables::USE_COLLECTION_API;
 
 /// The sequences of a cluster.
@@ -30,8 +28,8 @@ impl DefinitionReader {
             cursor.take_until(&[]);
             return self.fail_unless(is_optional, report_missing_relation(&key));
         };
-        if cursor.is_at("owner to") {
-            return read_owner(cursor);
+        if cursor.is_at("owner to") || cursor.is_at("rename to") {
+            return self.change_sequence_name(cursor, &key);
         }
         if self.is_identity_sequence(&key) && cursor.tokens.contains("owned by") {
             return Err(refuse("a new owner of an identity sequence", "Use DROP IDENTITY."));
@@ -75,7 +73,7 @@ impl DefinitionReader {
     }
 
     fn name_sequence(&self, table: &ObjectKey, column: &str) -> ObjectKey {
-        (table.0.clone(), self.choose_index_name(table, &format!("{}_{column}", table.1), "seq"))
+        (table.0.clone(), self.choose_relation_name(table, column, "seq"))
     }
 
     fn add_sequence(&mut self, key: ObjectKey, sequence: ModelSequence) -> SqlResult<ObjectKey> {
@@ -87,6 +85,7 @@ impl DefinitionReader {
             return Err(exceed("sequences_max", SEQUENCES_MAX));
         }
         self.model.sequences.insert(key.clone(), sequence);
+        self.is_stale = true;
         Ok(key)
     }
 

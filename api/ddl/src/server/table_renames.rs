@@ -1,4 +1,4 @@
-//! `ALTER TABLE ... RENAME TO`, `SET SCHEMA` and `RENAME CONSTRAINT`.
+//! The renaming of tables, constraints, indexes and sequences.
 //!
 //! A collection cannot be renamed. The old one is dropped and a new one is created, so the table
 //! must be empty.
@@ -6,54 +6,112 @@
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, refuse};
-use super::model::{ObjectKey, ValueSource, describe_key, mentions, name_collection};
-use super::reader::{DefinitionReader, report_duplicate_relation};
-use super::render::quote_key;
+use super::model::{ObjectKey, ValueSource, name_collection};
+use super::reader::{
+    DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
+};
+use super::records::is_id_counter;
 use super::tables::USE_COLLECTION_API;
-use crate::definitions::tokens::{SqlToken, tokenize};
 
 impl DefinitionReader {
-    pub(super) fn rename_table(&mut self, from: &ObjectKey, to: ObjectKey) -> SqlResult<()> {
+    pub(super) fn rename_table(&mut self, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
         self.require_own_schema(&to.0)?;
+        if self.model.has_relation(to) {
+            return Err(report_duplicate_relation(to));
+        }
+        self.begin_source_edits()?;
+        self.follow_relation(from, to)?;
+        let Some(mut table) = self.model.tables.remove(from) else { return Ok(()) };
+        self.check_table_name(to)?;
+        table.is_new = true;
+        self.model.tables.insert(to.clone(), table);
+        let keys = self.model.tables.values_mut().flat_map(|it| &mut it.foreign_keys);
+        keys.filter(|key| key.table == *from).for_each(|key| key.table.clone_from(to));
+        let mut owned = Vec::new();
+        for (key, sequence) in &mut self.model.sequences {
+            if let Some(owner) = sequence.owner.as_mut().filter(|owner| owner.0 == *from) {
+                owner.0.clone_from(to);
+                owned.push(key.clone());
+            }
+        }
+        // A sequence is always in the schema of the table that owns it.
+        for key in owned.into_iter().filter(|key| key.0 != to.0) {
+            self.rename_sequence(&key, (to.0.clone(), key.1.clone()))?;
+        }
+        self.move_triggers(from, to)?;
+        self.renamed_collections.push(name_collection(from));
+        Ok(())
+    }
+
+    /// Reads `RENAME TO` or `OWNER TO` of a sequence.
+    pub(super) fn change_sequence_name(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        if !cursor.eat("rename to") {
+            return read_owner(cursor);
+        }
+        self.rename_sequence(key, (key.0.clone(), cursor.read_name()?))
+    }
+
+    fn rename_sequence(&mut self, from: &ObjectKey, to: ObjectKey) -> SqlResult<()> {
         if self.model.has_relation(&to) {
             return Err(report_duplicate_relation(&to));
         }
-        self.check_table_name(&to)?;
-        self.spend(self.measure_model())?;
-        self.collect_routines();
-        // Their expressions are stored as they were written, with the old name.
-        let mut dependents = self.remove_policies(|table, condition| {
-            let is_qualifier =
-                |pair: &[SqlToken]| pair[0].name() == Some(from.1.as_str()) && pair[1].is(".");
-            condition.read_tables().any(|read| read.resolve() == *from)
-                || (table == from && condition.0.windows(2).any(is_qualifier))
-        })?;
-        let views = self.compile()?.definitions().views;
-        let views = views.iter().filter(|view| mentions(&view.query, &from.1));
-        dependents.extend(views.map(|view| format!("view {}", view.name)));
-        if let Some(dependent) = dependents.first() {
-            let what = format!("renaming table {}, which {dependent} names,", describe_key(from));
-            return Err(refuse(&what, "Drop that first, and create it again afterwards."));
+        // The last value of any other sequence is stored under its name.
+        if !is_id_counter(&self.model, from) {
+            let what = format!("renaming or moving sequence {}", from.1);
+            return Err(refuse(&what, "Create another sequence, and call setval."));
         }
-        let Some(mut table) = self.model.tables.remove(from) else { return Ok(()) };
-        table.is_new = true;
-        for column in &table.columns {
-            // An identity sequence is always in the schema of its table.
-            if matches!(column.source, ValueSource::Identity { .. }) && from.0 != to.0 {
-                let what = "moving a table with an identity column to another schema";
-                return Err(refuse(what, "Create the table in that schema."));
+        for table in self.model.tables.values_mut() {
+            for column in table.columns.iter_mut().filter(|it| it.source.sequence() == Some(from)) {
+                if let ValueSource::Sequence(sequence) | ValueSource::Identity { sequence, .. } =
+                    &mut column.source
+                {
+                    sequence.clone_from(&to);
+                }
             }
         }
-        self.model.tables.insert(to.clone(), table);
-        let keys = self.model.tables.values_mut().flat_map(|it| &mut it.foreign_keys);
-        keys.filter(|key| key.table == *from).for_each(|key| key.table.clone_from(&to));
-        let owners = self.model.sequences.values_mut().filter_map(|it| it.owner.as_mut());
-        owners.filter(|owner| owner.0 == *from).for_each(|owner| owner.0.clone_from(&to));
-        let triggers = self.model.triggers.remove(&name_collection(from)).unwrap_or_default();
-        let triggers = triggers.iter().map(|source| retarget_trigger(source, &to));
-        self.model.triggers.insert(name_collection(&to), triggers.collect::<SqlResult<_>>()?);
-        self.renamed_collections.push(name_collection(from));
-        (self.is_stale, self.revalidates_all) = (true, true);
+        let sequence = self.model.sequences.remove(from);
+        self.model.sequences.extend(sequence.map(|it| (to, it)));
+        Ok(())
+    }
+
+    /// Reads what follows `ALTER INDEX`.
+    pub(super) fn alter_index(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let (is_optional, key) = (cursor.eat("if exists"), cursor.read_key()?);
+        if self.model.has_relation(&key) {
+            return self.change_index(cursor, &key);
+        }
+        cursor.take_until(&[]);
+        self.fail_unless(is_optional, report_missing_relation(&key))
+    }
+
+    /// Reads the action of `ALTER INDEX`, or of `ALTER TABLE` on an index.
+    pub(super) fn change_index(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        if cursor.eat_any(&["set", "reset"]).is_some() {
+            return cursor.take_group().map(drop);
+        }
+        if !cursor.eat("rename to") {
+            return read_owner(cursor);
+        }
+        let to = (key.0.clone(), cursor.read_name()?);
+        if self.model.has_relation(&to) {
+            return Err(report_duplicate_relation(&to));
+        }
+        let mut tables = self.model.tables.iter_mut();
+        let Some((_, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1)) else {
+            return Err(SqlError::new("42809", format!("\"{}\" is not an index", key.1)));
+        };
+        let names = table.indexes.iter_mut().map(|index| &mut index.name);
+        let names = names.chain([&mut table.primary_key_name]);
+        names.filter(|name| **name == key.1).for_each(|name| name.clone_from(&to.1));
+        (table.origin, self.is_stale) = (self.origin, true);
         Ok(())
     }
 
@@ -85,15 +143,4 @@ impl DefinitionReader {
         self.is_stale = true;
         Ok(())
     }
-}
-
-/// A `CREATE TRIGGER` statement with another table after its first `ON`.
-fn retarget_trigger(source: &str, table: &ObjectKey) -> SqlResult<String> {
-    let tokens = tokenize(source);
-    let mut cursor = StatementCursor::new(source, &tokens);
-    cursor.take_until(&["on"]);
-    cursor.expect("on")?;
-    let start = cursor.offset();
-    cursor.read_key()?;
-    Ok(format!("{}{} {}", &source[..start], quote_key(table), &source[cursor.offset()..]))
 }

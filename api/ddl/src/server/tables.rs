@@ -4,14 +4,15 @@ use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, advise, exceed, refuse};
 use super::model::{
-    ColumnType, ElementType, ModelColumn, ModelTable, ObjectKey, ValueSource, describe_key, is_key,
+    ColumnType, ElementType, ModelColumn, ModelTable, ObjectKey, ValueSource, describe_key,
     name_collection,
 };
 use super::reader::{
     DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
 };
+use super::type_changes::read_new_key;
 use crate::definitions::COLLECTIONS_MAX;
-use crate::definitions::names::free_name;
+use crate::definitions::names::is_app_schema;
 use crate::definitions::tokens::tokenize;
 
 /// The columns of one table, as in PostgreSQL.
@@ -33,8 +34,8 @@ pub(super) const COLUMN_OPTIONS: [&str; 14] = [
     "storage",
     "compression",
 ];
-const TABLE_CONSTRAINTS: [&str; 6] =
-    ["constraint", "primary key", "unique", "check", "foreign key", "exclude using"];
+const TABLE_CONSTRAINTS: [&str; 7] =
+    ["constraint", "primary key", "unique", "check", "foreign key", "exclude using", "exclude ("];
 pub(super) const USE_COLLECTION_API: &str =
     "Change the collection with `aerodb collection` or /admin/collections.";
 
@@ -47,26 +48,37 @@ impl DefinitionReader {
             return self.fail_unless(is_optional, report_duplicate_relation(&key));
         }
         self.check_table_name(&key)?;
-        if !cursor.eat("(") {
-            return Err(cursor.refuse_next("List the columns, and copy rows with INSERT."));
-        }
+        let copied = cursor.eat("as").then(|| self.read_query_columns(cursor)).transpose()?;
         let defaults = self.model.list_defaults(&key.0).into_iter();
         let grants = defaults.filter(|(_, privilege)| *privilege != "execute").collect();
         let table = ModelTable { grants, origin: self.origin, is_new: true, ..Default::default() };
         self.model.tables.insert(key.clone(), table);
+        self.is_stale = true;
+        if let Some(columns) = copied {
+            for column in columns {
+                self.require_new_column(&key, &column.name)?;
+                self.edit_table(&key, USE_COLLECTION_API)?.columns.push(column);
+            }
+            return Ok(());
+        }
+        if !cursor.eat("(") {
+            return Err(cursor.refuse_next("List the columns."));
+        }
         // A constraint can precede the columns that it names.
         let mut constraints = Vec::new();
-        cursor.read_list(|cursor| {
-            if cursor.is_at("like") {
-                return Err(cursor.refuse_next("List the columns."));
-            }
-            if !TABLE_CONSTRAINTS.iter().any(|word| cursor.is_at(word)) {
-                return self.add_column(cursor, &key);
-            }
-            constraints.push(*cursor);
-            cursor.take_until(&[","]);
-            Ok(())
-        })?;
+        if !cursor.is_at(")") {
+            cursor.read_list(|cursor| {
+                if cursor.eat("like") {
+                    return self.copy_columns(cursor, &key);
+                }
+                if !TABLE_CONSTRAINTS.iter().any(|word| cursor.is_at(word)) {
+                    return self.add_column(cursor, &key);
+                }
+                constraints.push(*cursor);
+                cursor.take_until(&[","]);
+                Ok(())
+            })?;
+        }
         cursor.expect(")")?;
         for mut constraint in constraints {
             self.add_constraint(&mut constraint, &key, None)?;
@@ -90,29 +102,33 @@ impl DefinitionReader {
         if model.has_type(key) {
             return Err(SqlError::new("42710", format!("type \"{}\" already exists", key.1)));
         }
-        if free_name(&collection, |_| false) != collection {
-            let alternative =
-                "Use up to 64 ASCII letters, digits, _ and -, starting with a letter.";
-            return Err(refuse(&format!("the table name \"{collection}\""), alternative));
-        }
         if model.native_collections.contains_key(&collection)
             || model.tables.keys().any(|other| name_collection(other) == collection)
         {
             let error = SqlError::new("42P07", format!("collection {collection} already exists"));
-            return Err(advise(error, "A table outside public is stored as schema_table."));
+            return Err(advise(
+                error,
+                "Rename the table: its collection would have the same name.",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Fails unless a column of this name can be added.
+    pub(super) fn require_new_column(&mut self, key: &ObjectKey, name: &str) -> SqlResult<()> {
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        if table.find_column(name).is_some() {
+            return Err(report_duplicate_column(name, key));
+        }
+        if table.columns.len() >= COLUMNS_MAX {
+            return Err(exceed("columns_max", COLUMNS_MAX));
         }
         Ok(())
     }
 
     fn add_column(&mut self, cursor: &mut StatementCursor<'_>, key: &ObjectKey) -> SqlResult<()> {
         let (start, name) = (*cursor, cursor.read_name()?);
-        let table = self.edit_table(key, USE_COLLECTION_API)?;
-        if table.find_column(&name).is_some() {
-            return Err(start.locate(report_duplicate_column(&name, key)));
-        }
-        if table.columns.len() >= COLUMNS_MAX {
-            return Err(exceed("columns_max", COLUMNS_MAX));
-        }
+        self.require_new_column(key, &name).map_err(|error| start.locate(error))?;
         let (column_type, source) = match read_serial_type(cursor) {
             Some(integer) => (integer, ValueSource::Sequence(self.add_owned_sequence(key, &name)?)),
             None => (self.read_type(cursor)?, ValueSource::Plain),
@@ -123,6 +139,10 @@ impl DefinitionReader {
         self.is_stale = true;
         while !cursor.is_done() && !cursor.is_at(",") && !cursor.is_at(")") {
             if read_collation(cursor)? {
+                continue;
+            }
+            if cursor.eat_any(&["storage", "compression"]).is_some() {
+                cursor.read_name()?;
                 continue;
             }
             let mut unnamed = *cursor;
@@ -187,9 +207,12 @@ impl DefinitionReader {
             return self.change_view(cursor, &key);
         }
         if self.model.sequences.contains_key(&key) {
-            return read_owner(cursor);
+            return self.change_sequence_name(cursor, &key);
         }
-        if !self.has_table(&key) {
+        if self.model.has_relation(&key) && !self.has_table(&key) {
+            return self.change_index(cursor, &key);
+        }
+        if !self.has_table(&key) && is_app_schema(&key.0) {
             cursor.take_until(&[]);
             return self.fail_unless(is_optional, report_missing_relation(&key));
         }
@@ -209,15 +232,22 @@ impl DefinitionReader {
             "replica identity full",
             "replica identity default",
             "replica identity nothing",
+            "set logged",
+            "set unlogged",
+            "set without cluster",
         ];
-        let is_always_secured = self.model.is_native(key) || is_key(key, "storage", "objects");
+        let is_always_secured = self.model.is_native(key) || !is_app_schema(&key.0);
         if cursor.eat_any(&inert).is_some()
             || (is_always_secured && cursor.eat("enable row level security"))
         {
             return Ok(());
         }
-        if cursor.eat("replica identity using index") {
+        if cursor.eat_any(&["replica identity using index", "cluster on"]).is_some() {
             return cursor.read_name().map(drop);
+        }
+        let switches = ["enable trigger", "enable always trigger", "disable trigger"];
+        if let Some(switch) = cursor.eat_any(&switches) {
+            return self.switch_triggers(cursor, key, switch.starts_with("enable"));
         }
         if cursor.is_at("owner to") {
             return read_owner(cursor);
@@ -243,6 +273,7 @@ impl DefinitionReader {
                 let mut ahead = *cursor;
                 let name = ahead.read_name()?;
                 if table.find_column(&name).is_none() {
+                    self.qualify_captured(key, &name)?;
                     return self.add_column(cursor, key);
                 }
                 cursor.take_until(&[","]);
@@ -250,28 +281,21 @@ impl DefinitionReader {
             }
             Some("drop constraint") => self.drop_constraint(cursor, key),
             Some("drop") => self.drop_column(cursor, key),
+            Some("alter") if cursor.is_at("constraint") => self.alter_constraint(cursor, key),
             Some("alter") => self.alter_column(cursor, key),
             Some(_) => self.validate_constraint(cursor, key),
-            None if cursor.is_at("rename to") => {
-                cursor.expect("rename to")?;
-                self.rename_table(key, (key.0.clone(), cursor.read_name()?))
-            }
-            None if cursor.is_at("set schema") => {
-                cursor.expect("set schema")?;
-                self.rename_table(key, (cursor.read_name()?, key.1.clone()))
-            }
             None if cursor.is_at("rename constraint") => {
                 cursor.expect("rename constraint")?;
                 self.rename_constraint(cursor, key)
             }
-            None if cursor.is_at("rename") => {
+            None if cursor.is_at("rename") && !cursor.is_at("rename to") => {
                 cursor.expect("rename")?;
                 self.rename_column(cursor, key)
             }
-            None if cursor.is_at("enable") || cursor.is_at("disable") => {
-                Err(cursor.refuse_next("Drop the trigger, and create it again later."))
-            }
-            None => Err(cursor.refuse_next("Remove this action.")),
+            None => match read_new_key(cursor, key)? {
+                Some(to) => self.rename_table(key, &to),
+                None => Err(cursor.refuse_next("Remove this action.")),
+            },
         }
     }
 
@@ -289,6 +313,12 @@ impl DefinitionReader {
             "drop default",
             "add generated",
             "drop identity",
+            "drop expression",
+            "set generated always",
+            "set generated by default",
+            "set statistics",
+            "set storage",
+            "set compression",
             "set data type",
             "type",
         ];
@@ -319,6 +349,24 @@ impl DefinitionReader {
                     self.drop_owned_sequences(key, Some(&name));
                 }
             }
+            Some("drop expression") => {
+                let is_generated = is_computed && !is_identity;
+                if !cursor.eat("if exists") && !is_generated {
+                    return fail("55000", "is not a stored generated column");
+                }
+                if is_generated {
+                    column.source = ValueSource::Plain;
+                }
+            }
+            Some(action @ ("set generated always" | "set generated by default")) => {
+                let ValueSource::Identity { is_always, .. } = &mut column.source else {
+                    return fail("55000", "is not an identity column");
+                };
+                *is_always = action.ends_with("always");
+            }
+            Some("set statistics" | "set storage" | "set compression") => {
+                cursor.take_until(&[","]);
+            }
             Some(_) => {
                 let column_type = self.read_type(cursor)?;
                 self.edit_column(key, &name)?.column_type = column_type;
@@ -331,6 +379,7 @@ impl DefinitionReader {
             }
             None => return Err(cursor.refuse_next("Drop the column and add it again.")),
         }
+        self.is_stale = true;
         Ok(())
     }
 }

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::*;
 
+mod alterations;
 mod views;
 
 const NOTES: &str = "
@@ -323,15 +324,15 @@ fn what_cannot_be_exact_is_refused() {
         ("create table nowhere.t (a int)", "3F000"),
         ("create table auth.t (a int)", "42501"),
         ("create materialized view v as select 1", "0A000"),
-        ("create extension postgis", "0A000"),
-        ("create unique index on notes (md5(body))", "0A000"),
+        ("create extension plv8", "0A000"),
+        ("create unique index on notes (nothing(body))", "42883"),
         ("create index on events (kind)", "0A000"),
         ("create policy p on events using (true)", "0A000"),
         ("create policy authors on notes using (true)", "42710"),
         ("create policy p on notes using (no_such_helper(body))", "0A000"),
         ("grant update (missing) on notes to anon", "42703"),
         ("grant delete (body) on notes to anon", "0LP01"),
-        ("grant select on boards to editor", "0A000"),
+        ("grant editor to anon", "0A000"),
         ("do $$ begin if not exists (select from t) then create schema s; end if; end $$", "0A000"),
         (
             "do $$ begin if not exists (select 1 from pg_type where typname = 'mood') then
@@ -394,6 +395,9 @@ fn inlining_functions_is_bounded() {
 fn what_is_accepted_without_its_effect_gets_a_warning() {
     let (stored, _) = create_catalog();
     for (script, expected) in [
+        ("grant select on boards to editor", "no effect without row-level security"),
+        ("create policy p on storage.buckets using (true)", "open nothing"),
+        ("alter table notes add unique (body) initially deferred", "after each statement"),
         ("create extension pgsodium", "pgsodium is not installed"),
         ("revoke all on notes_position_seq from anon", "sequences and types is not enforced"),
         ("revoke all on notes from service_role", "service_role is not enforced"),

@@ -13,6 +13,7 @@ use super::model::{
 };
 use super::render::quote_key;
 use super::routines::list_search_path;
+use super::row_constraints::{adapt_constraints, lacks_native_form};
 use crate::definitions::tokens::tokenize;
 use crate::{
     DatabaseSchema, ProjectPlan, Routine, SchemaGrant, SqlStatement, TableColumn, TableGrant,
@@ -26,7 +27,9 @@ const INLINED_SOURCE_BYTES_MAX: usize = 16 << 10;
 pub(super) fn translate_model(model: &DefinitionModel, compiled: &SqlSchema) -> ProjectPlan {
     let mut plan = plan_project(&describe_database(model, compiled), String::new());
     plan.collections.retain(|it| !model.native_collections.contains_key(&it.name));
+    plan.closed_access.retain(|it| !model.native_collections.contains_key(&it.collection));
     super::search_indexes::add_search_indexes(model, &mut plan);
+    adapt_constraints(model, &mut plan);
     for collection in &mut plan.collections {
         // The interpreter checks `NOT NULL`, after BEFORE triggers and with its SQLSTATE.
         if let Some(Value::Object(schema)) = collection.definition.get_mut("schema") {
@@ -140,13 +143,14 @@ fn describe_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) 
         not_null: column.is_not_null,
         ..TableColumn::default()
     });
+    let indexes = table.indexes.iter().filter(|index| !lacks_native_form(model, table, index));
     TableSchema {
         schema: key.0.clone(),
         name: key.1.clone(),
         columns: columns.collect(),
         primary_key: table.primary_key.clone(),
         foreign_keys: table.foreign_keys.clone(),
-        indexes: table.indexes.iter().map(describe_index).collect(),
+        indexes: indexes.map(|index| describe_index(table, index)).collect(),
         row_security: table.has_row_security,
         policies: table.policies.clone(),
         place: format_origin(table.origin),
@@ -162,9 +166,14 @@ fn describe_type(column_type: &ColumnType) -> String {
     if column_type.is_array { element + "[]" } else { element }
 }
 
-fn describe_index(index: &ModelIndex) -> TableIndex {
+fn describe_index(table: &ModelTable, index: &ModelIndex) -> TableIndex {
     let describe = |key: &IndexKey| {
-        if key.is_expression {
+        let column = table.find_column(&key.source).filter(|_| !key.is_expression);
+        let is_text = column.is_some_and(|it| describe_type(&it.column_type) == "text");
+        if is_text && matches!(index.method.as_str(), "gin" | "gist" | "spgist") {
+            // An ordered index would refuse long strings, and serve none of the same queries.
+            format!("(show_trgm({}))", super::render::quote_name(&key.source))
+        } else if key.is_expression {
             format!("({})", key.source)
         } else if key.is_descending {
             format!("{} desc", key.source)

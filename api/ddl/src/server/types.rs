@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{SqlError, SqlResult, SqlStatement};
+use aerodb_sql::{SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
@@ -11,7 +11,7 @@ use super::cursor::{StatementCursor, exceed, refuse};
 use super::model::{
     ColumnType, ElementType, ModelCheck, ModelDomain, ObjectKey, choose_name, describe_key,
 };
-use super::reader::{DefinitionReader, read_owner};
+use super::reader::DefinitionReader;
 use super::tables::{COLUMN_OPTIONS, read_row_expression};
 use crate::definitions::sql::type_text;
 
@@ -58,11 +58,15 @@ impl DefinitionReader {
 
     fn read_new_type_name(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<ObjectKey> {
         let key = cursor.read_key()?;
+        self.require_free_type_name(&key).map(|()| key)
+    }
+
+    pub(super) fn require_free_type_name(&self, key: &ObjectKey) -> SqlResult<()> {
         self.require_own_schema(&key.0)?;
-        if self.model.has_type(&key) || self.has_table(&key) {
+        if self.model.has_type(key) || self.has_table(key) {
             return Err(SqlError::new("42710", format!("type \"{}\" already exists", key.1)));
         }
-        Ok(key)
+        Ok(())
     }
 
     pub(super) fn create_type(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
@@ -119,7 +123,7 @@ impl DefinitionReader {
             return Err(report_missing_type(&key));
         }
         let labels = self.model.enums.get_mut(&key).filter(|_| cursor.eat("add value"));
-        let Some(labels) = labels else { return read_owner(cursor) };
+        let Some(labels) = labels else { return self.change_type(cursor, &key) };
         let (is_optional, label) = (cursor.eat("if not exists"), cursor.read_string()?);
         let mut position = labels.len();
         if let Some(side) = cursor.eat_any(&["before", "after"]) {
@@ -159,7 +163,7 @@ impl DefinitionReader {
                 }
                 Some("check") => {
                     let is_taken = |name: &str| domain.checks.iter().any(|it| it.name == name);
-                    let name = name.unwrap_or_else(|| choose_name(&key.1, "check", is_taken));
+                    let name = name.unwrap_or_else(|| choose_name(&key.1, "", "check", is_taken));
                     let expression = read_row_expression(cursor)?;
                     domain.checks.push(ModelCheck { name, expression, is_unvalidated: false });
                 }
@@ -175,35 +179,14 @@ impl DefinitionReader {
 
 /// `sqlparser` also knows the types of other databases, whose names an app can use for its own.
 fn is_built_in(printed: &str) -> bool {
-    const NAMES: [&str; 20] = [
-        "bigint",
-        "boolean",
-        "bytea",
-        "character varying",
-        "date",
-        "double precision",
-        "integer",
-        "interval",
-        "json",
-        "jsonb",
-        "name",
-        "numeric",
-        "real",
-        "smallint",
-        "text",
-        "time without time zone",
-        "timestamp with time zone",
-        "timestamp without time zone",
-        "uuid",
-        "vector",
-    ];
-    NAMES.contains(&printed.split('(').next().unwrap_or_default())
+    let parsed = SqlCatalog::default().parse_type(printed);
+    parsed.is_ok_and(|it| !matches!(it, SqlType::Void | SqlType::Record | SqlType::Unknown))
 }
 
 pub(super) fn report_missing_type(key: &ObjectKey) -> SqlError {
     SqlError::new("42704", format!("type \"{}\" does not exist", describe_key(key)))
 }
 
-fn report_duplicate_label(label: &str) -> SqlError {
+pub(super) fn report_duplicate_label(label: &str) -> SqlError {
     SqlError::new("42710", format!("enum label \"{label}\" already exists"))
 }

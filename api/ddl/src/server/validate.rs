@@ -8,9 +8,7 @@ use aerodb_sql::{
 };
 
 use super::cursor::refuse;
-use super::model::{
-    API_ROLES, DefinitionModel, ModelTable, ObjectKey, ValueSource, describe_key, is_key,
-};
+use super::model::{DefinitionModel, ModelTable, ObjectKey, ValueSource, describe_key, is_key};
 use super::reader::report_missing_relation;
 use super::records::{ID_COLUMN_FIELD, has_integer_ids};
 use super::render::quote_key;
@@ -45,17 +43,9 @@ pub(super) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
             return Err(report_missing_relation(sequence));
         }
     }
-    let mut holders = table.grants.iter().chain(table.column_grants.list_holders());
-    let own_role = holders.find(|(role, _)| !API_ROLES.contains(&role.as_str()));
-    if let Some((role, _)) = own_role.filter(|_| !table.has_row_security) {
-        let what = format!("a grant to the role {role} on a table without row-level security");
-        return Err(refuse(&what, "Enable row-level security, and create a policy for the role."));
-    }
-    let unique = table.indexes.iter().filter(|index| index.is_unique).flat_map(|it| &it.keys);
-    let keys = unique.filter(|key| !key.is_expression).map(|key| &key.source);
-    for column in keys.chain(&table.primary_key).filter_map(|name| table.find_column(name)) {
+    for column in table.primary_key.iter().filter_map(|name| table.find_column(name)) {
         if model.resolve_type(&column.column_type).is_array {
-            let what = format!("a unique key on the array column \"{}\"", column.name);
+            let what = format!("a primary key on the array column \"{}\"", column.name);
             return Err(refuse(&what, "Put the key on a generated text column."));
         }
     }
@@ -132,7 +122,7 @@ pub(super) fn bind_expressions(
     for index in &table.indexes {
         let keys = index.keys.iter().filter(|key| key.is_expression).map(|key| &key.source);
         // An index that the translation does not create may use any function.
-        for expression in keys.chain(&index.condition).filter(|_| index.is_unique) {
+        for expression in keys.chain(&index.condition).filter(|_| index.restricts_rows()) {
             bind(format!("index {}", index.name), format!("select ({expression}) from {name}"))?;
         }
     }

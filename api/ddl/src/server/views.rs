@@ -9,6 +9,7 @@ use super::reader::{
     DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
 };
 use super::script::{START, advance_position, shift_error};
+use super::type_changes::read_new_key;
 
 /// The views of a cluster.
 const VIEWS_MAX: usize = 1_000;
@@ -151,12 +152,14 @@ impl DefinitionReader {
             if let Some(is_invoker) = read_options(cursor)? {
                 view.is_invoker = is_set && is_invoker;
             }
-        } else if cursor.eat("rename to") {
-            view.name = cursor.read_name()?;
-            let renamed = (key.0.clone(), view.name.clone());
+        } else if let Some(renamed) = read_new_key(cursor, key)? {
+            self.require_own_schema(&renamed.0)?;
             if self.model.has_relation(&renamed) {
                 return Err(report_duplicate_relation(&renamed));
             }
+            self.begin_source_edits()?;
+            self.follow_relation(key, &renamed)?;
+            (view.schema, view.name) = renamed;
         } else if cursor.eat_any(&["rename column", "rename"]).is_some() {
             let from = cursor.read_name()?;
             cursor.expect("to")?;
@@ -170,7 +173,7 @@ impl DefinitionReader {
             return read_owner(cursor);
         }
         self.model.views.remove(key);
-        self.model.views.insert((key.0.clone(), view.name.clone()), view);
+        self.model.views.insert((view.schema.clone(), view.name.clone()), view);
         self.is_stale = true;
         Ok(())
     }

@@ -13,6 +13,31 @@ use crate::{RowOperation, SqlResult, SqlType};
 /// Parameters that a top-level statement can refer to.
 const STATEMENT_PARAMETERS_MAX: usize = 100;
 
+/// The starts of the names of the settings that only tune PostgreSQL.
+const TUNING_SETTINGS: [&str; 16] = [
+    "client_min_messages",
+    "enable_",
+    "hnsw.",
+    "ivfflat.",
+    "jit",
+    "lock_timeout",
+    "log_",
+    "maintenance_work_mem",
+    "max_parallel_",
+    "pgaudit.",
+    "plan_cache_mode",
+    "random_page_cost",
+    "statement_timeout",
+    "synchronous_commit",
+    "temp_buffers",
+    "work_mem",
+];
+
+/// Whether a setting only tunes PostgreSQL, and so cannot change a result.
+pub fn is_tuning_setting(name: &str) -> bool {
+    TUNING_SETTINGS.iter().any(|start| name.starts_with(start))
+}
+
 /// A parsed statement. Its names are not resolved yet.
 #[derive(Debug)]
 pub struct SqlStatement(pub(crate) TopLevelSyntax);
@@ -252,6 +277,7 @@ fn read_grant(cursor: &mut TokenCursor<'_>, is_granted: bool) -> SqlResult<TopLe
     }
     cursor.expect(if is_granted { "to" } else { "from" })?;
     let roles = cursor.read_list(",", TokenCursor::read_name)?;
+    cursor.eat_any(&["with grant option", "cascade", "restrict"]);
     Ok(TopLevelSyntax::Grant { functions, schemas, roles, is_granted })
 }
 
@@ -310,6 +336,7 @@ fn read_function(
     let (name, mut parameters) = (cursor.read_qualified()?, cursor.read_group(read_parameter)?);
     let (mut options, mut returns, mut language, mut body) =
         (FunctionOptions::default(), None, None, None);
+    let (mut is_for_events, mut requires_definer) = (false, false);
     while !cursor.is_done() && !cursor.is_at(";") {
         if cursor.eat_any(&["strict", "returns null on null input"]).is_some() {
             options.is_strict = true;
@@ -324,11 +351,8 @@ fn read_function(
         } else if cursor.eat("returns") {
             (options.returns_set, options.is_trigger) = (cursor.eat("setof"), false);
             returns = Some(match cursor.read_type()? {
-                TypeSyntax::Named(named) if named.name == "event_trigger" => {
-                    refuse!("an event trigger", "Run the statements in the migration.")
-                }
-                TypeSyntax::Named(named) if named.name == "trigger" => {
-                    options.is_trigger = true;
+                TypeSyntax::Named(named) if matches!(&*named.name, "trigger" | "event_trigger") => {
+                    (options.is_trigger, is_for_events) = (true, named.name != "trigger");
                     TypeSyntax::BuiltIn(SqlType::Record)
                 }
                 other => other,
@@ -348,13 +372,21 @@ fn read_function(
             options.is_definer = security == "security definer";
         } else if cursor.eat("set") {
             let setting = cursor.read_list(".", TokenCursor::read_name)?.join(".");
-            if setting != "search_path" || cursor.eat_any(&["to", "="]).is_none() {
-                refuse!(
-                    format!("this SET {setting}"),
-                    "Only search_path can be set, to a list of schemas."
-                );
+            let values = if cursor.eat("from current") {
+                vec!["public".to_owned()]
+            } else {
+                cursor.eat_any(&["to", "="]).ok_or_else(|| cursor.reject("TO"))?;
+                cursor.read_list(",", read_word_or_string)?
+            };
+            let value = values.first().map(|it| it.to_lowercase()).unwrap_or_default();
+            match setting.to_lowercase().as_str() {
+                "search_path" => options.search_path = Some(values),
+                "timezone" if value == "utc" => {}
+                // `off` makes a query fail if a policy applies, and none does to a definer.
+                "row_security" => requires_definer = !matches!(&*value, "on" | "true"),
+                name if is_tuning_setting(name) => {}
+                _ => refuse!(format!("this SET {setting}"), "Remove it from the function."),
             }
-            options.search_path = Some(cursor.read_list(",", read_word_or_string)?);
         } else if cursor.eat_any(&["cost", "rows", "parallel"]).is_some() {
             // Hints for PostgreSQL's planner, which cannot change a result.
             cursor.advance();
@@ -365,6 +397,13 @@ fn read_function(
                 "Omit it, and give the body as a string."
             );
         }
+    }
+    if requires_definer && !options.is_definer {
+        refuse!("SET row_security = off without SECURITY DEFINER", "Remove it from the function.");
+    }
+    if is_for_events {
+        // Dumps contain such functions, but no event trigger exists that could call them.
+        body = Some(tokenize("begin raise exception 'this is an event trigger function'; end")?);
     }
     let has_outputs = parameters.iter().any(|parameter| parameter.is_output);
     if is_procedure {

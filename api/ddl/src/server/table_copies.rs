@@ -1,0 +1,204 @@
+//! Tables whose columns come from another table or from a query, and temporary tables.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use aerodb_sql::{SqlResult, SqlType};
+
+use super::cursor::{StatementCursor, refuse};
+use super::model::{ModelColumn, ObjectKey, ValueSource};
+use super::query_names::apply_edits;
+use super::reader::{DefinitionReader, report_missing_relation};
+use super::render::{quote_key, quote_name, quote_string};
+use super::script::classify_script;
+use super::tables::USE_COLLECTION_API;
+use super::validate::run_probe;
+use crate::definitions::tokens::tokenize;
+
+/// The ways to write the start of a temporary table's definition, after `CREATE`.
+const TEMPORARY: [&str; 2] = ["temporary table", "temp table"];
+const DATA_CLAUSES: [&str; 2] = ["with no data", "with data"];
+const COMMIT_CLAUSES: [&str; 2] = ["on commit drop", "on commit preserve rows"];
+
+impl DefinitionReader {
+    /// Reads what follows `LIKE` in the definition of the table `key`.
+    pub(super) fn copy_columns(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        const OPTIONS: [&str; 10] = [
+            "all",
+            "defaults",
+            "constraints",
+            "indexes",
+            "identity",
+            "generated",
+            "comments",
+            "storage",
+            "statistics",
+            "compression",
+        ];
+        let (from, mut included) = (cursor.read_key()?, BTreeSet::new());
+        while let Some(verb) = cursor.eat_any(&["including", "excluding"]) {
+            let option = cursor.eat_any(&OPTIONS).ok_or_else(|| cursor.reject("an option"))?;
+            let options = OPTIONS.into_iter().filter(|it| option == "all" || *it == option);
+            for option in options {
+                included.remove(option);
+                included.extend((verb == "including").then_some(option));
+            }
+        }
+        let source = self.model.tables.get(&from).filter(|_| from != *key);
+        let source = source.ok_or_else(|| report_missing_relation(&from))?.clone();
+        self.spend(source.columns.len() + source.indexes.len())?;
+        for mut column in source.columns {
+            self.require_new_column(key, &column.name)?;
+            column.source = match column.source {
+                ValueSource::Identity { is_always, .. } if included.contains("identity") => {
+                    let sequence = self.add_owned_sequence(key, &column.name)?;
+                    ValueSource::Identity { sequence, is_always }
+                }
+                kept @ ValueSource::Generated(_) if included.contains("generated") => kept,
+                kept @ (ValueSource::Default(_) | ValueSource::Sequence(_))
+                    if included.contains("defaults") =>
+                {
+                    kept
+                }
+                _ => ValueSource::Plain,
+            };
+            self.edit_table(key, USE_COLLECTION_API)?.columns.push(column);
+        }
+        if included.contains("constraints") {
+            self.edit_table(key, USE_COLLECTION_API)?.checks.extend(source.checks);
+        }
+        if included.contains("indexes") && !source.primary_key.is_empty() {
+            let name = self.choose_relation_name(key, "", "pkey");
+            let table = self.edit_table(key, USE_COLLECTION_API)?;
+            (table.primary_key, table.primary_key_name) = (source.primary_key, name);
+        }
+        for mut index in source.indexes.into_iter().filter(|_| included.contains("indexes")) {
+            (index.name, index.origin) = (self.name_index(key, &index), self.origin);
+            self.edit_table(key, USE_COLLECTION_API)?.indexes.push(index);
+        }
+        self.is_stale = true;
+        Ok(())
+    }
+
+    /// Reads what follows `CREATE TABLE name AS`, and returns the columns.
+    pub(super) fn read_query_columns(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<Vec<ModelColumn>> {
+        let (start, query) = (*cursor, cursor.take_until(&DATA_CLAUSES));
+        if !cursor.eat("with no data") {
+            let alternative = "Add WITH NO DATA and an INSERT, or run it with `aerodb migration`.";
+            return Err(start.locate(refuse("CREATE TABLE AS with data here", alternative)));
+        }
+        let probe = format!("select * from ({}) copied where false", spell_query(query));
+        let result = run_probe(self.compile()?, &probe).map_err(|error| start.locate(error))?;
+        let describe = |(name, column_type): &(String, SqlType)| {
+            let written = spell_type(column_type);
+            let tokens = tokenize(&written);
+            let column_type = self.read_type(&mut StatementCursor::new(&written, &tokens));
+            let column_type = column_type.map_err(|error| start.locate(error))?;
+            let (name, source) = (name.clone(), ValueSource::Plain);
+            Ok(ModelColumn { name, column_type, is_not_null: false, source })
+        };
+        result.row_type.fields().iter().map(describe).collect()
+    }
+}
+
+fn spell_type(column_type: &SqlType) -> String {
+    match column_type {
+        SqlType::Unknown => "text".to_owned(),
+        SqlType::Dynamic => "jsonb".to_owned(),
+        SqlType::Numeric(Some((precision, scale))) => format!("numeric({precision},{scale})"),
+        SqlType::Varchar(length) => format!("varchar({length})"),
+        SqlType::Vector(Some(dimensions)) => format!("vector({dimensions})"),
+        SqlType::Enum(labels) => quote_name(&labels.name),
+        SqlType::Array(element) => spell_type(element) + "[]",
+        other => other.to_string(),
+    }
+}
+
+/// A query on one line, without comments, and with `TABLE name` written as a `SELECT`.
+fn spell_query(query: &str) -> String {
+    let (mut line, mut copied) = (String::new(), 0);
+    for token in tokenize(query) {
+        line.extend((token.offset > copied).then_some(' '));
+        let is_table = copied == 0 && token.is("table");
+        line.push_str(if is_table { "select * from" } else { &query[token.offset..token.end] });
+        copied = token.end;
+    }
+    line
+}
+
+/// Replaces the statements of a migration that both define and write by ordinary ones, on the same
+/// lines. A temporary table becomes an ordinary one without privileges, which is dropped at the
+/// end.
+pub(super) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
+    let (mut edits, mut temporary) = (Vec::new(), BTreeSet::new());
+    for statement in classify_script(script)? {
+        let expanded = match statement.command.as_str() {
+            "CREATE TABLE" => expand_table(statement.text, &mut temporary),
+            "ALTER SEQUENCE" => expand_restart(statement.text),
+            _ => None,
+        };
+        let Some(expanded) = expanded else { continue };
+        let start = statement.text.as_ptr().addr() - script.as_ptr().addr();
+        let lines = statement.text.lines().count().saturating_sub(expanded.lines().count());
+        edits.push((start..start + statement.text.len(), expanded + &"\n".repeat(lines)));
+    }
+    if edits.is_empty() {
+        return Ok(Cow::Borrowed(script));
+    }
+    let drops = temporary.iter().map(|name| format!("\n;drop table if exists {name} cascade"));
+    Ok(Cow::Owned(apply_edits(script, edits) + &drops.collect::<String>()))
+}
+
+fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.expect("create").ok()?;
+    let is_temporary = cursor.eat_any(&TEMPORARY).is_some();
+    cursor.eat_any(&["table", "unlogged table"]);
+    let (mut is_optional, key) = (cursor.eat("if not exists"), cursor.read_key().ok()?);
+    let (name, columns) = (quote_key(&key), cursor.is_at("(").then(|| cursor.take_group()));
+    let columns = columns.transpose().ok()?;
+    if !is_temporary {
+        temporary.remove(&name);
+    }
+    cursor.eat_any(&COMMIT_CLAUSES);
+    let query = cursor.eat("as").then(|| spell_query(cursor.take_until(&DATA_CLAUSES)));
+    let has_data = cursor.eat_any(&DATA_CLAUSES) != Some("with no data");
+    let definition = match (columns, &query) {
+        (Some(columns), None) if is_temporary => format!("({columns})"),
+        (None, Some(query)) => format!("as {query} with no data"),
+        _ => return None,
+    };
+    cursor.is_done().then_some(())?;
+    // The end of the script must not drop a permanent table of the same name.
+    is_optional &= !is_temporary || !temporary.insert(name.clone());
+    temporary.extend(is_temporary.then(|| name.clone()));
+    let condition = if is_optional { "if not exists " } else { "" };
+    let mut expanded = format!("create table {condition}{name} {definition}");
+    if is_temporary {
+        expanded += &format!("; revoke all on table {name} from public, anon, authenticated");
+    }
+    if let Some(query) = query.filter(|_| has_data) {
+        // The rows must not be added to a table that already exists.
+        (!is_optional).then_some(())?;
+        expanded += &format!("; insert into {name} select * from ({query}) copied");
+    }
+    Some(expanded)
+}
+
+fn expand_restart(text: &str) -> Option<String> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.expect("alter sequence").ok()?;
+    let name = quote_string(&quote_key(&cursor.read_key().ok()?));
+    cursor.eat_any(&["restart with", "restart"])?;
+    let value = cursor.read_integer().ok()?;
+    cursor.is_done().then(|| format!("select setval({name}, {value}, false)"))
+}

@@ -1,6 +1,7 @@
 //! The parts of PostgreSQL's catalog that migrations read, as tables and functions that exist only
 //! while a block is planned. An OID is the object's name, as a cast to `regclass` prints it.
 
+mod expressions;
 mod rows;
 
 use std::sync::{Arc, LazyLock};

@@ -86,6 +86,19 @@ fn is_definition_text(text: &str) -> bool {
     starts_definition(TokenCursor(&tokens)) || TokenCursor(&tokens).starts_with("do")
 }
 
+/// Whether a statement is an `EXECUTE` whose string is not visibly a data statement.
+fn may_execute_definition(mut tokens: TokenCursor<'_>) -> bool {
+    if !tokens.eat("execute") || tokens.contains("into") || tokens.contains("using") {
+        return false;
+    }
+    tokens.eat("format (");
+    let first = TokenCursor(tokens.0.get(..1).unwrap_or_default()).literals().next();
+    first.is_none_or(|text| {
+        !TokenCursor(&tokenize(text)).eat_any(&ROW_VERBS)
+            && !TokenCursor(&tokenize(text)).eat_any(&["select", "with"])
+    })
+}
+
 /// Whether a body has a definition, or a string that it may execute as one.
 pub(in crate::server) fn has_definitions(body: TokenCursor<'_>) -> bool {
     let starts = |mut at: TokenCursor<'_>| {
@@ -137,8 +150,6 @@ fn list_live(list: &[BlockNode], mut live: NameSet) -> NameSet {
 struct BlockReader<'t> {
     cursor: StatementCursor<'t>,
     functions: &'t KnownFunctions,
-    /// Whether a string of the block is a definition.
-    has_dynamic_definitions: bool,
     /// Replacements of the types that the interpreter lacks.
     edits: Vec<(Range<usize>, String)>,
 }
@@ -152,8 +163,7 @@ impl<'t> BlockReader<'t> {
         }
         let tokens = TokenCursor(&start[..start.len() - self.cursor.tokens.0.len()]);
         let is_dynamic = tokens.contains("execute");
-        let executes_definition = tokens.starts_with("execute")
-            && tokens.literals().next().map_or(self.has_dynamic_definitions, is_definition_text);
+        let executes_definition = may_execute_definition(tokens);
         let defines = starts_definition(tokens)
             || executes_definition
             || self.functions.calls_defining(tokens);
@@ -368,12 +378,8 @@ impl<'n> BlockDivider<'n> {
 /// Replaces the parts of `body` that concern rows. Lines keep their numbers.
 pub(super) fn divide_block(body: &str, functions: &KnownFunctions) -> SqlResult<DividedBlock> {
     let tokens = tokenize(body);
-    let mut reader = BlockReader {
-        cursor: StatementCursor::new(body, &tokens),
-        functions,
-        has_dynamic_definitions: TokenCursor(&tokens).literals().any(is_definition_text),
-        edits: Vec::new(),
-    };
+    let mut reader =
+        BlockReader { cursor: StatementCursor::new(body, &tokens), functions, edits: Vec::new() };
     if reader.cursor.eat("# variable_conflict") {
         reader.cursor.read_name()?;
     }

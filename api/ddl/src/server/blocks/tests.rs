@@ -85,6 +85,16 @@ fn loops_execute_definitions() {
 }
 
 #[test]
+fn a_function_is_patched_through_its_definition() {
+    let mut cluster = TestCluster::create();
+    let script =
+        "do $$ declare source text := pg_get_functiondef('add_up(int, text)'::regprocedure);
+        begin execute replace(source, 'select a', 'select a + 1'); end $$";
+    cluster.list_statements(script);
+    assert!(cluster.0.definitions.functions[0].source.ends_with("'select a + 1'"));
+}
+
+#[test]
 fn the_catalog_describes_the_definitions() {
     let mut cluster = TestCluster::create();
     for condition in [

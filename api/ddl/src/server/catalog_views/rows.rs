@@ -11,6 +11,7 @@ use super::super::model::{
 use super::super::reader::DefinitionReader;
 use super::super::render::{quote_key, quote_name, render_next_value, render_type};
 use super::super::routines::list_search_path;
+use super::expressions::normalize_expression;
 use crate::PolicyStatement;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 
@@ -381,7 +382,9 @@ impl ViewRows<'_> {
             let columns = table.columns.iter().map(|column| column.name.clone());
             let columns: Vec<_> =
                 columns.filter(|it| tokens.iter().any(|t| t.name() == Some(it.as_str()))).collect();
-            let clause = format!("(({}))", check.expression);
+            let mut types = columns.iter().filter_map(|name| table.find_column(name));
+            let is_text = types.all(|column| render_type(&column.column_type) == "text");
+            let clause = format!("(({}))", normalize_expression(&check.expression, is_text));
             let rest = [format_flag(!check.is_unvalidated), &list_positions(table, &columns)];
             self.add_constraint(key, &check.name, &format!("CHECK {clause}"), &rest);
             self.add_usage("constraint_column_usage", key, &check.name, &columns);
@@ -395,7 +398,14 @@ impl ViewRows<'_> {
         } else {
             format_array(&policy.roles)
         };
-        let [using, check] = [&policy.using, &policy.check].map(|it| it.as_deref().unwrap_or(NULL));
+        let print = |it: &String| format!("({})", normalize_expression(it, false));
+        // PostgreSQL puts no parentheses around a constant.
+        let conditions = [&policy.using, &policy.check].map(|it| {
+            it.as_ref()
+                .map(print)
+                .map(|it| if it.eq_ignore_ascii_case("(true)") { "true".to_owned() } else { it })
+        });
+        let [using, check] = conditions.each_ref().map(|it| it.as_deref().unwrap_or(NULL));
         let kind = if policy.restrictive { "RESTRICTIVE" } else { "PERMISSIVE" };
         let (name, command) = (policy.name.as_str(), policy.operation.to_uppercase());
         self.add("pg_policies", &[&key.0, &key.1, name, kind, &roles, &command, using, check]);
@@ -454,7 +464,13 @@ impl ViewRows<'_> {
         };
         let arguments = names.iter().zip(&types).map(describe).collect::<Vec<_>>().join(", ");
         let spelling = oid.replace('"', "").replace("character varying", "text");
-        self.add("objects", &["function", &spelling, &oid, function.source(), &arguments]);
+        if self.view.definition.name == "objects" {
+            let (source, tokens) = (function.source(), tokenize(function.source()));
+            let mut cursor = StatementCursor::new(source, &tokens);
+            cursor.eat_any(&["create or replace", "create"]);
+            let definition = format!("CREATE OR REPLACE {}", &source[cursor.offset()..]);
+            self.add("objects", &["function", &spelling, &oid, &definition, &arguments]);
+        }
         self.add("objects", &["routine", &qualified.replace('"', ""), &oid]);
         for role in function.grantees() {
             self.add("grants", &["function", &oid, role, "execute", ""]);

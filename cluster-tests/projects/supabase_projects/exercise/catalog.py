@@ -191,7 +191,8 @@ def _read_tables(connection: Connection, types: dict[int, ValueType]) -> dict[in
     tables = {row[0]: TableInfo(*row) for row in rows}
     columns = connection.execute(
         """select attrelid, attname, atttypid, atttypmod, attnotnull,
-                  coalesce(pg_get_expr(adbin, adrelid), ''), attgenerated <> '' or attidentity = 'a',
+                  coalesce(pg_get_expr(adbin, adrelid), ''),
+                  attgenerated <> '' or attidentity = 'a',
                   pg_get_serial_sequence(attrelid::regclass::text, attname)
            from pg_attribute left join pg_attrdef on (adrelid, adnum) = (attrelid, attnum)
            where attrelid = any(%s::oid[]) and attnum > 0 and not attisdropped order by attnum""",

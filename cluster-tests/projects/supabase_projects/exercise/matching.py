@@ -2,18 +2,20 @@
 
 import math
 import re
+import time
 from collections import defaultdict
-from datetime import UTC, datetime
 from typing import Any
 
+from .freshness import TIMESTAMP, parse_time
 from .recording import LOAD_STEP, Recording
 
 UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 EMBEDDED_ID = re.compile(rf"{UUID.pattern}|\b7\d{{6}}\b")
-TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d([T ])\d\d:\d\d:\d\d(?:\.\d+)?(Z|[+-][\d:]+)?")
-CLOCK_TOLERANCE_SECONDS = 2.0
-# Migrations can have run at any time of the day, because recordings are cached.
+CLOCK_TOLERANCE_SECONDS = 0.005
+# The time between loading and the first request varies, and a dump can be cached for a day.
 LOAD_TOLERANCE_SECONDS = 86_400.0
+# A number this close to the time of a run is a Unix time.
+RUN_SECONDS_MAX = 600
 # AeroDB stores an unconstrained `numeric` with 15 significant digits.
 NUMBER_TOLERANCE = 1e-14
 
@@ -67,6 +69,12 @@ class ValueMatcher:
                 group.remove(partner)
                 pairs.append((position, partner))
         return pairs, missing, [actual[p] for group in groups.values() for p in group]
+
+    def is_random(self, value: Any) -> bool:
+        """Returns whether the value sorts at random, unlike timestamps and serial numbers."""
+        if isinstance(value, float):
+            return value in self._fresh
+        return isinstance(value, str) and value in self._fresh and not TIMESTAMP.fullmatch(value)
 
     def find_differing_keys(self, expected: dict[str, Any], actual: dict[str, Any]) -> list[str]:
         """Returns the keys whose values do not match, and pairs no values."""
@@ -127,6 +135,9 @@ class ValueMatcher:
                 return False
             self._pairs.setdefault(expected, actual)
             return True
+        is_number = not isinstance(expected, str)
+        if is_number and abs(expected - self._recording.start_time) < RUN_SECONDS_MAX:
+            return bool(abs(actual - time.time()) < RUN_SECONDS_MAX)
         if expected in self._pairs:
             return bool(self._pairs[expected] == actual)
         if isinstance(expected, str) and bool(UUID.fullmatch(expected)) != bool(
@@ -142,16 +153,20 @@ class ValueMatcher:
         if not left or not right or left.groups() != right.groups():
             return False
         index = self._fresh[expected]
-        if index not in self.step_times:
-            # The step was skipped, and the row was copied with PostgreSQL's value.
+        # A repair copies PostgreSQL's value.
+        if expected == actual or index not in self.step_times:
             return expected == actual
         start, end = self.step_times[index]
         if index == LOAD_STEP:
             origin, tolerance = self._recording.start_time, LOAD_TOLERANCE_SECONDS
         else:
-            origin, tolerance = self._recording.steps[index].time, CLOCK_TOLERANCE_SECONDS
-        shifted = _parse_time(actual) - (_parse_time(expected) - origin)
-        return expected == actual or start - tolerance <= shifted <= end + tolerance
+            origin, finish = self._recording.steps[index].period
+            tolerance = finish - origin + CLOCK_TOLERANCE_SECONDS
+        if "." not in expected:
+            # Several requests can generate the same whole second.
+            tolerance, end = tolerance + 1, time.time()
+        shifted = parse_time(actual) - (parse_time(expected) - origin)
+        return start - tolerance <= shifted <= end + tolerance
 
     def _translate_embedded(self, found: re.Match[str]) -> str:
         text = found[0]
@@ -161,8 +176,3 @@ class ValueMatcher:
 def _project_row(row: Any, keys: list[str]) -> tuple[Any, ...]:
     values = (row.get(key) if isinstance(row, dict) else None for key in keys)
     return tuple(value if isinstance(value, str) else None for value in values)
-
-
-def _parse_time(text: str) -> float:
-    parsed = datetime.fromisoformat(text)
-    return (parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)).timestamp()

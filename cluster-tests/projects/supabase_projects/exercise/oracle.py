@@ -1,9 +1,7 @@
 """Runs requests on PostgreSQL and records their outcomes, their effects and their random values."""
 
-import re
 import sys
 import time
-from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -11,16 +9,16 @@ import psycopg
 
 from .catalog import (
     OBJECTS_TABLE,
-    PLATFORM_SCHEMAS,
     USERS_TABLE,
     Connection,
     ProjectCatalog,
-    TableColumn,
     quote_name,
     quote_qualified,
 )
+from .claims import build_claims, find_token_hook
 from .coverage import CoverageTracker
 from .dependencies import DependencyGraph
+from .freshness import find_fresh_values, find_loaded_values
 from .recording import LOAD_STEP, RecordedStep, Recording
 from .requests import (
     AUTH_ACTIONS,
@@ -33,27 +31,23 @@ from .requests import (
     build_inspection,
     encode_json,
 )
+from .sequences import build_sequence_reset, restart_key_sequences
 from .translation import find_overloads, quote_literal, translate_request
 
-# Each sequence that numbers a column restarts in a range of its own. Its values are then as
-# recognizable as UUIDs, and gaps that failed statements leave do not matter.
-SEQUENCE_START = 7_100_001
-SEQUENCE_RANGE = 10_000
-# A smaller integer is too common to be masked wherever it appears.
-FRESH_INTEGER_MIN = 100_000
 STATEMENT_TIMEOUT = "8s"
-CLOCK_OR_RANDOM = re.compile(r"random|uuid_generate|now\(|current_time|clock_time", re.IGNORECASE)
-GENERATED_AT_LOAD = re.compile(r"[0-9a-f-]{32,}|\d{4}-\d\d-\d\dT[\d:]+\.\d+.*")
 
 
 @dataclass
 class TrialResult:
     outcome: RequestOutcome
-    time: float
+    period: tuple[float, float]
     tables: dict[str, list[JsonRow]] = field(default_factory=dict)
     # For each table, the `pg_trigger.tgtype` bits of the operations that wrote to it.
     events: dict[str, int] = field(default_factory=dict)
     called_functions: set[int] = field(default_factory=set)
+
+    def collect_values(self) -> list[Any]:
+        return [self.outcome.body, self.outcome.message, self.tables]
 
 
 class PostgresOracle:
@@ -70,12 +64,14 @@ class PostgresOracle:
                 set search_path = public, extensions"""
         )
         self._prepare_counters()
-        self._counter_sequences = self._restart_sequences()
-        self._sequence_reset = self._save_sequences()
+        self._counter_sequences = restart_key_sequences(connection, catalog)
+        self._sequence_reset = build_sequence_reset(self.connection, self._counter_sequences)
         self.rows = self._read_tables(self._stored)
+        self._token_hook = find_token_hook(catalog)
         self._claims: dict[str, JsonRow] = {}
         self.recording = Recording(time.time(), _encode_tables(self.rows))
-        self._mark_loaded_values(sources.lower())
+        loaded = find_loaded_values(catalog, self.rows, sources)
+        self.recording.fresh_values.update(dict.fromkeys(loaded, LOAD_STEP))
 
     def try_request(self, request: ApiRequest) -> RequestOutcome:
         """Returns the outcome that the request would have, and changes nothing."""
@@ -93,20 +89,18 @@ class PostgresOracle:
         result = self._run(request, commit=False)
         has_values = result.tables or result.outcome.body or result.outcome.is_raised
         if (has_values and not is_repeatable) or request.action == "create_bucket":
-            first = set(_list_values(result))
-            result = self._run(request, commit=True)
-            for value in _list_values(result):
-                if value not in first and _is_recognizable(value):
-                    self.recording.fresh_values.setdefault(value, index)
+            first, result = result, self._run(request, commit=True)
+            for value in find_fresh_values(first.collect_values(), result.collect_values()):
+                self.recording.fresh_values.setdefault(value, index)
         changed = {name: rows for name, rows in result.tables.items() if rows != self.rows[name]}
         self.coverage.observe(request, result.outcome, self.rows, result.events)
         self.coverage.observe_triggers(
             request, result.outcome, result.events, result.called_functions
         )
         self.rows.update(changed)
-        if USERS_TABLE in changed:
-            self._claims.clear()
-        step = RecordedStep(request, result.outcome, result.time, _encode_tables(changed))
+        if USERS_TABLE in changed or (changed and self._token_hook):
+            self._refresh_claims()
+        step = RecordedStep(request, result.outcome, result.period, _encode_tables(changed))
         step.reads, step.writes = self._graph.find_tables(request)
         if request.action in TABLE_WRITES:
             step.other_codes = self._find_other_codes(request, result.outcome)
@@ -138,11 +132,12 @@ class PostgresOracle:
         return {code} if code else set()
 
     def _run(self, request: ApiRequest, commit: bool) -> TrialResult:
+        start = time.time()
         is_read = request.action in READ_ACTIONS
         before = None if is_read else self._read_counters("begin;")
         self._begin(request, "")
-        now = time.time()
-        result = TrialResult(self._execute(request), now)
+        outcome = self._execute(request)
+        result = TrialResult(outcome, (start, time.time()))
         if before and not result.outcome.code:
             tables, calls = self._read_counters("reset role;")
             for name, old, new in zip(self._stored, before[0], tables, strict=True):
@@ -153,7 +148,7 @@ class PostgresOracle:
             result.tables = self._read_tables(list(result.events))
         if commit and not result.outcome.code:
             self.connection.execute("commit")
-            self._sequence_reset = self._save_sequences()
+            self._sequence_reset = build_sequence_reset(self.connection, self._counter_sequences)
         else:
             self._roll_back()
         return result
@@ -163,7 +158,7 @@ class PostgresOracle:
             role, claims = "supabase_auth_admin", ""
         else:
             role = {"anon": "anon", "service": "service_role"}.get(request.caller, "authenticated")
-            claims = encode_json({"role": role} | self._build_claims(request.caller))
+            claims = encode_json({"role": role} | self._claims.get(request.caller, {}))
         is_read_only = request.action in READ_ACTIONS
         if request.action == "rpc":
             is_read_only = not find_overloads(self.catalog, request)[0].is_volatile
@@ -175,21 +170,12 @@ class PostgresOracle:
                 {"set transaction read only" if is_read_only else ""}"""
         )
 
-    def _build_claims(self, caller: str) -> JsonRow:
-        """Returns the claims of a token that was just refreshed."""
-        if caller in USER_IDS and caller not in self._claims:
-            users = (row for row in self.rows[USERS_TABLE] if row["id"] == USER_IDS[caller])
-            user = next(users, {})
-            self._claims[caller] = {
-                "sub": USER_IDS[caller],
-                "aud": "authenticated",
-                "aal": "aal1",
-                "is_anonymous": False,
-                "email": user.get("email"),
-                "user_metadata": user.get("raw_user_meta_data"),
-                "app_metadata": user.get("raw_app_meta_data"),
-            }
-        return self._claims.get(caller, {})
+    def _refresh_claims(self) -> None:
+        """Users always call with a token that reflects their current account."""
+        for user, user_id in USER_IDS.items():
+            for row in self.rows[USERS_TABLE]:
+                if row["id"] == user_id:
+                    self._claims[user] = build_claims(self.connection, row, self._token_hook)
 
     def _execute(self, request: ApiRequest) -> RequestOutcome:
         if request.action == "rpc" and len(find_overloads(self.catalog, request)) > 1:
@@ -203,10 +189,13 @@ class PostgresOracle:
             if error.sqlstate is None:
                 raise
             details = error.diag
+            is_raised = details.source_function == "exec_stmt_raise"
+            # PostgreSQL 18 has a new code for RESTRICT. The versions that Supabase runs do not.
+            is_restricted = error.sqlstate == "23001" and not is_raised
             return RequestOutcome(
-                code=error.sqlstate,
+                code="23503" if is_restricted else error.sqlstate,
                 message=details.message_primary or "",
-                is_raised=details.source_function == "exec_stmt_raise",
+                is_raised=is_raised,
                 culprit=details.constraint_name or details.column_name or "",
                 context=details.context or "",
             )
@@ -244,74 +233,7 @@ class PostgresOracle:
         tables, calls = cursor.fetchall()[0]
         return tables, calls
 
-    def _restart_sequences(self) -> list[str]:
-        """Restarts the sequences that number columns, and returns the names of the others."""
-        restarted = []
-        for table in self.catalog.tables.values():
-            for column in table.columns.values():
-                if (
-                    column.sequence
-                    and column.name in table.primary_key
-                    and column.type.name != "int2"
-                ):
-                    start = SEQUENCE_START + len(restarted) * SEQUENCE_RANGE
-                    self.connection.execute("select setval(%s, %s)", [column.sequence, start])
-                    restarted.append(column.sequence)
-        others = self.connection.execute(
-            """select c.oid::regclass::text from pg_class c
-               join pg_namespace n on n.oid = relnamespace
-               where relkind = 'S' and nspname !~ %s and c.oid <> all(%s::regclass[])""",
-            [PLATFORM_SCHEMAS, restarted],
-        )
-        return [name for (name,) in others]
-
-    def _save_sequences(self) -> str:
-        """Returns statements that undo a rolled-back request's use of the other sequences."""
-        statements = []
-        for name in self._counter_sequences:
-            cursor = self.connection.execute(f"select last_value, is_called from {name}")
-            value, is_called = cursor.fetchall()[0]
-            statements.append(f"select setval({quote_literal(name)}, {value}, {is_called})")
-        return "; ".join(statements)
-
-    def _mark_loaded_values(self, sources: str) -> None:
-        """Marks the random values and timestamps that the migrations generated."""
-        literals = set(re.findall(r"'([^'\n]*)(?=')", sources))
-        for name, table in self.catalog.tables.items():
-            for row in self.rows.get(name, []):
-                for column in table.columns.values():
-                    for value in _list_scalars(row[column.name]):
-                        if _is_generated(column, value) and value.lower() not in literals:
-                            self.recording.fresh_values[value] = LOAD_STEP
-
-
-def _is_generated(column: TableColumn, value: Any) -> bool:
-    if not isinstance(value, str):
-        return False
-    if column.type.name.startswith("timestamp") or not CLOCK_OR_RANDOM.search(column.default):
-        return GENERATED_AT_LOAD.fullmatch(value) is not None
-    return True
-
-
-def _is_recognizable(value: Any) -> bool:
-    return not isinstance(value, int) or abs(value) >= FRESH_INTEGER_MIN
-
 
 def _encode_tables(tables: dict[str, list[JsonRow]]) -> dict[str, list[str]]:
     """Interns the rows, so that a recording stores each version of a row once."""
     return {name: [sys.intern(encode_json(row)) for row in rows] for name, rows in tables.items()}
-
-
-def _list_values(result: TrialResult) -> Iterator[Any]:
-    return _list_scalars([result.outcome.body, result.outcome.message, result.tables])
-
-
-def _list_scalars(value: Any) -> Iterator[Any]:
-    if isinstance(value, dict | list):
-        for item in value.values() if isinstance(value, dict) else value:
-            if isinstance(item, dict | list):
-                yield from _list_scalars(item)
-            elif item is not None:
-                yield item
-    elif value is not None:
-        yield value

@@ -42,7 +42,7 @@ def _pick_character(token: str, rng: random.Random) -> str:
         return "a" if token == "." else token
     token = re.sub(r"\[:\w+:\]", lambda name: POSIX_CLASSES.get(name[0], "a-z"), token)
     try:
-        matching = re.findall(token, ALPHABET)
+        matching: list[str] = re.findall(token, ALPHABET)
     except re.error:
         return ""
     return rng.choice([c for c in matching if c.islower()] or matching or [token[-1]])

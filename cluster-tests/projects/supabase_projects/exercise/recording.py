@@ -16,8 +16,8 @@ LOAD_STEP = -1
 class RecordedStep:
     request: ApiRequest
     outcome: RequestOutcome
-    # PostgreSQL's `now()`, in seconds since the epoch.
-    time: float
+    # When PostgreSQL began and finished the request, in seconds since the epoch.
+    period: tuple[float, float]
     # The new rows, as JSON, of each table that changed.
     tables: dict[str, list[str]] = field(default_factory=dict)
     # Other errors that apply to the same request.

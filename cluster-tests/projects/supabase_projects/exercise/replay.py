@@ -136,7 +136,7 @@ class RecordingReplay:
             return kind, *self._describe_rows(missing, extra)
         if column := request.order or step.ordered_by:
             left, right = ([row[column] for row in rows] for rows in (expected, actual))
-            if not self._matcher.match(left, right):
+            if not any(map(self._matcher.is_random, left)) and not self._matcher.match(left, right):
                 return DIFFERENT_RESULT, f"order {encode_json(left)}", f"order {encode_json(right)}"
         return None
 

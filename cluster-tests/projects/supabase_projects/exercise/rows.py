@@ -1,4 +1,4 @@
-"""Builds rows that belong to a user, and repairs them until PostgreSQL's constraints accept them."""
+"""Builds rows that belong to a user, and repairs them until PostgreSQL accepts them."""
 
 import re
 from dataclasses import replace

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from .recording import Recording
 from .replay import replay_recording
-from .report import DIFFERENT_RESULT, MORE_PERMISSIVE, STRICTER, Report
+from .report import DIFFERENT_RESULT, MORE_PERMISSIVE, STRICTER, Difference, Report
 from .scenario import record_project
 
 PROJECT = Path(__file__).parent / "selftest_project"
@@ -85,8 +85,11 @@ def run_selftest(load_postgres: PostgresLoader, load_aerodb: AerodbLoader) -> bo
         report = replay_recording(recording, url, service_key)
     is_equal = not report.differences and not report.skipped
     results.append(_print_result("intact project", is_equal, list(map(str, report.differences))))
+    # A difference that the intact project has too does not prove that a defect was found.
+    known = {_identify_difference(difference) for difference in report.differences}
     for defect in DEFECTS:
-        found = _replay_with_defect(recording, defect, load_aerodb).differences
+        differences = _replay_with_defect(recording, defect, load_aerodb).differences
+        found = [d for d in differences if _identify_difference(d) not in known]
         is_found = any((d.kind, d.subject) == (defect.kind, defect.subject) for d in found)
         results.append(_print_result(defect.name, is_found, list(map(str, found))))
     return all(results)
@@ -103,6 +106,10 @@ def _replay_with_defect(
         migration.write_text(source.replace(defect.old, defect.new))
         with load_aerodb(project) as (url, service_key):
             return replay_recording(recording, url, service_key)
+
+
+def _identify_difference(difference: Difference) -> tuple[str, str, str]:
+    return difference.kind, difference.subject, difference.request.split()[0]
 
 
 def _print_result(name: str, has_passed: bool, details: list[str]) -> bool:

@@ -34,7 +34,7 @@ class TableScenario:
 
     def read_tables(self, is_thorough: bool) -> None:
         for table in self._readable:
-            for caller in list_callers(self._builder):
+            for caller in self._list_callers(table):
                 request = ApiRequest(caller, "select", table.name, filters=self._limit_rows(table))
                 if self._oracle.record(request).code == "42501":
                     request = replace(request, columns=self._list_granted_columns(table, caller))
@@ -46,7 +46,7 @@ class TableScenario:
 
     def insert_rows(self) -> None:
         for table in self._tables:
-            for caller in list_callers(self._builder):
+            for caller in self._list_callers(table):
                 own = "stranger" if caller == "anon" else caller
                 foreign = "admin" if caller == "owner" else "owner"
                 for user, is_full in ((own, False), (own, True), (foreign, False)):
@@ -61,7 +61,7 @@ class TableScenario:
     def update_rows(self) -> None:
         for table in self._tables:
             plain = self._list_plain_columns(table)
-            for caller in list_callers(self._builder):
+            for caller in self._list_callers(table):
                 for position, user in enumerate(self._list_row_owners(caller)):
                     if (row := self._builder.pick_row(table.name, user, 0)) is None:
                         continue
@@ -99,7 +99,7 @@ class TableScenario:
     def delete_rows(self) -> None:
         """Deletes from children first. The privileged user keeps the rows that grant access."""
         for table in reversed(self._tables):
-            for caller in list_callers(self._builder):
+            for caller in self._list_callers(table):
                 for position, user in enumerate(self._list_row_owners(caller)):
                     if caller == "admin" and user == "admin" and self._grants_access(table):
                         continue
@@ -265,6 +265,15 @@ class TableScenario:
             ],
         )
         return [name for (name,) in cursor]
+
+    def _list_callers(self, table: TableInfo) -> list[str]:
+        """One user is enough for a table that has no way to tell users apart."""
+        callers = list_callers(self._builder)
+        catalog = self._oracle.catalog
+        guarded = {p.table for p in catalog.policies} | {t.table for t in catalog.triggers}
+        if table.is_view or table.name in guarded or "owner" not in callers:
+            return callers
+        return ["anon", "owner"]
 
     @staticmethod
     def _list_row_owners(caller: str) -> tuple[str, ...]:

@@ -5,6 +5,7 @@
 
 mod access;
 mod cache;
+mod cron_jobs;
 mod errors;
 mod execute;
 mod field_privileges;
@@ -20,12 +21,14 @@ mod service_views;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod user_rows;
 mod values;
 
 pub(crate) use access::decide_access;
-pub use access::{authorize_definer, describe_caller};
+pub use access::{affects_no_rows, authorize_definer, check_privilege, describe_caller};
 pub use aerodb_sql as interpreter;
 pub(crate) use cache::SchemaCache;
+pub use cron_jobs::{CRON_JOBS, CRON_JOBS_MAX, CRON_RUNS, CronJob, JobSchedule};
 pub use errors::{SQL_ERROR, from_refusal, to_failure, to_refusal};
 pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX, execute};
 pub(crate) use field_privileges::authorize_fields;
@@ -34,6 +37,7 @@ pub use random::SqlRandom;
 pub(crate) use scan::{ScanError, ScanSource, can_order, decode_row, scan_page};
 pub use schema::{DefinitionProblem, SqlSchema};
 pub use tables::{MappedTable, TableKind};
+pub(crate) use user_rows::{read_identities, refuse_operator, write_identities};
 
 pub use crate::view::{SqlReadContext, SqlReadOutcome};
 

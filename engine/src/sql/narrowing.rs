@@ -2,7 +2,9 @@
 //! conditions accept, but never fewer: the interpreter checks every row again.
 
 use aerodb_proto::Collection;
-use aerodb_sql::{JsonValue, ScanCondition, ScanOperator, SqlType, SqlValue, TableField};
+use aerodb_sql::{
+    JsonValue, ScanCondition, ScanOperator, SqlType, SqlValue, StructuredType, TableField,
+};
 
 use super::tables::{ID_FIELD, MappedTable};
 use super::values::{INTEGER_ID_MAX, StoredForm, format_integer_id, write_value};
@@ -92,6 +94,16 @@ impl<'t> StoredField<'t> {
             ) => float(number.to_float()),
             (StoredForm::Plain, SqlValue::Float(number)) => float(*number),
             (StoredForm::Plain, SqlValue::TimestampTz(_)) => None,
+            // Equal values of these types have one text form in a column.
+            (_, SqlValue::Structured(_)) => match self.column_type {
+                SqlType::Structured(
+                    StructuredType::Char(Some(_)) | StructuredType::Inet | StructuredType::Cidr,
+                ) => {
+                    let stored = SqlValue::parse(&value.to_string(), self.column_type).ok()?;
+                    Some(Value::String(stored.to_string()))
+                }
+                _ => None,
+            },
             (
                 _,
                 SqlValue::Bool(_)

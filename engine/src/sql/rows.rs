@@ -16,7 +16,7 @@ use crate::prepare::{ID_BYTES_MAX, check_id};
 /// The bytes of the digest that replaces a composite key that is too long for an ID.
 const KEY_DIGEST_BYTES: usize = 16;
 
-fn parse_document(body: &[u8]) -> SqlResult<Value> {
+pub(super) fn parse_document(body: &[u8]) -> SqlResult<Value> {
     json::parse(body, &json::STORED).map_err(|error| {
         let error = SqlError::new("XX001", format!("a stored document is corrupted: {error}"));
         error.with_kind(ErrorKind::Unsupported)
@@ -40,12 +40,33 @@ impl MappedTable {
     pub fn read_row(&self, body: &[u8]) -> SqlResult<StoredRow> {
         let document = parse_document(body)?;
         let id = document.get(ID_FIELD).and_then(Value::as_str);
-        let values = self.read_values(id, &document).map_err(|mut error| {
+        let mut values = self.read_values(id, &document).map_err(|mut error| {
             // The cause quotes the value, and policies may hide the row from the caller.
             "a stored value does not have its column's type".clone_into(&mut error.message);
             error
         })?;
+        self.restore_json_nulls(&mut values, &document, &[]);
         Ok(StoredRow { values, key: id.unwrap_or("").into() })
+    }
+
+    /// A `NOT NULL` column stores `null` only for the JSON value `null`. Puts that value into
+    /// `values`, except where a request has `assigned` the field, and so means `NULL`.
+    pub(crate) fn restore_json_nulls(
+        &self,
+        values: &mut [SqlValue],
+        fields: &Value,
+        assigned: &[TableField],
+    ) {
+        let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
+        for (at, (column, storage)) in columns.enumerate() {
+            if column.is_not_null
+                && matches!(column.column_type, SqlType::Json | SqlType::Jsonb)
+                && matches!(fields.get(&storage.field), Some(Value::Null))
+                && !assigned.iter().any(|it| matches!(it, TableField::Column(own) if *own == at))
+            {
+                values[at] = SqlValue::Json(JsonValue::Null);
+            }
+        }
     }
 
     /// The row of a document with this ID and these fields. Absent fields are `NULL`.

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::errors::with_hint;
 use super::narrowing::narrow_conditions;
 use super::scan_plan::{KeyScan, ScanDirection, ScanPlanner};
-use super::tables::MappedTable;
+use super::tables::{MappedTable, TableKind};
 use crate::body;
 use crate::catalog::Catalog;
 use crate::error::Error;
@@ -166,6 +166,7 @@ pub(crate) fn scan_page(
     let mut reader = PageReader {
         source,
         table,
+        collection: collection.id,
         plan: &plan,
         matcher: (!filter.conditions.is_empty()).then(|| FilterMatcher::new(&filter)),
         meter,
@@ -201,6 +202,8 @@ fn compare_rows(order: &ScanOrder, a: &[SqlValue], b: &[SqlValue]) -> Ordering {
 struct PageReader<'a> {
     source: &'a dyn ScanSource,
     table: &'a MappedTable,
+    /// The ID of the collection, which a view's own can differ from.
+    collection: u32,
     plan: &'a KeyScan,
     matcher: Option<FilterMatcher<'a>>,
     meter: &'a mut SqlMeter,
@@ -254,7 +257,7 @@ impl PageReader<'_> {
 
     /// Returns the last position if the page became full.
     fn read_range(&mut self, (from, to): EntryRange) -> Result<Option<Vec<u8>>, ScanError> {
-        let (source, collection, reverse) = (self.source, self.table.id(), self.is_reverse());
+        let (source, collection, reverse) = (self.source, self.collection, self.is_reverse());
         let index = self.plan.index.as_ref().map(|index| index.definition.id);
         let (family, prefix) = match index {
             Some(index) => (INDEX, keys::index_prefix(collection, index)),
@@ -310,7 +313,7 @@ impl PageReader<'_> {
             Some(body) => body,
             None => {
                 self.meter.spend(if plan.is_lookup() { 0 } else { SEEK_STEPS / 2 })?;
-                let Some(found) = self.source.read_document(self.table.id(), id)? else {
+                let Some(found) = self.source.read_document(self.collection, id)? else {
                     return Ok(());
                 };
                 stored = found;
@@ -330,9 +333,19 @@ impl PageReader<'_> {
             }
         }
         if let Some(index) = plan.index.as_ref().filter(|_| !plan.is_single_value)
-            && (plan.has_arrays || self.source.is_changed(self.table.id(), id))
+            && (plan.has_arrays || self.source.is_changed(self.collection, id))
             && !self.is_first_entry(index, position, id, body)?
         {
+            return Ok(());
+        }
+        if matches!(self.table.kind, TableKind::AuthUsers | TableKind::AuthIdentities) {
+            self.meter
+                .spend(self.table.layout.columns.len() + body.len() / DECODED_BYTES_PER_STEP)?;
+            let rows = super::user_rows::read_user_rows(self.table, body)?;
+            self.row_bytes +=
+                rows.iter().map(|it| SqlValue::count_bytes(&it.values)).sum::<usize>();
+            self.meter.check_memory(self.row_bytes)?;
+            self.rows.extend(rows);
             return Ok(());
         }
         let row = decode_row(self.table, body, self.meter)?;

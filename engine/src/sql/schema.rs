@@ -14,11 +14,9 @@ use aerodb_sql::{
     SqlStatement, SqlTable, ViewDefinition,
 };
 
-use super::OBJECTS_COLLECTION;
-use super::service_views::describe_view;
+use super::service_views::{SERVICE_VIEWS, describe_view};
 use super::tables::{MappedTable, TableDraft, TableKind};
 use crate::catalog::is_system;
-use crate::credential::USERS;
 
 /// The schema of tables whose own name is taken.
 const CONFLICTS_SCHEMA: &str = "pg_conflicts";
@@ -84,12 +82,11 @@ impl SqlSchema {
         collections.sort_by_key(|collection| (collection.sql_table.is_none(), collection.id));
         let mut schema = Self::default();
         schema.add_types(definitions);
-        for (kind, name) in
-            [(TableKind::AuthUsers, USERS.name), (TableKind::StorageObjects, OBJECTS_COLLECTION)]
-        {
+        for (position, (kind, _, _, name)) in SERVICE_VIEWS.into_iter().enumerate() {
             let collection = collections.iter().copied().find(|it| it.name == name);
             // Only an enum can have taken the name, and `add_types` refuses these schemas.
-            let _ = schema.add_table(describe_view(kind, collection), (name, kind), None, previous);
+            let _ =
+                schema.add_table(describe_view(position, collection), (name, kind), None, previous);
         }
         collections.retain(|collection| !is_system(&collection.name));
         for collection in &collections {
@@ -125,7 +122,10 @@ impl SqlSchema {
         }
         for it in &definitions.enums {
             let added = match (it.schema.as_str(), it.name.as_str()) {
-                ("auth", "users") | ("storage", "objects") | (CONFLICTS_SCHEMA, _) => {
+                (schema, name)
+                    if schema == CONFLICTS_SCHEMA
+                        || SERVICE_VIEWS.iter().any(|view| (view.1, view.2) == (schema, name)) =>
+                {
                     Err(SqlError::new("42939", "the name is reserved"))
                 }
                 (schema, name) => self.catalog.add_enum(schema, name, it.labels.clone()),
@@ -338,6 +338,13 @@ impl SqlSchema {
     /// When the statement is invalid, or is not one of these.
     pub fn define(&mut self, source: &str) -> SqlResult<()> {
         let statement = self.parse(source, None)?;
+        if let Some(DefinitionName { schema, name, trigger: Some(_) }) = statement.created_name()
+            && let Some(table) = self.catalog.table(&schema, &name)
+            && !self.mapped(table)?.kind.can_have_triggers()
+        {
+            let message = format!("triggers on {schema}.{name} are not supported");
+            return Err(super::errors::unsupported(message, "Use a trigger on another table."));
+        }
         let mut names = statement.dropped_names();
         let is_drop = !names.is_empty();
         names.extend(statement.created_name());
@@ -411,7 +418,7 @@ impl SqlSchema {
         &self.catalog
     }
 
-    /// The tables of all user collections, and the two views.
+    /// The tables of all user collections, and the views of system collections.
     pub fn tables(&self) -> impl Iterator<Item = &Arc<MappedTable>> {
         self.tables.values()
     }

@@ -30,6 +30,21 @@ pub enum TableKind {
     AuthUsers,
     /// `storage.objects`, a view of `_objects`.
     StorageObjects,
+    /// `auth.identities`, a view of the identities inside the documents of `_users`.
+    AuthIdentities,
+    /// `storage.buckets`, a view of `_buckets`.
+    StorageBuckets,
+    /// `cron.job`, a view of `_cron_jobs`.
+    CronJobs,
+    /// `cron.job_run_details`, a view of `_cron_runs`.
+    CronRuns,
+}
+
+impl TableKind {
+    /// Whether every write to such a table fires its triggers.
+    pub(super) fn can_have_triggers(self) -> bool {
+        matches!(self, Self::Collection | Self::AuthUsers | Self::StorageObjects)
+    }
 }
 
 /// Where and how a column is stored.
@@ -71,7 +86,7 @@ pub struct MappedTable {
 }
 
 impl MappedTable {
-    /// The ID of the collection. It is a placeholder for a view whose collection does not exist.
+    /// The ID of the collection. It can be a placeholder for a view of a system collection.
     pub fn id(&self) -> u32 {
         self.table.definition.id
     }
@@ -315,7 +330,8 @@ impl TableDraft {
         let key: Vec<_> = layout.primary_key.iter().copied().map(TableField::Column).collect();
         if !key.is_empty() {
             let (name, fields) = (layout.primary_key_name.clone(), key.clone());
-            definition.indexes.push(IndexDefinition { name, fields, kind: IndexKind::Primary });
+            let kind = IndexKind::Primary;
+            definition.indexes.push(IndexDefinition { name, fields, kind, is_partial: false });
             layout.native_indexes.push(None);
         }
         for index in indexes {
@@ -328,17 +344,18 @@ impl TableDraft {
             }
             // An expression is no column, but `ON CONFLICT` without a target needs its index.
             let fields = index.fields.iter().map(|it| {
+                let path = it.path.trim_end_matches(".$nulls");
                 // The index of a `citext` column holds its values in lowercase.
-                if let Some(field) = it.path.strip_suffix(".$lower")
+                if let Some(field) = path.strip_suffix(".$lower")
                     && let Some(TableField::Column(at)) = layout.find_column(definition, field)
                     && definition.columns[at].column_type == SqlType::Citext
                 {
                     return Some(TableField::Column(at));
                 }
-                let expression = has_key_function(&it.path).then(|| it.path.clone());
+                let expression = has_key_function(path).then(|| path.to_owned());
                 expression
                     .map(TableField::Undeclared)
-                    .or_else(|| layout.find_column(definition, &it.path))
+                    .or_else(|| layout.find_column(definition, path))
             });
             let Some(fields) = fields.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())
             else {
@@ -352,7 +369,7 @@ impl TableDraft {
             }
             let name = layout.constraint_names.get(&index.name).unwrap_or(&index.name).clone();
             let kind = if index.unique { IndexKind::Unique } else { IndexKind::Plain };
-            definition.indexes.push(IndexDefinition { name, fields, kind });
+            definition.indexes.push(IndexDefinition { name, fields, kind, is_partial });
             layout.native_indexes.push(Some(index.id));
         }
     }

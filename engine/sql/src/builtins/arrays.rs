@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{CallContext, FunctionBody, FunctionRegistry, add_values};
 use crate::SqlValue::{self, *};
-use crate::{SqlResult, TimeInterval};
+use crate::{SqlResult, SqlType, TimeInterval};
 
 fn contains_all(outer: &SqlValue, inner: &SqlValue) -> bool {
     let present: BTreeSet<_> = outer.items().iter().collect();
@@ -41,6 +41,16 @@ fn generate_series(
             .take_while(|it| it.cmp(end) != direction)
             .map(Ok),
     )
+}
+
+/// The labels of the enum that the call returns, or returns an array of.
+fn list_labels(context: &mut CallContext<'_, '_>) -> SqlResult<Vec<SqlValue>> {
+    let result = context.result;
+    let SqlType::Enum(enum_type) = result.element().unwrap_or(result) else {
+        bail!("42883", "the argument must be of an enum type")
+    };
+    context.meter().spend(enum_type.labels.len())?;
+    Ok((0..enum_type.labels.len()).map(|at| Enum(enum_type.clone(), at)).collect())
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
@@ -85,6 +95,12 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         a[0].require_one_dimension()?;
         let at = usize::try_from(a[1].int()).ok().and_then(|index| index.checked_sub(1));
         Ok(at.and_then(|at| a[0].items().get(at)).cloned().unwrap_or_default())
+    });
+    // Each subscript but the last one of a multidimensional array.
+    r.add_accessor("[row]", "T[], int8 -> T[]", |_, a| {
+        let at = usize::try_from(a[1].int()).ok().and_then(|index| index.checked_sub(1));
+        let row = at.and_then(|at| a[0].items().get(at)).filter(|_| a[0].is_multidimensional());
+        Ok(row.cloned().unwrap_or_default())
     });
     r.add_accessor("[:]", "T[], int8, int8 -> T[]", |_, a| {
         let (start, end) = (
@@ -149,6 +165,37 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             items.map(|item| c.format(item)).collect::<SqlResult<Vec<_>>>()?.join(a[1].str()),
         ))
     });
+    r.add_lenient("array_positions", "T[], T -> int4[]", |_, a| {
+        let found = (1..).zip(a[0].items()).filter(|(_, item)| **item == a[1]);
+        Ok(if a[0].is_null() { Null } else { SqlValue::array(found.map(|it| Int(it.0)).collect()) })
+    });
+    r.add_accessor("array_ndims", "T[] -> int4", |_, a| {
+        Ok(if a[0].items().is_empty() { Null } else { Int(a[0].list_dimensions().len() as i64) })
+    });
+    r.add("trim_array", "T[], int4 -> T[]", |_, a| {
+        let (items, count) = (a[0].items(), usize::try_from(a[1].int()).ok());
+        let Some(kept) = count.and_then(|count| items.len().checked_sub(count)) else {
+            bail!("2202E", "number of elements to trim must be between 0 and {}", items.len())
+        };
+        Ok(SqlValue::array(items[..kept].to_vec()))
+    });
+    r.add_lenient("array_fill", "T, int4[] -> T[]", |c, a| {
+        let [Int(count @ 0..)] = a[1].items() else {
+            refuse!("array_fill with these dimensions", "Give one length that is not negative.")
+        };
+        c.collect((0..*count).map(|_| Ok(a[0].clone())))
+    });
+    r.add_lenient("enum_range", "T -> T[]", |c, _| list_labels(c).map(SqlValue::array));
+    r.add_lenient("enum_range", "T, T -> T[]", |c, a| {
+        let mut labels = list_labels(c)?;
+        // `NULL` sorts last, so it is no upper bound.
+        labels.retain(|label| (a[0].is_null() || *label >= a[0]) && *label <= a[1]);
+        Ok(SqlValue::array(labels))
+    });
+    r.add_lenient("enum_first", "T -> T", |c, _| {
+        Ok(list_labels(c)?.into_iter().next().unwrap_or_default())
+    });
+    r.add_lenient("enum_last", "T -> T", |c, _| Ok(list_labels(c)?.pop().unwrap_or_default()));
     r.add("unnest", "T[] -> setof T", |_, a| Ok(a[0].clone()));
     r.add("generate_subscripts", "T[], int4 -> setof int4", |c, a| {
         c.collect((1..=a[0].items().len() as i64).filter(|_| a[1].int() == 1).map(Int).map(Ok))

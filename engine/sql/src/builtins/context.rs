@@ -3,10 +3,12 @@
 use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, *};
 use crate::value::time::DAY;
-use crate::{HttpRequest, JsonValue, SqlResult, SqlType};
+use crate::{HttpRequest, SqlResult, SqlType};
 
 /// As in pgcrypto.
 const RANDOM_BYTES_MAX: i64 = 1_024;
+/// As in PostgreSQL.
+const NOTIFICATION_BYTES_MAX: usize = 8_000;
 
 fn read_claim(context: &CallContext<'_, '_>, name: &str) -> SqlValue {
     let claims = context.session.host.caller().claims.as_ref();
@@ -47,22 +49,6 @@ fn enqueue(
     context.session.host.enqueue_request(request).map(Int)
 }
 
-fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
-    let (name, host) = (arguments[0].str().to_ascii_lowercase(), &context.session.host);
-    let value = match name.as_str() {
-        "request.jwt.claims" => host.caller().claims.as_ref().map(JsonValue::to_string),
-        "role" => Some(host.caller().role.clone()),
-        "timezone" => Some("UTC".to_owned()),
-        other => host.read_setting(other),
-    };
-    match value {
-        None if !arguments[1].is_true() => {
-            bail!("42704", "unrecognized configuration parameter \"{name}\"")
-        }
-        value => Ok(value.map_or(Null, SqlValue::text)),
-    }
-}
-
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add(
         "now current_timestamp transaction_timestamp statement_timestamp clock_timestamp",
@@ -95,11 +81,34 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             "authenticator"
         }))
     });
-    r.add("current_setting", "text, missing_ok: bool = false -> text", read_setting);
+    r.add("current_database current_catalog", "-> text", |_, _| Ok(SqlValue::text("postgres")));
+    r.add("current_schema", "-> text", |c, _| {
+        let Some(path) = c.path else { return Ok(SqlValue::text("public")) };
+        let first = path.iter().find(|schema| !matches!(schema.as_str(), "" | "$user"));
+        Ok(first.map_or(Null, |schema| SqlValue::text(&**schema)))
+    });
+    // No client can LISTEN, so a notification has no recipients.
+    r.add_lenient("pg_notify", "text, text -> void", |_, a| match (&a[0], &a[1]) {
+        (Text(_), Text(payload)) if payload.len() >= NOTIFICATION_BYTES_MAX => {
+            bail!("22023", "payload string too long")
+        }
+        (Text(channel), _) if !channel.is_empty() => Ok(Null),
+        _ => bail!("22023", "channel name cannot be empty"),
+    });
     r.add("pg_trigger_depth", "-> int4", |c, _| Ok(Int(c.session.trigger_depth as i64)));
-    // Writes are serial, so a lock for the transaction is always free.
-    r.add("pg_advisory_xact_lock", "int8 -> void; int4, int4 -> void", |_, _| Ok(Null));
-    r.add("pg_try_advisory_xact_lock", "int8 -> bool; int4, int4 -> bool", |_, _| Ok(Bool(true)));
+    // Writes are serial and every lock ends with its call, so a lock is always free.
+    r.add(
+        "pg_advisory_xact_lock pg_advisory_xact_lock_shared pg_advisory_lock \
+         pg_advisory_lock_shared",
+        "int8 -> void; int4, int4 -> void",
+        |_, _| Ok(Null),
+    );
+    r.add(
+        "pg_try_advisory_xact_lock pg_try_advisory_xact_lock_shared pg_try_advisory_lock \
+         pg_try_advisory_lock_shared pg_advisory_unlock pg_advisory_unlock_shared",
+        "int8 -> bool; int4, int4 -> bool",
+        |_, _| Ok(Bool(true)),
+    );
 
     let mut add_volatile = |names, signatures, body: ScalarBody| {
         r.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_volatile = true)

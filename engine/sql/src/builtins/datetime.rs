@@ -5,7 +5,7 @@ use crate::SqlValue::{self, *};
 use crate::value::time::*;
 use crate::{ExactDecimal, SqlError, SqlResult, TimeInterval};
 
-const MONTHS: [&str; 12] = [
+pub(super) const MONTHS: [&str; 12] = [
     "January",
     "February",
     "March",
@@ -23,10 +23,18 @@ const WEEKDAYS: [&str; 7] =
     ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 
 /// The patterns of `to_char`. A pattern precedes its prefixes.
-const DATE_PATTERNS: [&str; 25] = [
-    "YYYY", "IYYY", "MONTH", "HH24", "HH12", "DDD", "DAY", "MON", "YY", "MM", "DD", "DY", "HH",
-    "MI", "SS", "MS", "US", "AM", "PM", "IW", "WW", "TZ", "OF", "Q", "D",
+const DATE_PATTERNS: [&str; 32] = [
+    "YYYY", "IYYY", "MONTH", "HH24", "HH12", "SSSSS", "SSSS", "DDD", "DAY", "MON", "TZH", "TZM",
+    "YY", "MM", "DD", "DY", "HH", "MI", "SS", "MS", "US", "AM", "PM", "IW", "ID", "WW", "TZ", "OF",
+    "Q", "D", "W", "J",
 ];
+/// Patterns that are refused even though a supported one is their prefix.
+const LONGER_PATTERNS: [&str; 2] = ["IDDD", "YYY"];
+/// The other patterns of PostgreSQL, by their start. Any other letter stands for itself.
+const UNSUPPORTED_PATTERNS: [&str; 14] =
+    ["A.D.", "A.M.", "AD", "B.C.", "BC", "CC", "FF", "FX", "I", "P.M.", "RM", "Y", "\\", "SP"];
+/// The patterns that apply to a `time` or an `interval`.
+const CLOCK_PATTERNS: [&str; 9] = ["HH24", "HH12", "HH", "MI", "SS", "MS", "US", "AM", "PM"];
 
 pub(super) fn shift(value: &SqlValue, interval: TimeInterval) -> SqlResult<SqlValue> {
     Ok(match value {
@@ -178,7 +186,14 @@ fn format_field(
     value: &SqlValue,
     is_padded: bool,
 ) -> SqlResult<String> {
-    let (days, clock) = (value.int().div_euclid(DAY), value.int().rem_euclid(DAY));
+    let (days, clock) = match value {
+        Interval(it) if it.micros >= 0 && CLOCK_PATTERNS.contains(&pattern) => (0, it.micros),
+        Interval(it) if it.days >= 0 && pattern == "DD" => {
+            return Ok(format!("{:01$}", it.days, if is_padded { 2 } else { 0 }));
+        }
+        Interval(_) => refuse!(format!("{pattern} for this interval"), "Use extract."),
+        other => (other.int().div_euclid(DAY), other.int().rem_euclid(DAY)),
+    };
     let ((year, month, day), hour) = (split_date(days), clock / HOUR);
     let (month_name, day_name) =
         (MONTHS[month as usize - 1], WEEKDAYS[find_weekday(days) as usize]);
@@ -214,8 +229,13 @@ fn format_field(
         "MS" => format!("{:03}", clock % SECOND / 1_000),
         "US" => format!("{:06}", clock % SECOND),
         "TZ" => word(if matches!(value, TimestampTz(_)) { "UTC" } else { "" }, 0),
-        "OF" => "+00".to_owned(),
-        _ => word(if hour < 12 { "AM" } else { "PM" }, 2),
+        "OF" | "TZH" => "+00".to_owned(),
+        "TZM" => "00".to_owned(),
+        "SSSS" | "SSSSS" => number(clock / SECOND, 1),
+        "ID" => number(find_weekday(days) + 1, 1),
+        "W" => number((day + 6) / 7, 1),
+        "J" => number(days + 2_440_588, 1),
+        _ => word(if hour % 24 < 12 { "AM" } else { "PM" }, 2),
     })
 }
 
@@ -229,19 +249,27 @@ fn format_with_pattern(
         text.get(..prefix.len()).is_some_and(|it| it.eq_ignore_ascii_case(prefix))
     };
     while let Some(first) = rest.chars().next() {
-        let is_padded = !starts_with(rest, "FM");
-        rest = &rest[if is_padded { 0 } else { 2 }..];
-        let is_unknown =
-            ["SSSS", "TZH", "TZM", "DDTH", "A.M.", "P.M."].iter().any(|it| starts_with(rest, it));
-        if let Some(pattern) = DATE_PATTERNS.iter().find(|it| !is_unknown && starts_with(rest, it))
-        {
-            output += &format_field(pattern, rest, &arguments[0], is_padded)?;
+        // The locale is English, so `TM` only removes the padding of names.
+        let (is_filled, is_translated) = (starts_with(rest, "FM"), starts_with(rest, "TM"));
+        rest = &rest[if is_filled || is_translated { 2 } else { 0 }..];
+        let pattern = DATE_PATTERNS.iter().find(|it| starts_with(rest, it)).filter(|pattern| {
+            !LONGER_PATTERNS.iter().any(|it| it.len() > pattern.len() && starts_with(rest, it))
+        });
+        if let Some(pattern) = pattern {
+            let is_name = matches!(*pattern, "MONTH" | "MON" | "DAY" | "DY");
+            let is_bare = is_filled || is_translated && is_name;
+            let field = format_field(pattern, rest, &arguments[0], !is_bare)?;
+            output += &field;
             rest = &rest[pattern.len()..];
-        } else if !is_padded
-            || is_unknown
-            || first.is_ascii_alphabetic() && !matches!(first, 'T' | 'Z')
+            if starts_with(rest, "TH") && field.ends_with(|it: char| it.is_ascii_digit()) {
+                let (suffix, is_upper) = (find_ordinal_suffix(&field), rest.starts_with('T'));
+                output += &if is_upper { suffix.to_uppercase() } else { suffix.to_owned() };
+                rest = &rest[2..];
+            }
+        } else if is_filled
+            || is_translated
             || starts_with(rest, "TH")
-            || starts_with(rest, "TM")
+            || UNSUPPORTED_PATTERNS.iter().any(|it| starts_with(rest, it))
         {
             refuse!(
                 format!("the to_char pattern at \"{rest}\""),
@@ -259,6 +287,17 @@ fn format_with_pattern(
     Ok(if arguments[1].str().is_empty() { Null } else { SqlValue::text(output) })
 }
 
+/// The suffix of an English ordinal number.
+fn find_ordinal_suffix(digits: &str) -> &'static str {
+    match digits.as_bytes() {
+        [.., b'1', _] => "th",
+        [.., b'1'] => "st",
+        [.., b'2'] => "nd",
+        [.., b'3'] => "rd",
+        _ => "th",
+    }
+}
+
 pub(super) fn register(r: &mut FunctionRegistry) {
     const SHIFTS: &str = "date, interval -> timestamp; timestamp, interval -> timestamp; \
          timestamptz, interval -> timestamptz; time, interval -> time; \
@@ -274,8 +313,9 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("+", "date, int4 -> date; int4, date -> date", |_, a| {
         check_date(a[0].int() + a[1].int()).map(Date)
     });
-    r.add("+", "date, time -> timestamp", |_, a| {
-        check_timestamp(a[0].int() * DAY + a[1].int()).map(Timestamp)
+    r.add("+", "date, time -> timestamp; time, date -> timestamp", |_, a| {
+        let micros = |part: &SqlValue| if let Date(days) = part { days * DAY } else { part.int() };
+        check_timestamp(micros(&a[0]) + micros(&a[1])).map(Timestamp)
     });
     r.add("-", "date, int4 -> date", |_, a| check_date(a[0].int() - a[1].int()).map(Date));
     r.add("-", "date, date -> int4", |_, a| Ok(Int(a[0].int() - a[1].int())));
@@ -339,7 +379,39 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("age", "timestamp -> interval; timestamptz -> interval", |c, a| {
         compute_age(c.session.host.now_micros().div_euclid(DAY) * DAY, a[0].int()).map(Interval)
     });
-    r.add("to_char", "timestamp, text -> text; timestamptz, text -> text", format_with_pattern);
+    r.add(
+        "to_char",
+        "timestamp, text -> text; timestamptz, text -> text; interval, text -> text",
+        format_with_pattern,
+    );
+    r.add(
+        "date_bin",
+        "interval, timestamp, timestamp -> timestamp; \
+         interval, timestamptz, timestamptz -> timestamptz",
+        |_, a| {
+            let stride = a[0].interval();
+            if stride.months != 0 {
+                bail!("0A000", "timestamps cannot be binned into intervals containing months");
+            }
+            let stride = i64::try_from(stride.total_micros()).ok().filter(|it| *it > 0);
+            let excess = (a[1].int() - a[2].int()).rem_euclid(stride.ok_or_else(out_of_range)?);
+            shift(&a[1], TimeInterval::from_micros(-excess))
+        },
+    );
+    r.add("justify_hours", "interval -> interval", |_, a| {
+        let whole = a[0].interval();
+        let (micros, day) = (TimeInterval { months: 0, ..whole }.total_micros(), i128::from(DAY));
+        TimeInterval::new(whole.months.into(), (micros / day) as i64, micros % day).map(Interval)
+    });
+    r.add("justify_interval", "interval -> interval", |_, a| {
+        let (micros, day) = (a[0].interval().total_micros(), i128::from(DAY));
+        let days = (micros / day) as i64;
+        TimeInterval::new(days / 30, days % 30, micros % day).map(Interval)
+    });
+    // Infinite values do not exist here.
+    r.add("isfinite", "date -> bool; timestamp -> bool; timestamptz -> bool", |_, _| {
+        Ok(Bool(true))
+    });
     r.add("to_timestamp", "float8 -> timestamptz", |_, a| {
         let micros =
             Some((a[0].float() * 1e6).round_ties_even()).filter(|micros| micros.is_finite());

@@ -265,7 +265,51 @@ fn read_records(
     }
 }
 
+/// Appends `json` with one member or element on each line.
+fn write_indented(json: &JsonValue, depth: usize, output: &mut String) {
+    let (brackets, entries): (_, Vec<_>) = match json {
+        JsonValue::Array(items) => (['[', ']'], items.iter().map(|it| (None, it)).collect()),
+        JsonValue::Object(all) => (['{', '}'], all.iter().map(|it| (Some(&it.0), &it.1)).collect()),
+        scalar => return output.push_str(&scalar.to_string()),
+    };
+    output.push(brackets[0]);
+    for (at, (key, value)) in entries.into_iter().enumerate() {
+        *output += if at == 0 { "\n" } else { ",\n" };
+        *output += &"    ".repeat(depth + 1);
+        output.extend(key.map(|key| format!("{}: ", JsonValue::String(key.clone()))));
+        write_indented(value, depth + 1, output);
+    }
+    output.extend(["\n", &"    ".repeat(depth)]);
+    output.push(brackets[1]);
+}
+
+/// An object from one array of keys and values in turn, or from an array of each.
+fn pair_texts(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    context.meter().spend(a[0].items().len() * 8)?;
+    let (first, step) = (a[0].items(), if a.len() == 1 { 2 } else { 1 });
+    let keys = first.iter().step_by(step);
+    let values = a.get(1).map_or(first, SqlValue::items).iter().skip(step - 1).step_by(step);
+    if keys.len() != values.len() {
+        bail!("2202E", "the numbers of keys and values differ");
+    }
+    let members = keys.zip(values).map(|(key, value)| match key {
+        Text(key) => Ok((key.clone(), value.to_json()?)),
+        _ => Err(error!("22004", "null value not allowed for object key")),
+    });
+    Ok(Json(JsonValue::object(members.collect::<SqlResult<_>>()?)))
+}
+
 pub(super) fn register(r: &mut FunctionRegistry) {
+    r.add("json*_object", "text[] -> jsonb; text[], text[] -> jsonb", |c, a| {
+        a.iter().try_for_each(SqlValue::require_one_dimension).and_then(|()| pair_texts(c, a))
+    });
+    r.add("jsonb_pretty", "jsonb -> text", |c, a| {
+        let (bytes, depth) = a[0].measure();
+        c.meter().reserve(bytes.saturating_mul(8 + depth))?;
+        let mut output = String::new();
+        write_indented(a[0].json(), 0, &mut output);
+        Ok(SqlValue::text(output))
+    });
     r.add_accessor(
         "->",
         "jsonb, text -> jsonb; jsonb, int4 -> jsonb; json, text -> json; json, int4 -> json",
@@ -297,13 +341,17 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_accessor("json*_array_length", "jsonb -> int4", |_, a| {
         Ok(Int(require_array(&a[0])?.len() as i64))
     });
-    r.add("@>", "jsonb, jsonb -> bool", |c, a| test_containment(c, a[0].json(), a[1].json()));
-    r.add("<@", "jsonb, jsonb -> bool", |c, a| test_containment(c, a[1].json(), a[0].json()));
-    r.add("?", "jsonb, text -> bool", |_, a| Ok(Bool(has_key(a[0].json(), &a[1]))));
-    r.add("?|", "jsonb, text[] -> bool", |c, a| {
+    r.add("@> jsonb_contains", "jsonb, jsonb -> bool", |c, a| {
+        test_containment(c, a[0].json(), a[1].json())
+    });
+    r.add("<@ jsonb_contained", "jsonb, jsonb -> bool", |c, a| {
+        test_containment(c, a[1].json(), a[0].json())
+    });
+    r.add("? jsonb_exists", "jsonb, text -> bool", |_, a| Ok(Bool(has_key(a[0].json(), &a[1]))));
+    r.add("?| jsonb_exists_any", "jsonb, text[] -> bool", |c, a| {
         charge_pairs(c, a).map(|()| Bool(a[1].items().iter().any(|key| has_key(a[0].json(), key))))
     });
-    r.add("?&", "jsonb, text[] -> bool", |c, a| {
+    r.add("?& jsonb_exists_all", "jsonb, text[] -> bool", |c, a| {
         charge_pairs(c, a).map(|()| {
             Bool(a[1].items().iter().all(|key| key.is_null() || has_key(a[0].json(), key)))
         })

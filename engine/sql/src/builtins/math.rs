@@ -134,6 +134,8 @@ fn multiply_vectors(a: &SqlValue, b: &SqlValue) -> SqlResult<f64> {
 /// `to_char` with the patterns `9`, `0`, `,` and `.`, after an optional `FM`.
 fn format_number(number: &ExactDecimal, template: &str) -> SqlResult<SqlValue> {
     let pattern = template.strip_prefix("FM").or(template.strip_prefix("fm")).unwrap_or(template);
+    // The locale is English.
+    let pattern = &*pattern.replace(['G', 'g'], ",").replace(['D', 'd'], ".");
     let (is_padded, has_point) = (pattern.len() == template.len(), pattern.contains('.'));
     let (whole, fraction) = pattern.split_once('.').unwrap_or((pattern, ""));
     let is_digit = |symbol: char| matches!(symbol, '9' | '0');
@@ -142,7 +144,10 @@ fn format_number(number: &ExactDecimal, template: &str) -> SqlResult<SqlValue> {
         || !fraction.chars().all(is_digit)
         || pattern.ends_with('.')
     {
-        refuse!(format!("the to_char pattern \"{template}\""), "Use FM, 9, 0, comma and point.");
+        refuse!(
+            format!("the to_char pattern \"{template}\""),
+            "Use FM, 9, 0, G, D, comma and point."
+        );
     }
     let rounded = number.round(fraction.len() as i64, RoundingMode::HalfAwayFromZero)?;
     let (written, sign) = (

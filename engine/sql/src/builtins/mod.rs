@@ -7,19 +7,30 @@
 
 mod arrays;
 mod context;
+mod cron;
+mod crypto;
 mod datetime;
+mod fuzzy;
 mod json;
 mod math;
+mod ordered_sets;
 mod patterns;
+mod periods;
+mod settings;
+mod statistics;
 mod strings;
+mod structured;
+mod templates;
 mod text_search;
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+pub use crypto::HIDDEN_PASSWORD_HASH;
 pub(crate) use math::add_values;
 pub(crate) use patterns::{ActiveRegex, RegexCache};
+pub(crate) use settings::SessionSettings;
 pub(crate) use text_search::{read_text_query, text_query_type};
 
 use crate::catalog::SearchPath;
@@ -85,6 +96,9 @@ pub(crate) enum WindowKind {
     CumulativeShare,
     /// `lag` is -1 and `lead` is 1.
     Shift(i64),
+    /// `ntile`.
+    Tile,
+    Nth,
     First,
     Last,
 }
@@ -115,6 +129,10 @@ pub(crate) struct BuiltInFunction {
     pub(crate) is_strict: bool,
     pub(crate) is_volatile: bool,
     is_writing: bool,
+    /// An extension provides it, so a project can have its own function with this signature.
+    pub(crate) is_extension: bool,
+    /// It is no candidate if all arguments are literals or dynamic, which it would make ambiguous.
+    pub(crate) needs_typed_argument: bool,
     /// False if the work does not depend on the size of the arguments.
     pub(crate) reads_arguments: bool,
     /// The fixed cost of a call.
@@ -158,7 +176,7 @@ fn parse_parameter(text: &'static str) -> BuiltInParameter {
         rest.split_once(" = ").map_or((rest, None), |(pattern, default)| (pattern, Some(default)));
     let pattern = parse_pattern(pattern.trim_end_matches("..."));
     let default = default.map(|text| match &pattern {
-        TypePattern::Exact(exact) => {
+        TypePattern::Exact(exact) if text != "null" => {
             SqlValue::parse(text.trim_matches('\''), exact).expect("a valid default")
         }
         _ => SqlValue::Null,
@@ -204,6 +222,8 @@ impl FunctionRegistry {
                     is_strict: true,
                     is_volatile: false,
                     is_writing: false,
+                    is_extension: false,
+                    needs_typed_argument: false,
                     reads_arguments: true,
                     steps: if name.starts_with(char::is_alphabetic) { 6 } else { 1 },
                 };
@@ -233,6 +253,17 @@ impl FunctionRegistry {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_strict = false);
     }
 
+    fn add_extension(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
+        self.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_extension = true);
+    }
+
+    /// An overload that only an argument with a type can select.
+    fn add_typed(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
+        self.register(names, signatures, FunctionBody::Scalar(body), |it| {
+            (it.needs_typed_argument, it.steps) = (true, 8);
+        });
+    }
+
     /// A function that picks one part of a large value.
     fn add_accessor(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| {
@@ -260,11 +291,20 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
     let modules = [
         arrays::register,
         context::register,
+        cron::register,
+        crypto::register,
         datetime::register,
+        fuzzy::register,
         json::register,
         math::register,
+        ordered_sets::register,
         patterns::register,
+        periods::register,
+        settings::register,
+        statistics::register,
         strings::register,
+        structured::register,
+        templates::register,
         text_search::register,
     ];
     modules.iter().for_each(|register| register(&mut registry));
@@ -301,18 +341,14 @@ pub(crate) fn is_operator(symbol: &str) -> bool {
 /// not its first call.
 pub(crate) fn refuse_known_gap(name: &QualifiedName) -> SqlResult<()> {
     let alternative = match (name.schema.as_deref(), name.name.as_str()) {
-        (Some("vault" | "pgsodium"), _)
-        | (_, "crypt" | "gen_salt" | "pgp_sym_encrypt" | "pgp_sym_decrypt") => {
+        (Some("vault" | "pgsodium"), _) | (_, "pgp_sym_encrypt" | "pgp_sym_decrypt") => {
             "Handle secrets in a JavaScript function."
         }
         (_, "ts_headline") => "Select _excerpts from the table through the API.",
         (None | Some("extensions"), "http" | "http_get" | "http_post") => {
             "Use net.http_post, which does not wait for the response."
         }
-        (_, "pg_notify") => "Subscribe to the collection's changes.",
-        (_, "set_config") => "Pass the value as an argument.",
         (_, "pg_sleep") => "Wait in the client.",
-        (_, "to_date" | "to_number") => "Cast an ISO 8601 string or a plain number.",
         (_, other) if other.starts_with("jsonb_path_") => "Use -> and jsonb_array_elements.",
         _ => return Ok(()),
     };

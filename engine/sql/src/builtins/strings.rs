@@ -6,12 +6,27 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{AggregateKind, CallContext, FunctionRegistry};
-use crate::SqlResult;
 use crate::SqlValue::{self, *};
 use crate::value::text::{decode_hex, encode_hex};
+use crate::{SqlResult, SqlType};
 
 /// PostgreSQL breaks base64 into lines of this length.
 const BASE64_LINE_CHARS: usize = 76;
+/// The keywords that PostgreSQL does not accept as a name in every position.
+const QUOTED_KEYWORDS: &str = "all analyse analyze and any array as asc asymmetric authorization \
+    between bigint binary bit boolean both case cast char character check coalesce collate \
+    collation column concurrently constraint create cross current_catalog current_date \
+    current_role current_schema current_time current_timestamp current_user dec decimal default \
+    deferrable desc distinct do else end except exists extract false fetch float for foreign \
+    freeze from full grant greatest group grouping having ilike in initially inner inout int \
+    integer intersect interval into is isnull join lateral leading least left like limit \
+    localtime localtimestamp national natural nchar none normalize not notnull null nullif \
+    numeric offset on only or order out outer overlaps overlay placing position precision \
+    primary real references returning right row select session_user setof similar smallint some \
+    substring symmetric table tablesample then time timestamp to trailing treat trim true union \
+    unique user using values varchar variadic verbose when where window with";
+/// The steps of searching them.
+const KEYWORD_STEPS: usize = 32;
 
 fn text(text: impl Into<std::sync::Arc<str>>) -> SqlResult<SqlValue> {
     Ok(Text(text.into()))
@@ -107,6 +122,24 @@ fn quote_literal(value: &str) -> String {
     )
 }
 
+fn quote_value(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    let value = arguments[0].clone().cast(&SqlType::Unknown, &SqlType::Text, context.meter())?;
+    text(quote_literal(value.str()))
+}
+
+fn quote_identifier(name: &str) -> String {
+    let is_plain = name.starts_with(|it: char| it.is_ascii_lowercase() || it == '_')
+        && name.bytes().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'_')
+        && !QUOTED_KEYWORDS.split(' ').any(|keyword| keyword == name);
+    if is_plain { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
+}
+
+/// The number at the start of `text`, and the rest.
+fn split_number(text: &str) -> (Option<usize>, &str) {
+    let (digits, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    (digits.parse::<u32>().ok().map(|number| number as usize), rest)
+}
+
 fn format_template(
     context: &mut CallContext<'_, '_>,
     arguments: &[SqlValue],
@@ -116,36 +149,88 @@ fn format_template(
     while let Some((before, after)) = rest.split_once('%') {
         output += before;
         rest = after;
-        let digits = after.bytes().take_while(u8::is_ascii_digit).count();
-        if let (Ok(position @ 1..), Some(after)) =
-            (after[..digits].parse(), after[digits..].strip_prefix('$'))
+        if let (Some(position @ 1..), after) = split_number(rest)
+            && let Some(after) = after.strip_prefix('$')
         {
             (next, rest) = (position, after);
         }
-        match (rest.chars().next(), arguments.get(next)) {
-            (Some('%'), _) => output.push('%'),
-            (Some('s' | 'L'), None) => bail!("22023", "too few arguments for format()"),
-            (Some('L'), Some(Null)) => output += "NULL",
-            (Some('L'), Some(value)) => output += &quote_literal(&context.format(value)?),
-            (Some('s'), Some(value)) => output += &context.format(value)?,
-            (Some('I' | '-' | '*' | '0'..='9'), _) => {
-                refuse!("%I or a width in format()", "Use %s, with lpad or rpad.")
+        let (width, specifier) = split_number(rest.trim_start_matches('-'));
+        let field = match (specifier.chars().next(), arguments.get(next)) {
+            (Some('%'), _) => "%".to_owned(),
+            (Some('s' | 'L' | 'I'), None) => bail!("22023", "too few arguments for format()"),
+            (Some('L'), Some(Null)) => "NULL".to_owned(),
+            (Some('L'), Some(value)) => quote_literal(&context.format(value)?),
+            (Some('I'), Some(Null)) => {
+                bail!("22004", "null values cannot be formatted as an SQL identifier")
             }
+            (Some('I'), Some(value)) => {
+                context.meter().spend(KEYWORD_STEPS)?;
+                quote_identifier(&context.format(value)?)
+            }
+            (Some('s'), Some(value)) => context.format(value)?,
+            (Some('*'), _) => refuse!("a width from an argument of format()", "Use lpad or rpad."),
             _ => bail!("22023", "unrecognized format() type specifier"),
-        }
-        (next, rest) = (next + usize::from(!rest.starts_with('%')), &rest[1..]);
-        context.meter().reserve(output.len())?;
+        };
+        let missing = width.unwrap_or(0).saturating_sub(field.chars().count());
+        context.meter().reserve(output.len() + field.len() + missing)?;
+        let mut parts = [" ".repeat(missing), field];
+        parts.rotate_left(usize::from(rest.starts_with('-')));
+        output.extend(parts);
+        (next, rest) = (next + usize::from(!specifier.starts_with('%')), &specifier[1..]);
     }
     text(output + rest)
 }
 
-fn compute_digest(data: &[u8], algorithm: &str) -> SqlResult<Vec<u8>> {
-    Ok(match algorithm {
-        "md5" => <md5::Md5 as md5::Digest>::digest(data).to_vec(),
-        "sha256" => <sha2::Sha256 as sha2::Digest>::digest(data).to_vec(),
-        "sha512" => <sha2::Sha512 as sha2::Digest>::digest(data).to_vec(),
-        other => refuse!(format!("the digest \"{other}\""), "Use md5, sha256 or sha512."),
-    })
+fn split_text(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let parts = match (&a[0], &a[1]) {
+        (Text(whole), _) if whole.is_empty() => return Ok(SqlValue::array(Vec::new())),
+        (Text(whole), Text(delimiter)) => split(whole, delimiter),
+        (Text(whole), _) => Box::new(whole.split_inclusive(|_| true)),
+        _ => return Ok(Null),
+    };
+    let to_null = |part| Ok(if a.get(2) == Some(&part) { Null } else { part });
+    context.collect(parts.map(SqlValue::text).map(to_null))
+}
+
+fn locate_byte(arguments: &[SqlValue]) -> SqlResult<usize> {
+    let (length, at) = (arguments[0].bytes().len(), arguments[1].int());
+    let valid = usize::try_from(at).ok().filter(|at| *at < length);
+    valid.ok_or_else(|| error!("2202E", "index {at} out of valid range, 0..{}", length as i64 - 1))
+}
+
+fn escape_byte(byte: u8) -> String {
+    match byte {
+        b'\\' => "\\\\".to_owned(),
+        1..0x80 => char::from(byte).to_string(),
+        _ => format!("\\{byte:03o}"),
+    }
+}
+
+/// The regular expression of a `SIMILAR TO` pattern.
+fn translate_similar(pattern: &str, escape: &str) -> SqlResult<SqlValue> {
+    if escape.chars().count() > 1 {
+        bail!("22025", "invalid escape string: it must be empty or one character");
+    }
+    let (mut regex, mut characters, mut is_in_class) = ("^(?:".to_owned(), pattern.chars(), false);
+    while let Some(character) = characters.next() {
+        match character {
+            _ if escape.starts_with(character) => match characters.next() {
+                Some('"') => refuse!("a capture in a SIMILAR pattern", "Use regexp_match."),
+                escaped => regex.extend(escaped.into_iter().flat_map(|it| ['\\', it])),
+            },
+            '\\' => regex += "\\\\",
+            _ if is_in_class || character == '[' => {
+                is_in_class = character != ']';
+                regex.push(character);
+            }
+            '%' => regex += ".*",
+            '_' => regex.push('.'),
+            '(' => regex += "(?:",
+            '.' | '^' | '$' => regex.extend(['\\', character]),
+            _ => regex.push(character),
+        }
+    }
+    text(regex + ")$")
 }
 
 /// Bob Jenkins's `lookup3` hash, with PostgreSQL's initial state and final block.
@@ -275,25 +360,54 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         };
         text(usize::try_from(at).ok().and_then(|at| parts().nth(at)).unwrap_or(""))
     });
-    r.add_lenient("string_to_array", "text, text -> text[]; text, text, text -> text[]", |c, a| {
-        let parts = match (&a[0], &a[1]) {
-            (Text(whole), _) if whole.is_empty() => return Ok(SqlValue::array(Vec::new())),
-            (Text(whole), Text(delimiter)) => split(whole, delimiter),
-            (Text(whole), _) => Box::new(whole.split_inclusive(|_| true)),
-            _ => return Ok(Null),
-        };
-        c.collect(
-            parts
-                .map(SqlValue::text)
-                .map(|part| Ok(if a.get(2) == Some(&part) { Null } else { part })),
-        )
+    r.add_lenient(
+        "string_to_array",
+        "text, text -> text[]; text, text, text -> text[]",
+        split_text,
+    );
+    r.add_lenient(
+        "string_to_table",
+        "text, text -> setof text; text, text, text -> setof text",
+        split_text,
+    );
+    r.add("similar_to_escape", "text, escape: text = '\\' -> text", |c, a| {
+        c.meter().spend(a[0].str().len())?;
+        translate_similar(a[0].str(), a[1].str())
+    });
+    r.add("quote_ident", "text -> text", |c, a| {
+        c.meter().spend(KEYWORD_STEPS)?;
+        text(quote_identifier(a[0].str()))
+    });
+    r.add_lenient("quote_nullable", "any -> text", |c, a| {
+        if a[0].is_null() { text("NULL") } else { quote_value(c, a) }
+    });
+    r.add("bit_length", "text -> int4; bytea -> int4", |_, a| {
+        Ok(Int(a[0].bytes().len() as i64 * 8))
+    });
+    r.add("get_byte", "bytea, int4 -> int4", |_, a| Ok(Int(a[0].bytes()[locate_byte(a)?].into())));
+    r.add("set_byte", "bytea, int4, int4 -> bytea", |_, a| {
+        let mut bytes = a[0].bytes().to_vec();
+        bytes[locate_byte(a)?] = a[2].int() as u8;
+        Ok(Bytes(bytes.into()))
+    });
+    r.add("substr substring", "bytea, int4 -> bytea; bytea, int4, int4 -> bytea", |_, a| {
+        let (bytes, start, count) = (a[0].bytes(), a[1].int() - 1, a.get(2).map(SqlValue::int));
+        if count.is_some_and(i64::is_negative) {
+            bail!("22011", "negative substring length not allowed");
+        }
+        let clamp = |at: i64| at.clamp(0, bytes.len() as i64) as usize;
+        Ok(Bytes(bytes[clamp(start)..clamp(count.map_or(i64::MAX, |it| start + it))].into()))
+    });
+    r.add("uuid_send", "uuid -> bytea", |_, a| {
+        Ok(if let Uuid(bytes) = a[0] { Bytes(bytes.into()) } else { Null })
     });
     r.add_lenient("concat", "any, any... -> text", |c, a| concatenate(c, a, ""));
     r.add_lenient("concat_ws", "text, any, any... -> text", |c, a| {
         if a[0].is_null() { Ok(Null) } else { concatenate(c, &a[1..], a[0].str()) }
     });
     r.add_lenient("format", "text, any... -> text", format_template);
-    r.add("quote_literal", "text -> text", |_, a| text(quote_literal(a[0].str())));
+    r.add("quote_literal", "text -> text", quote_value);
+    r.add_typed("quote_literal", "any -> text", quote_value);
     r.add("ascii", "text -> int4", |_, a| {
         Ok(Int(a[0].str().chars().next().map_or(0, |it| u32::from(it).into())))
     });
@@ -313,18 +427,13 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         }),
     );
 
-    r.add("md5", "text -> text; bytea -> text", |_, a| {
-        text(encode_hex(&compute_digest(a[0].bytes(), "md5")?))
-    });
     r.add("hashtext", "text -> int4", |_, a| Ok(Int(hash_text(a[0].bytes()).into())));
-    r.add("sha256", "bytea -> bytea", |_, a| {
-        Ok(Bytes(compute_digest(a[0].bytes(), "sha256")?.into()))
-    });
-    r.add("digest", "text, text -> bytea; bytea, text -> bytea", |_, a| {
-        Ok(Bytes(compute_digest(a[0].bytes(), a[1].str())?.into()))
-    });
-    r.add("encode", "bytea, text -> text", |_, a| match a[1].str().to_ascii_lowercase().as_str() {
+    r.add("encode", "bytea, text -> text", |c, a| match a[1].str().to_ascii_lowercase().as_str() {
         "hex" => text(encode_hex(a[0].bytes())),
+        "escape" => {
+            c.meter().spend(a[0].bytes().len())?;
+            text(a[0].bytes().iter().copied().map(escape_byte).collect::<String>())
+        }
         "base64" => {
             let line_bytes = BASE64_LINE_CHARS / 4 * 3;
             text(

@@ -1,9 +1,12 @@
 //! Conversions between types at run time.
 
+use super::structured::NetworkAddress;
 use super::text::build_vector;
 use super::time::DAY;
 use crate::limits::BYTES_PER_STEP;
-use crate::{ExactDecimal, JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, TimeInterval};
+use crate::{
+    ExactDecimal, JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, StructuredType, TimeInterval,
+};
 
 /// The value of an integer of type `target`. `None` stands for an overflow.
 #[inline]
@@ -79,6 +82,13 @@ impl SqlValue {
             (Int(number), To::Float8) => Float(*number as f64),
             (Int(number), To::Bool) if *source == To::Int4 => Bool(*number != 0),
             (Bool(value), To::Int4) => Int((*value).into()),
+            (Structured(value), To::Text | To::Varchar(_) | To::Citext) => {
+                value.cast_to_text().cast(&To::Text, target, meter)?
+            }
+            (Structured(value), To::Structured(kind @ StructuredType::Cidr)) => {
+                let network = NetworkAddress::parse(&value.text).map(|it| it.into_value(*kind));
+                network.map_or_else(|| kind.parse(&value.text), Ok)?
+            }
             (Citext(text), To::Text) => Text(text.clone()),
             (Bool(value), To::Text | To::Varchar(_)) => Self::parse(&value.to_string(), target)?,
             (Numeric(number), _) if target.is_integer() => {
@@ -159,7 +169,8 @@ impl SqlValue {
                 // One byte of text can become a whole element.
                 meter.reserve(text.len() * if is_nested { 32 } else { 1 })?;
                 meter.spend(8)?;
-                Self::parse(text, target)?
+                let value = Self::parse(text, target)?;
+                if matches!(value, Structured(_)) { meter.admit(value)? } else { value }
             }
             _ => {
                 charge_formatting(&self, meter)?;

@@ -9,7 +9,7 @@ use icu_collator::{Collator, CollatorBorrowed};
 use crate::SqlValue;
 
 /// The prefix of a string that is collated. This bounds the cost of one comparison.
-const COLLATED_BYTES_MAX: usize = 128;
+pub(crate) const COLLATED_BYTES_MAX: usize = 128;
 
 thread_local! {
     static ROOT_COLLATOR: CollatorBorrowed<'static> =
@@ -45,6 +45,7 @@ impl SqlValue {
             (Self::Array(a), Self::Array(b)) | (Self::Row(_, a), Self::Row(_, b)) => {
                 Self::collate_lists(a, b)
             }
+            (Self::Structured(a), Self::Structured(b)) => Self::collate_lists(&a.parts, &b.parts),
             _ => self.cmp(other),
         }
     }

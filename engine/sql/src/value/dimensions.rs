@@ -8,7 +8,7 @@ pub(super) const DIMENSIONS_MAX: usize = 6;
 
 impl SqlValue {
     /// An array of `items`. If they are arrays, they must all have the same dimensions.
-    pub(super) fn build_rectangular(items: Vec<Self>) -> SqlResult<Self> {
+    pub(crate) fn build_rectangular(items: Vec<Self>) -> SqlResult<Self> {
         let inner = items.first().map(Self::list_dimensions).unwrap_or_default();
         if inner.len() >= DIMENSIONS_MAX {
             bail!("54000", "an array can have at most {DIMENSIONS_MAX} dimensions");

@@ -5,7 +5,9 @@ pub(crate) mod collation;
 pub(crate) mod decimal;
 mod dimensions;
 pub(crate) mod json;
+pub(crate) mod range;
 pub(crate) mod stored;
+pub(crate) mod structured;
 pub(crate) mod text;
 pub(crate) mod time;
 pub(crate) mod types;
@@ -14,7 +16,7 @@ use std::cmp::Ordering;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use crate::{EnumType, ExactDecimal, JsonValue, RowType, TimeInterval};
+use crate::{EnumType, ExactDecimal, JsonValue, RowType, StructuredValue, TimeInterval};
 
 /// A value. Clones are cheap. In its order, nulls are equal and last, and text sorts by code point.
 /// `ORDER BY` uses [`Self::collate`].
@@ -55,6 +57,8 @@ pub enum SqlValue {
     Json(JsonValue),
     /// `vector`.
     Vector(Arc<[f32]>),
+    /// `char(n)`, a network address, `timetz`, `point` or a range.
+    Structured(Arc<StructuredValue>),
     /// A label of an enum, by position.
     Enum(Arc<EnumType>, usize),
     /// An array. Its elements are arrays if it has more than one dimension.
@@ -127,6 +131,7 @@ impl SqlValue {
             Self::Numeric(number) => (number.weight(), 0),
             Self::Vector(vector) => (vector.len() * 4, 0),
             Self::Json(json) => json.measure(),
+            Self::Structured(value) => (value.text.len() + Self::count_bytes(&value.parts), 0),
             Self::Array(items) | Self::Row(_, items) => items.measure(),
             _ => (0, 0),
         }
@@ -220,6 +225,7 @@ impl Ord for SqlValue {
             (Json(a), Json(b)) => a.compare_documents(b),
             (Vector(a), Vector(b)) => a.partial_cmp(b).unwrap_or(Ordering::Equal),
             (Enum(_, a), Enum(_, b)) => a.cmp(b),
+            (Structured(a), Structured(b)) => a.parts.cmp(&b.parts),
             (Array(a), Array(b)) | (Row(_, a), Row(_, b)) => a[..].cmp(b),
             // Only the fields of anonymous records can differ in type.
             _ => self.natural_type().to_string().cmp(&other.natural_type().to_string()),

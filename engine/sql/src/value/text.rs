@@ -91,6 +91,7 @@ impl fmt::Display for SqlValue {
                 let parts: Vec<_> = vector.iter().map(|x| Self::Real(*x).to_string()).collect();
                 write!(f, "[{}]", parts.join(","))
             }
+            Self::Structured(value) => f.write_str(&value.text),
             Self::Enum(enum_type, index) => f.write_str(&enum_type.labels[*index]),
             Self::Array(items) => write_items(f, items, true),
             Self::Row(_, values) => write_items(f, values, false),
@@ -268,6 +269,7 @@ impl SqlValue {
                 let parts: Result<_, _> = parts.map(|part| part.trim_ascii().parse()).collect();
                 build_vector(parts.map_err(|_| invalid())?, *dimensions)?
             }
+            SqlType::Structured(kind) => kind.parse(text)?,
             SqlType::Enum(enum_type) => match enum_type.labels.iter().position(|it| it == text) {
                 Some(index) => Self::Enum(enum_type.clone(), index),
                 None => bail!("22P02", "invalid input value for enum {target}: \"{text}\""),

@@ -160,20 +160,35 @@ impl<'a> DateTimeInput<'a> {
             rest = rest.get(end + 1..).unwrap_or("").trim_ascii();
         }
         let end = rest.find(|c| !matches!(c, '0'..='9' | ':' | '.')).unwrap_or(rest.len());
+        input.zone = rest[end..].trim_ascii();
         if end > 0 {
-            let (hours, micros) = parse_clock(&rest[..end])?;
+            let (mut hours, micros) = parse_clock(&rest[..end])?;
+            let (word, zone) = input.zone.split_once(' ').unwrap_or((input.zone, ""));
+            if let Some(half) = ["am", "pm"].iter().position(|it| word.eq_ignore_ascii_case(it)) {
+                if hours > 12 {
+                    return Err(out_of_range());
+                }
+                (hours, input.zone) = (hours % 12 + half as i64 * 12, zone.trim_ascii());
+            }
             if hours * HOUR + micros > DAY {
                 return Err(out_of_range());
             }
             input.micros = Some(hours * HOUR + micros);
         }
-        input.zone = rest[end..].trim_ascii();
         input.to_utc(0).map_err(|_| invalid_input(text))?;
         Ok(input)
     }
 
     pub(crate) fn require(part: Option<i64>, text: &str) -> SqlResult<i64> {
         part.ok_or_else(|| invalid_input(text))
+    }
+
+    /// The offset east of UTC. That of a named zone would depend on the date.
+    pub(crate) fn find_fixed_offset(&self, text: &str) -> SqlResult<i64> {
+        if self.zone.contains('/') {
+            return Err(invalid_input(text));
+        }
+        self.to_utc(0).map(|utc| -utc)
     }
 
     /// Interprets `local` in the input's time zone.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::limits::{COLUMNS_MAX, ROW_TYPE_WEIGHT_MAX, too_complex};
-use crate::{SqlResult, SqlValue};
+use crate::{SqlResult, SqlValue, StructuredType};
 
 /// The name of the `jsonb` column that holds the undeclared fields of a schemaless collection.
 pub const UNDECLARED_FIELDS: &str = "*";
@@ -58,6 +58,8 @@ pub enum SqlType {
     Jsonb,
     /// `vector`, with an optional number of dimensions.
     Vector(Option<u32>),
+    /// `char(n)`, a network address, `timetz`, `point` or a range.
+    Structured(StructuredType),
     /// An enum.
     Enum(Arc<EnumType>),
     /// An array with any number of dimensions.
@@ -158,7 +160,7 @@ impl SqlType {
             "vector" => Self::Vector(None),
             "void" => Self::Void,
             "record" => Self::Record,
-            _ => return None,
+            other => Self::Structured(StructuredType::from_name(other)?),
         })
     }
 
@@ -177,6 +179,9 @@ impl SqlType {
         match self {
             Self::Numeric(_) => Self::NUMERIC,
             Self::Varchar(_) => Self::Text,
+            Self::Structured(StructuredType::Char(_)) => {
+                Self::Structured(StructuredType::Char(None))
+            }
             Self::Vector(_) => Self::Vector(None),
             Self::Array(element) => element.base().to_array(),
             other => other.clone(),
@@ -214,7 +219,7 @@ impl SqlType {
             Self::Numeric(_) => (Number, 3),
             Self::Float4 => (Number, 4),
             Self::Float8 => (Number, 5),
-            Self::Citext => (String, 0),
+            Self::Citext | Self::Structured(StructuredType::Char(_)) => (String, 0),
             Self::Text | Self::Varchar(_) => (String, 1),
             Self::Date => (DateTime, 0),
             Self::Timestamp => (DateTime, 1),
@@ -231,6 +236,11 @@ impl SqlType {
             _ if self == target => Implicit,
             (Unknown | Dynamic, _) | (Vector(_), Vector(_)) | (Time, Interval) => Implicit,
             (Row(_) | Record, Record) => Implicit,
+            (Structured(StructuredType::Cidr), Structured(StructuredType::Inet))
+            | (Time, Structured(StructuredType::TimeTz)) => Implicit,
+            (Structured(StructuredType::Inet), Structured(StructuredType::Cidr))
+            | (TimestampTz, Structured(StructuredType::TimeTz))
+            | (Structured(StructuredType::TimeTz), Time) => Assignment,
             (Record, Row(_)) | (_, Dynamic) => Assignment,
             (Row(a), Row(b)) => {
                 let mut pairs = a.fields.iter().zip(&b.fields);
@@ -301,6 +311,7 @@ impl SqlValue {
             Self::Interval(_) => SqlType::Interval,
             Self::Json(_) => SqlType::Jsonb,
             Self::Vector(_) => SqlType::Vector(None),
+            Self::Structured(value) => SqlType::Structured(value.kind),
             Self::Enum(enum_type, _) => SqlType::Enum(enum_type.clone()),
             Self::Array(items) => {
                 let first = items.iter().find(|item| !item.is_null());
@@ -337,6 +348,7 @@ impl fmt::Display for SqlType {
             Self::Json => "json",
             Self::Jsonb => "jsonb",
             Self::Vector(_) => "vector",
+            Self::Structured(kind) => kind.name(),
             Self::Enum(enum_type) => &enum_type.name,
             Self::Array(element) => return write!(f, "{element}[]"),
             Self::Row(_) | Self::Record => "record",

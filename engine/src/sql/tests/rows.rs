@@ -74,7 +74,7 @@ fn update_keeps_order_absent_fields_and_unknown_members() {
 }
 
 #[test]
-fn only_metadata_of_ordinary_users_can_change() {
+fn an_update_cannot_change_an_address_or_make_an_operator() {
     let schema = SqlSchema::compile([], &SqlDefinitions::default(), None);
     let users = schema.tables().find(|table| table.kind == TableKind::AuthUsers).unwrap();
     let change = |role: &str, column: &str, value: SqlValue| {

@@ -1,4 +1,4 @@
-//! When a function is due: cron expressions with a time zone.
+//! Cron expressions with a time zone, for functions, backups and SQL jobs.
 
 use cronexpr::{Crontab, MakeTimestamp};
 use jiff::Timestamp;

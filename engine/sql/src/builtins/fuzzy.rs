@@ -1,0 +1,223 @@
+//! Approximate text matching, as in `unaccent`, `pg_trgm` and `fuzzystrmatch`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use unicode_normalization::char::{decompose_canonical, decompose_compatible, is_combining_mark};
+
+use super::strings::change_case;
+use super::{CallContext, FunctionRegistry};
+use crate::SqlValue::{self, *};
+use crate::{SqlResult, SqlType};
+
+/// The length of each argument of `levenshtein`, as in PostgreSQL.
+const LEVENSHTEIN_CHARS_MAX: usize = 255;
+
+/// The plain spelling of letters and punctuation that Unicode does not decompose.
+fn transliterate(character: char) -> Option<&'static str> {
+    Some(match character {
+        'Æ' => "AE",
+        'æ' => "ae",
+        'Œ' => "OE",
+        'œ' => "oe",
+        'ẞ' => "SS",
+        'ß' => "ss",
+        'Þ' => "TH",
+        'þ' => "th",
+        'Ð' | 'Đ' | 'Ɖ' | 'Ɗ' => "D",
+        'ð' | 'đ' | 'ɖ' | 'ɗ' => "d",
+        'Ɓ' => "B",
+        'ɓ' => "b",
+        'Ɛ' => "E",
+        'ɛ' => "e",
+        'ƒ' => "f",
+        'Ħ' => "H",
+        'ħ' => "h",
+        'ı' => "i",
+        'Ƙ' => "K",
+        'ƙ' => "k",
+        'Ł' | 'Ŀ' => "L",
+        'ł' | 'ŀ' => "l",
+        'Ŋ' => "N",
+        'ŋ' => "n",
+        'Ø' => "O",
+        'ø' => "o",
+        'ĸ' => "q",
+        'Ŧ' => "T",
+        'ŧ' => "t",
+        'Ё' => "Е",
+        'ё' => "е",
+        '¡' => "!",
+        '¿' => "?",
+        '©' => "(C)",
+        '®' => "(R)",
+        '«' => "<<",
+        '»' => ">>",
+        '‹' => "<",
+        '›' => ">",
+        '±' => "+/-",
+        '×' => "*",
+        '÷' | '⁄' => "/",
+        '\u{ad}' | '‐'..='―' | '−' => "-",
+        '‘' | '’' | '‛' | '′' | 'ʹ' | 'ʻ' | 'ʼ' => "'",
+        '“' | '”' | '‟' | '″' => "\"",
+        '‚' => ",",
+        '„' => ",,",
+        '\u{300}'..='\u{362}' => "",
+        _ => return None,
+    })
+}
+
+fn remove_accents(text: &str) -> String {
+    let mut plain = String::with_capacity(text.len());
+    for character in text.chars() {
+        let mut push = |part: char| match transliterate(part) {
+            Some(spelling) => plain.push_str(spelling),
+            None if part != character && is_combining_mark(part) => {}
+            None => plain.push(part),
+        };
+        match character {
+            _ if character.is_ascii() || transliterate(character).is_some() => push(character),
+            // Ligatures, fractions, Roman numerals and full-width forms.
+            '¼'..='¾' | 'Ĳ' | 'ĳ' | 'ſ' | 'Ǆ'..='ǌ' | '…' | '⅐'..='ⅿ' | 'ﬀ'..='ﬆ' | '！'..='～' => {
+                decompose_compatible(character, push)
+            }
+            // Latin and Greek letters.
+            'À'..='ɏ' | 'Ά'..='ώ' | '\u{1e00}'..='\u{1fbc}' | '\u{1fc2}'..='\u{1ffc}'
+                if character.is_alphabetic() =>
+            {
+                decompose_canonical(character, push);
+            }
+            _ => push(character),
+        }
+    }
+    plain
+}
+
+type Trigram = [char; 3];
+
+/// The trigrams of each lowercase word, which is padded with two spaces before and one after it.
+fn list_trigrams(context: &mut CallContext<'_, '_>, text: &SqlValue) -> SqlResult<Vec<Trigram>> {
+    context.meter().check_memory(text.str().len() * 4 * size_of::<Trigram>())?;
+    context.meter().spend(text.str().len() * 2)?;
+    let mut trigrams = Vec::new();
+    for word in text.str().split(|it: char| !it.is_alphanumeric()).filter(|it| !it.is_empty()) {
+        let mut window = [' '; 3];
+        for next in word.chars().map(|it| change_case(it, false)).chain([' ']) {
+            window = [window[1], window[2], next];
+            trigrams.push(window);
+        }
+    }
+    Ok(trigrams)
+}
+
+fn divide_counts(shared: usize, a: usize, b: usize) -> f32 {
+    if shared == 0 { 0.0 } else { shared as f32 / (a + b - shared) as f32 }
+}
+
+fn compute_similarity(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<f32> {
+    let first = BTreeSet::from_iter(list_trigrams(context, &a[0])?);
+    let second = BTreeSet::from_iter(list_trigrams(context, &a[1])?);
+    Ok(divide_counts(first.intersection(&second).count(), first.len(), second.len()))
+}
+
+/// The greatest similarity between `word` and an extent of the trigrams of `text`. As in
+/// PostgreSQL, the start of the extent only moves forward.
+fn compute_word_similarity(
+    context: &mut CallContext<'_, '_>,
+    word: &SqlValue,
+    text: &SqlValue,
+) -> SqlResult<f32> {
+    let wanted = BTreeSet::from_iter(list_trigrams(context, word)?);
+    let trigrams = list_trigrams(context, text)?;
+    let Some(mut start) = trigrams.iter().position(|it| wanted.contains(it)) else {
+        return Ok(0.0);
+    };
+    // The last position of each trigram in the extent, and how many of them are wanted.
+    let (mut last_seen, mut shared, mut best) = (BTreeMap::new(), 0, 0.0_f32);
+    for (end, trigram) in trigrams.iter().enumerate().skip(start) {
+        let is_wanted = wanted.contains(trigram);
+        shared += usize::from(last_seen.insert(*trigram, end).is_none() && is_wanted);
+        if !is_wanted {
+            continue;
+        }
+        context.meter().spend(end - start)?;
+        let (mut count, mut distinct) = (shared, last_seen.len());
+        let (previous, mut current) = (start, divide_counts(count, wanted.len(), distinct));
+        for (at, dropped) in trigrams.iter().enumerate().take(end).skip(previous) {
+            if last_seen.get(dropped) == Some(&at) {
+                (count, distinct) = (count - usize::from(wanted.contains(dropped)), distinct - 1);
+            }
+            let similarity = divide_counts(count, wanted.len(), distinct);
+            if similarity > current {
+                (current, start, shared) = (similarity, at + 1, count);
+            }
+        }
+        for (at, dropped) in trigrams.iter().enumerate().take(start).skip(previous) {
+            if last_seen.get(dropped) == Some(&at) {
+                last_seen.remove(dropped);
+            }
+        }
+        best = best.max(current);
+    }
+    Ok(best)
+}
+
+fn reaches_threshold(
+    context: &CallContext<'_, '_>,
+    similarity: f32,
+    (setting, default): (&str, &str),
+) -> SqlResult<SqlValue> {
+    let threshold = context.session.settings.get(setting).map_or(default, |it| &**it);
+    Ok(Bool(f64::from(similarity) >= SqlValue::parse(threshold, &SqlType::Float8)?.float()))
+}
+
+fn count_edits(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let [from, to] = [&a[0], &a[1]]
+        .map(|it| it.str().chars().take(LEVENSHTEIN_CHARS_MAX + 1).collect::<Vec<_>>());
+    if from.len().max(to.len()) > LEVENSHTEIN_CHARS_MAX {
+        bail!("22023", "levenshtein argument exceeds {LEVENSHTEIN_CHARS_MAX} characters");
+    }
+    context.meter().spend(from.len() * to.len() / 8)?;
+    let mut costs: Vec<i64> = (0..=to.len() as i64).collect();
+    for (row, source) in (1..).zip(&from) {
+        let mut diagonal = std::mem::replace(&mut costs[0], row);
+        for (at, target) in to.iter().enumerate() {
+            let cost =
+                (diagonal + i64::from(source != target)).min(costs[at].min(costs[at + 1]) + 1);
+            diagonal = std::mem::replace(&mut costs[at + 1], cost);
+        }
+    }
+    Ok(Int(costs[to.len()]))
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    const THRESHOLD: (&str, &str) = ("pg_trgm.similarity_threshold", "0.3");
+    const WORD_THRESHOLD: (&str, &str) = ("pg_trgm.word_similarity_threshold", "0.6");
+    r.add_extension("unaccent", "text -> text; text, text -> text", |c, a| {
+        if a.len() == 2 && a[0].str().rsplit('.').next() != Some("unaccent") {
+            bail!("42704", "text search dictionary \"{}\" does not exist", a[0]);
+        }
+        let text = a[a.len() - 1].str();
+        c.meter().spend(text.len() / 2).map(|()| SqlValue::text(remove_accents(text)))
+    });
+    r.add_extension("similarity", "text, text -> float4", |c, a| {
+        compute_similarity(c, a).map(Real)
+    });
+    r.add_extension("word_similarity", "text, text -> float4", |c, a| {
+        compute_word_similarity(c, &a[0], &a[1]).map(Real)
+    });
+    r.add_typed("<->", "text, text -> float4", |c, a| Ok(Real(1.0 - compute_similarity(c, a)?)));
+    r.add_typed("%", "text, text -> bool", |c, a| {
+        let similarity = compute_similarity(c, a)?;
+        reaches_threshold(c, similarity, THRESHOLD)
+    });
+    r.add_typed("<%", "text, text -> bool", |c, a| {
+        let similarity = compute_word_similarity(c, &a[0], &a[1])?;
+        reaches_threshold(c, similarity, WORD_THRESHOLD)
+    });
+    r.add_typed("%>", "text, text -> bool", |c, a| {
+        let similarity = compute_word_similarity(c, &a[1], &a[0])?;
+        reaches_threshold(c, similarity, WORD_THRESHOLD)
+    });
+    r.add_extension("levenshtein", "text, text -> int4", count_edits);
+}

@@ -1,0 +1,81 @@
+//! Configuration parameters: `current_setting` and `set_config`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{CallContext, FunctionBody, FunctionRegistry};
+use crate::SqlValue::{self, *};
+use crate::{JsonValue, SqlResult};
+
+/// The parameters that one session can set.
+const SETTINGS_MAX: usize = 64;
+/// Parameters that tune PostgreSQL and never change a result. So do all that start with `enable_`.
+const TUNING_PARAMETERS: [&str; 9] = [
+    "application_name",
+    "client_min_messages",
+    "idle_in_transaction_session_timeout",
+    "jit",
+    "lock_timeout",
+    "maintenance_work_mem",
+    "statement_timeout",
+    "synchronous_commit",
+    "work_mem",
+];
+
+/// The parameters that a session has set, by lowercase name. A savepoint keeps a clone.
+pub(crate) type SessionSettings = Arc<BTreeMap<Arc<str>, Arc<str>>>;
+
+fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    let (name, host) = (arguments[0].str().to_ascii_lowercase(), &context.session.host);
+    if let Some(value) = context.session.settings.get(&*name) {
+        return Ok(Text(value.clone()));
+    }
+    let value = match name.as_str() {
+        "request.jwt.claims" => host.caller().claims.as_ref().map(JsonValue::to_string),
+        "role" => Some(host.caller().role.clone()),
+        "timezone" => Some("UTC".to_owned()),
+        "session_replication_role" => Some("origin".to_owned()),
+        other => host.read_setting(other),
+    };
+    match value {
+        None if !arguments[1].is_true() => {
+            bail!("42704", "unrecognized configuration parameter \"{name}\"")
+        }
+        value => Ok(value.map_or(Null, SqlValue::text)),
+    }
+}
+
+fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let Text(name) = &a[0] else { bail!("22004", "SET requires parameter name") };
+    let name = name.to_ascii_lowercase();
+    let value: Arc<str> = if let Text(value) = &a[1] { value.clone() } else { "".into() };
+    // Policies and the host would not follow a change of the caller or of the response.
+    let is_custom =
+        name.contains('.') && !name.starts_with("request.") && !name.starts_with("response.");
+    let is_inert = TUNING_PARAMETERS.contains(&&*name)
+        || name.starts_with("enable_")
+        || name == "timezone" && value.eq_ignore_ascii_case("utc");
+    if !is_custom && !is_inert {
+        refuse!(format!("setting \"{name}\""), "Set only custom parameters, such as app.mode.");
+    }
+    let session = &mut *context.session;
+    if session.settings.len() >= SETTINGS_MAX && !session.settings.contains_key(&*name) {
+        return Err(crate::SqlError::limit("54000", "settings_max", SETTINGS_MAX));
+    }
+    session.meter.spend(session.settings.len())?;
+    session.meter.hold_for_session(name.len() + value.len())?;
+    Arc::make_mut(&mut session.settings).insert(name.into(), value.clone());
+    Ok(Text(value))
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    r.add("current_setting", "text, missing_ok: bool = false -> text", read_setting);
+    r.register(
+        "set_config",
+        "text, text, bool -> text",
+        FunctionBody::Scalar(change_setting),
+        |it| {
+            (it.is_volatile, it.is_strict) = (true, false);
+        },
+    );
+}

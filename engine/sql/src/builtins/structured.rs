@@ -1,0 +1,137 @@
+//! Functions and operators on ranges, network addresses, points and `timetz`.
+
+use super::{CallContext, FunctionRegistry};
+use crate::SqlValue::{self, *};
+use crate::value::range::{RangeBound, ValueRange};
+use crate::value::structured::{NetworkAddress, build_point, build_zoned_time};
+use crate::value::time::DAY;
+use crate::{SqlResult, SqlType, StructuredType};
+
+/// One signature for each range type, in which `R` is the range and `E` its element.
+macro_rules! for_each_range {
+    (@part $range:literal $element:literal R) => { $range };
+    (@part $range:literal $element:literal E) => { $element };
+    (@part $range:literal $element:literal $text:literal) => { $text };
+    ($($part:tt)*) => {
+        concat!(
+            $(for_each_range!(@part "int4range" "int4" $part),)* "; ",
+            $(for_each_range!(@part "int8range" "int8" $part),)* "; ",
+            $(for_each_range!(@part "numrange" "numeric" $part),)* "; ",
+            $(for_each_range!(@part "daterange" "date" $part),)* "; ",
+            $(for_each_range!(@part "tsrange" "timestamp" $part),)* "; ",
+            $(for_each_range!(@part "tstzrange" "timestamptz" $part),)*
+        )
+    };
+}
+
+fn return_range(context: &mut CallContext<'_, '_>, range: ValueRange) -> SqlResult<SqlValue> {
+    context.meter().spend(32)?;
+    let SqlType::Structured(kind) = context.result else { bail!("XX000", "expected a range type") };
+    range.into_value(*kind)
+}
+
+fn construct_range(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let Text(brackets) = &a[2] else {
+        bail!("22000", "range constructor flags argument must not be null")
+    };
+    return_range(context, ValueRange::new(a[0].clone(), a[1].clone(), brackets)?)
+}
+
+fn intersect(a: &[SqlValue]) -> ValueRange {
+    ValueRange::of(&a[0]).intersect(ValueRange::of(&a[1]))
+}
+
+fn test_containment(outer: &SqlValue, inner: &SqlValue) -> SqlResult<SqlValue> {
+    Ok(Bool(ValueRange::of(outer).contains(&ValueRange::of(inner))))
+}
+
+fn test_bounds(a: &[SqlValue], test: fn(RangeBound, RangeBound) -> bool) -> SqlResult<SqlValue> {
+    Ok(Bool(ValueRange::of(&a[0]).0.is_some_and(|(lower, upper)| test(lower, upper))))
+}
+
+fn register_ranges(r: &mut FunctionRegistry) {
+    for (name, signature) in [
+        ("int4range", "int4, int4, bounds: text = '[)' -> int4range"),
+        ("int8range", "int8, int8, bounds: text = '[)' -> int8range"),
+        ("numrange", "numeric, numeric, bounds: text = '[)' -> numrange"),
+        ("daterange", "date, date, bounds: text = '[)' -> daterange"),
+        ("tsrange", "timestamp, timestamp, bounds: text = '[)' -> tsrange"),
+        ("tstzrange", "timestamptz, timestamptz, bounds: text = '[)' -> tstzrange"),
+    ] {
+        r.add_lenient(name, signature, construct_range);
+    }
+    const PAIRS: &str = for_each_range!(R ", " R " -> bool");
+    const TESTS: &str = for_each_range!(R " -> bool");
+    const BOUNDS: &str = for_each_range!(R " -> " E);
+    r.add_typed("&&", PAIRS, |_, a| Ok(Bool(intersect(a).0.is_some())));
+    r.add_typed("*", for_each_range!(R ", " R " -> " R), |c, a| return_range(c, intersect(a)));
+    for signatures in [PAIRS, for_each_range!(R ", " E " -> bool")] {
+        r.add_typed("@>", signatures, |_, a| test_containment(&a[0], &a[1]));
+    }
+    for signatures in [PAIRS, for_each_range!(E ", " R " -> bool")] {
+        r.add_typed("<@", signatures, |_, a| test_containment(&a[1], &a[0]));
+    }
+    r.add_typed("lower", BOUNDS, |_, a| Ok(ValueRange::of(&a[0]).0.map_or(Null, |it| it.0.1)));
+    r.add_typed("upper", BOUNDS, |_, a| Ok(ValueRange::of(&a[0]).0.map_or(Null, |it| it.1.1)));
+    r.add("isempty", TESTS, |_, a| Ok(Bool(ValueRange::of(&a[0]).0.is_none())));
+    r.add("lower_inc", TESTS, |_, a| test_bounds(a, |lower, _| lower.2 == 0));
+    r.add("upper_inc", TESTS, |_, a| test_bounds(a, |_, upper| upper.2 == 0));
+    r.add("lower_inf", TESTS, |_, a| test_bounds(a, |lower, _| lower.0 != 0));
+    r.add("upper_inf", TESTS, |_, a| test_bounds(a, |_, upper| upper.0 != 0));
+}
+
+fn read_address(value: &SqlValue) -> SqlResult<NetworkAddress> {
+    NetworkAddress::parse(&value.to_string()).ok_or_else(|| error!("XX000", "expected an address"))
+}
+
+fn test_subnet(outer: &SqlValue, inner: &SqlValue, is_strict: bool) -> SqlResult<bool> {
+    let (outer, inner) = (read_address(outer)?, read_address(inner)?);
+    Ok(outer.contains(inner) && !(is_strict && outer.prefix_bits == inner.prefix_bits))
+}
+
+fn register_addresses(r: &mut FunctionRegistry) {
+    const PAIR: &str = "inet, inet -> bool";
+    r.add_typed("<<", PAIR, |_, a| test_subnet(&a[1], &a[0], true).map(Bool));
+    r.add_typed("<<=", PAIR, |_, a| test_subnet(&a[1], &a[0], false).map(Bool));
+    r.add_typed(">>", PAIR, |_, a| test_subnet(&a[0], &a[1], true).map(Bool));
+    r.add_typed(">>=", PAIR, |_, a| test_subnet(&a[0], &a[1], false).map(Bool));
+    r.add_typed("&&", PAIR, |_, a| {
+        Ok(Bool(test_subnet(&a[0], &a[1], false)? || test_subnet(&a[1], &a[0], false)?))
+    });
+    r.add("host", "inet -> text", |_, a| {
+        Ok(SqlValue::text(read_address(&a[0])?.address.to_string()))
+    });
+    r.add("masklen", "inet -> int4", |_, a| Ok(Int(read_address(&a[0])?.prefix_bits.into())));
+    r.add("family", "inet -> int4", |_, a| {
+        Ok(Int(if read_address(&a[0])?.address.is_ipv4() { 4 } else { 6 }))
+    });
+    r.add("network", "inet -> cidr", |_, a| {
+        Ok(read_address(&a[0])?.into_value(StructuredType::Cidr))
+    });
+    r.add("inet", "text -> inet", |_, a| StructuredType::Inet.parse(a[0].str()));
+    // SQL has no network connection, and PostgreSQL returns null for a local one.
+    r.add("inet_client_addr inet_server_addr", "-> inet", |_, _| Ok(Null));
+}
+
+fn list_parts(value: &SqlValue) -> &[SqlValue] {
+    if let Structured(value) = value { &value.parts } else { &[] }
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    register_ranges(r);
+    register_addresses(r);
+    r.add("point", "float8, float8 -> point", |c, a| {
+        c.meter().spend(16).map(|()| build_point(a[0].float(), a[1].float()))
+    });
+    r.add_typed("[]", "point, int4 -> float8", |_, a| {
+        let part = usize::try_from(a[1].int()).ok().and_then(|at| list_parts(&a[0]).get(at));
+        Ok(part.cloned().unwrap_or_default())
+    });
+    r.add_typed("<->", "point, point -> float8", |_, a| {
+        let (a, b) = (list_parts(&a[0]), list_parts(&a[1]));
+        Ok(Float((a[0].float() - b[0].float()).hypot(a[1].float() - b[1].float())))
+    });
+    r.add("current_time", "-> timetz", |c, _| {
+        Ok(build_zoned_time(c.session.host.now_micros().rem_euclid(DAY), 0))
+    });
+}

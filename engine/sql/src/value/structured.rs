@@ -1,0 +1,214 @@
+//! Types that documents store in their text form: `char(n)`, network addresses, `timetz`, `point`
+//! and ranges. A value keeps that form, and the parts by which it is compared.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use super::range::ValueRange;
+use super::text::{decode_hex, encode_hex};
+use super::time::{DateTimeInput, HOUR, MINUTE, format_time};
+use crate::{SqlResult, SqlType, SqlValue};
+
+/// The length of `char(n)`. Padding is allocated before it is charged for.
+pub(crate) const PADDED_CHARS_MAX: u32 = 1_024;
+
+/// A type whose values are [`SqlValue::Structured`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StructuredType {
+    /// `char(n)`, or `bpchar` without a length. Trailing spaces do not count in comparisons.
+    Char(Option<u32>),
+    /// `inet`.
+    Inet,
+    /// `cidr`.
+    Cidr,
+    /// `macaddr`.
+    MacAddress,
+    /// `time with time zone`.
+    TimeTz,
+    /// `point`.
+    Point,
+    /// `int4range`.
+    Int4Range,
+    /// `int8range`.
+    Int8Range,
+    /// `numrange`.
+    NumericRange,
+    /// `daterange`.
+    DateRange,
+    /// `tsrange`.
+    TimestampRange,
+    /// `tstzrange`.
+    TimestampTzRange,
+}
+
+/// A value of a [`StructuredType`].
+#[derive(Debug)]
+pub struct StructuredValue {
+    pub(crate) kind: StructuredType,
+    pub(crate) text: String,
+    /// Values of one type sort by these.
+    pub(crate) parts: Vec<SqlValue>,
+}
+
+const TYPE_NAMES: [(&str, StructuredType); 15] = [
+    ("character", StructuredType::Char(Some(1))),
+    ("char", StructuredType::Char(Some(1))),
+    ("bpchar", StructuredType::Char(None)),
+    ("inet", StructuredType::Inet),
+    ("cidr", StructuredType::Cidr),
+    ("macaddr", StructuredType::MacAddress),
+    ("time with time zone", StructuredType::TimeTz),
+    ("timetz", StructuredType::TimeTz),
+    ("point", StructuredType::Point),
+    ("int4range", StructuredType::Int4Range),
+    ("int8range", StructuredType::Int8Range),
+    ("numrange", StructuredType::NumericRange),
+    ("daterange", StructuredType::DateRange),
+    ("tsrange", StructuredType::TimestampRange),
+    ("tstzrange", StructuredType::TimestampTzRange),
+];
+
+impl StructuredType {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        TYPE_NAMES.iter().find(|(known, _)| *known == name).map(|(_, kind)| *kind)
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        TYPE_NAMES.iter().find(|(_, kind)| *kind == self).map_or("character", |(name, _)| name)
+    }
+
+    pub(crate) fn build(self, text: String, parts: Vec<SqlValue>) -> SqlValue {
+        SqlValue::Structured(Arc::new(StructuredValue { kind: self, text, parts }))
+    }
+
+    pub(crate) fn parse(self, text: &str) -> SqlResult<SqlValue> {
+        let trimmed = text.trim_ascii();
+        let parsed = match self {
+            Self::Char(length) => return pad_text(text, length),
+            Self::TimeTz => {
+                let input = DateTimeInput::parse(text)?;
+                let micros = DateTimeInput::require(input.micros, text)?;
+                return Ok(build_zoned_time(micros, input.find_fixed_offset(text)?));
+            }
+            Self::Inet | Self::Cidr => NetworkAddress::parse(text)
+                .filter(|it| self == Self::Inet || it.mask(it.prefix_bits) == it.bits)
+                .map(|it| it.into_value(self)),
+            Self::MacAddress => parse_mac_address(trimmed),
+            Self::Point => parse_point(trimmed),
+            range => return ValueRange::parse(trimmed, range)?.into_value(range),
+        };
+        parsed.ok_or_else(|| {
+            error!("22P02", "invalid input syntax for type {}: \"{text}\"", self.name())
+        })
+    }
+}
+
+impl StructuredValue {
+    /// The result of a cast to `text`, which can differ from the text form.
+    pub(crate) fn cast_to_text(&self) -> SqlValue {
+        match self.kind {
+            StructuredType::Char(_) => self.parts[0].clone(),
+            StructuredType::Inet if !self.text.contains('/') => {
+                SqlValue::text(format!("{}/{}", self.text, self.parts[2]))
+            }
+            _ => SqlValue::text(&*self.text),
+        }
+    }
+}
+
+fn pad_text(text: &str, length: Option<u32>) -> SqlResult<SqlValue> {
+    let content = text.trim_end_matches(' ');
+    let padded = match length.map(|length| length as usize) {
+        Some(length) if content.chars().count() > length => {
+            bail!("22001", "value too long for type character({length})")
+        }
+        Some(length) => format!("{content:length$}"),
+        None => text.to_owned(),
+    };
+    Ok(StructuredType::Char(None).build(padded, vec![SqlValue::text(content)]))
+}
+
+/// `offset` is in microseconds east of UTC.
+pub(crate) fn build_zoned_time(micros: i64, offset: i64) -> SqlValue {
+    let sign = if offset < 0 { '-' } else { '+' };
+    let (hours, minutes) = (offset.abs() / HOUR, offset.abs() % HOUR / MINUTE);
+    let minutes = if minutes == 0 { String::new() } else { format!(":{minutes:02}") };
+    let text = format!("{}{sign}{hours:02}{minutes}", format_time(micros));
+    let parts =
+        vec![SqlValue::Int(micros - offset), SqlValue::Int(-offset), SqlValue::Time(micros)];
+    StructuredType::TimeTz.build(text, parts)
+}
+
+pub(crate) fn build_point(x: f64, y: f64) -> SqlValue {
+    let (x, y) = (SqlValue::Float(x), SqlValue::Float(y));
+    StructuredType::Point.build(format!("({x},{y})"), vec![x, y])
+}
+
+fn parse_point(text: &str) -> Option<SqlValue> {
+    let inner = text.strip_prefix('(').map_or(Some(text), |rest| rest.strip_suffix(')'))?;
+    let (x, y) = inner.split_once(',')?;
+    let read = |text| Some(SqlValue::parse(text, &SqlType::Float8).ok()?.float());
+    Some(build_point(read(x)?, read(y)?))
+}
+
+fn parse_mac_address(text: &str) -> Option<SqlValue> {
+    let bytes = decode_hex(&text.replace([':', '-', '.'], "")).filter(|it| it.len() == 6)?;
+    let groups: Vec<_> = bytes.chunks(1).map(encode_hex).collect();
+    Some(StructuredType::MacAddress.build(groups.join(":"), vec![SqlValue::Bytes(bytes.into())]))
+}
+
+/// An IP address with the length of its network prefix.
+#[derive(Clone, Copy)]
+pub(crate) struct NetworkAddress {
+    pub(crate) address: IpAddr,
+    /// The address, aligned with the most significant bit.
+    bits: u128,
+    pub(crate) prefix_bits: u32,
+}
+
+impl NetworkAddress {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (address, prefix) = text.split_once('/').map_or((text, None), |it| (it.0, Some(it.1)));
+        let address: IpAddr = address.parse().ok()?;
+        let (bits, width) = match address {
+            IpAddr::V4(v4) => (u128::from(v4.to_bits()) << 96, 32),
+            IpAddr::V6(v6) => (v6.to_bits(), 128),
+        };
+        let prefix_bits = prefix.map_or(Some(width), |it| it.parse().ok())?;
+        (prefix_bits <= width).then_some(Self { address, bits, prefix_bits })
+    }
+
+    fn mask(self, prefix_bits: u32) -> u128 {
+        self.bits & u128::MAX.checked_shl(128 - prefix_bits).unwrap_or(0)
+    }
+
+    /// Whether this network contains or equals `other`.
+    pub(crate) fn contains(self, other: Self) -> bool {
+        self.address.is_ipv4() == other.address.is_ipv4()
+            && self.prefix_bits <= other.prefix_bits
+            && self.mask(self.prefix_bits) == other.mask(self.prefix_bits)
+    }
+
+    /// The value of type `inet`, or the network as a `cidr`.
+    pub(crate) fn into_value(self, kind: StructuredType) -> SqlValue {
+        let network = self.mask(self.prefix_bits);
+        let bits = if kind == StructuredType::Cidr { network } else { self.bits };
+        let (address, width) = if self.address.is_ipv4() {
+            (IpAddr::from(((bits >> 96) as u32).to_be_bytes()), 32)
+        } else {
+            (IpAddr::from(bits.to_be_bytes()), 128)
+        };
+        let text = if kind == StructuredType::Inet && self.prefix_bits == width {
+            address.to_string()
+        } else {
+            format!("{address}/{}", self.prefix_bits)
+        };
+        let parts = vec![
+            SqlValue::Int(width.into()),
+            SqlValue::Uuid(network.to_be_bytes()),
+            SqlValue::Int(self.prefix_bits.into()),
+            SqlValue::Uuid(bits.to_be_bytes()),
+        ];
+        kind.build(text, parts)
+    }
+}

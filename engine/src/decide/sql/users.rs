@@ -1,0 +1,187 @@
+//! Writes to `auth.users` and `auth.identities`. A user's password hash and sessions are in other
+//! collections, and its identities are members of its document.
+
+use aerodb_sql::{HIDDEN_PASSWORD_HASH, SqlError, SqlMeter, SqlValue, StoredRow, TableField};
+
+use super::constraints::RowChange;
+use super::host::{HostError, OverlayHost, stage_system_document};
+use crate::credential::{SESSIONS, USER_SECRETS, USERS};
+use crate::decide::documents::parse_stored;
+use crate::json::Value;
+use crate::sql::{MappedTable, TableKind, read_identities, refuse_operator, write_identities};
+use crate::state::record::DocumentRecord;
+
+/// The other collections that have a document with a user's ID.
+const USER_COLLECTIONS: [&str; 2] = [USER_SECRETS.name, "_sign_in_networks"];
+/// The bcrypt costs that the auth service verifies.
+const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=15;
+/// SQL steps for reading and staging one of these documents, and its bytes in each further step.
+const DOCUMENT_STEPS: usize = 96;
+const DOCUMENT_BYTES_PER_STEP: usize = 4;
+
+fn is_bcrypt_hash(hash: &str) -> bool {
+    let ["", "2a" | "2b" | "2y", cost, digest] = hash.splitn(4, '$').collect::<Vec<_>>()[..] else {
+        return false;
+    };
+    hash.len() == 60
+        && digest.len() == 53
+        && cost.parse().is_ok_and(|cost| BCRYPT_COSTS.contains(&cost))
+}
+
+impl OverlayHost<'_, '_> {
+    /// Inserts, updates or deletes a row of any table.
+    pub(super) fn route_row(
+        &mut self,
+        table: &MappedTable,
+        old: Option<&StoredRow>,
+        mut new: Option<&mut [SqlValue]>,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        match (table.kind, old, new.as_deref_mut()) {
+            (TableKind::AuthIdentities, _, new) => return self.stage_identity(old, new, meter),
+            (TableKind::AuthUsers, _, Some(values)) => self.stage_password(table, values, meter)?,
+            (TableKind::AuthUsers, Some(old), None) => self.remove_credentials(&old.key, meter)?,
+            _ => {}
+        }
+        self.stage_row(table, old, new, meter)
+    }
+
+    /// The document `id` of a system collection, if both exist.
+    pub(super) fn find_system_document(
+        &self,
+        collection: &str,
+        id: &str,
+    ) -> Result<Option<DocumentRecord>, HostError> {
+        let Some(collection) = self.writer.overlay.catalog().get(collection) else {
+            return Ok(None);
+        };
+        Ok(self.writer.overlay.document(collection.id, id)?)
+    }
+
+    fn load_document(
+        &self,
+        (collection, id): (&str, &str),
+        meter: &mut SqlMeter,
+    ) -> Result<Option<(DocumentRecord, Value)>, HostError> {
+        let Some(record) = self.find_system_document(collection, id)? else { return Ok(None) };
+        meter.spend(DOCUMENT_STEPS + record.body.len() / DOCUMENT_BYTES_PER_STEP)?;
+        let parsed = parse_stored(&record)?;
+        Ok(Some((record, parsed)))
+    }
+
+    fn require_no_operator(&self, id: &str, meter: &mut SqlMeter) -> Result<(), HostError> {
+        let user = self.load_document((USERS.name, id), meter)?;
+        Ok(user.map_or(Ok(()), |(_, user)| refuse_operator(&user))?)
+    }
+
+    /// Moves a new password hash from the row to the user's secrets.
+    fn stage_password(
+        &mut self,
+        table: &MappedTable,
+        values: &mut [SqlValue],
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        let hidden = SqlValue::text(HIDDEN_PASSWORD_HASH);
+        let column = table.table.row_type.find("encrypted_password");
+        let Some((at, id)) =
+            column.filter(|at| values[*at] != hidden).zip(table.derive_id(values)?)
+        else {
+            return Ok(());
+        };
+        self.require_no_operator(&id, meter)?;
+        let hash = std::mem::replace(&mut values[at], hidden).to_string();
+        if !hash.is_empty() && !is_bcrypt_hash(&hash) {
+            let message = "encrypted_password must be empty or a bcrypt hash, such as \
+                           crypt(password, gen_salt('bf'))";
+            return Err(SqlError::new("22023", message).into());
+        }
+        let (existing, secrets) = self.load_document((USER_SECRETS.name, &id), meter)?.unzip();
+        // As in the auth service, a new password invalidates the tokens that were emailed.
+        let members = secrets.as_ref().and_then(Value::as_object).unwrap_or_default().iter();
+        let mut members: Vec<_> = members
+            .filter(|(name, _)| !name.starts_with('_'))
+            .filter(|(name, _)| !["id", "password_hash", "upgraded", "one_time"].contains(&&**name))
+            .cloned()
+            .collect();
+        if !hash.is_empty() {
+            members.push(("password_hash".to_owned(), Value::from(hash)));
+        }
+        meter.spend(DOCUMENT_STEPS)?;
+        let to = self.ensure_collection(&USER_SECRETS)?;
+        let fields = Value::Object(members).to_bytes();
+        Ok(stage_system_document(self.writer, &to, (id, fields), existing)?)
+    }
+
+    /// Deletes the secrets and sessions of a user who is being deleted.
+    fn remove_credentials(&mut self, id: &str, meter: &mut SqlMeter) -> Result<(), HostError> {
+        self.require_no_operator(id, meter)?;
+        let catalog = self.writer.overlay.catalog();
+        let collections = USER_COLLECTIONS.iter().filter_map(|name| catalog.get(name));
+        let mut documents: Vec<_> = collections.map(|it| (it.id, id.to_owned())).collect();
+        if let Some(sessions) = catalog.get(SESSIONS.name).map(|it| it.id)
+            && let Some(index) =
+                catalog.indexes(sessions).iter().find(|index| index.definition.name == "user")
+        {
+            let found = self.list_referrers((sessions, index), id, usize::MAX, meter)?;
+            documents.extend(found.into_iter().map(|session| (sessions, session)));
+        }
+        for (collection, id) in documents {
+            meter.spend(DOCUMENT_STEPS)?;
+            if let Some(existing) = self.writer.overlay.document(collection, &id)? {
+                self.writer.overlay.stage_document(collection, &id, Some(existing), None);
+            }
+        }
+        Ok(())
+    }
+
+    /// The rows of `auth.identities` that belong to a user.
+    pub(super) fn list_identities(&self, user: &str) -> Result<Vec<StoredRow>, HostError> {
+        let Some(record) = self.find_system_document(USERS.name, user)? else {
+            return Ok(Vec::new());
+        };
+        Ok(read_identities(&parse_stored(&record)?)?)
+    }
+
+    /// The identity of the same user that `values` collides with in an index.
+    pub(super) fn find_duplicate_identity(
+        &self,
+        (table, position): (&MappedTable, usize),
+        values: &[SqlValue],
+        meter: &mut SqlMeter,
+    ) -> Result<Option<StoredRow>, HostError> {
+        let rows = self.list_identities(&values[1].to_string())?;
+        meter.count_read(rows.iter().map(|row| SqlValue::count_bytes(&row.values)).sum())?;
+        let fields = &table.table.definition.indexes[position].fields;
+        let is_equal = |row: &StoredRow| {
+            fields.iter().all(
+                |field| matches!(field, TableField::Column(at) if row.values[*at] == values[*at]),
+            )
+        };
+        Ok(rows.into_iter().find(is_equal))
+    }
+
+    /// The caller's access was checked when the row was scanned, or when its insert began.
+    fn stage_identity(
+        &mut self,
+        old: Option<&StoredRow>,
+        new: Option<&mut [SqlValue]>,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        let owners = (old.map(|old| &old.values[1]), new.as_deref().map(|new| &new[1]));
+        if owners.0.zip(owners.1).is_some_and(|(before, after)| before != after) {
+            let message = "an identity cannot move to another user: delete it and insert it again";
+            return Err(SqlError::new("0A000", message).into());
+        }
+        let id = owners.0.or(owners.1).map(ToString::to_string).unwrap_or_default();
+        let Some((existing, user)) = self.load_document((USERS.name, &id), meter)? else {
+            let message = "insert or update on table \"identities\" violates foreign key \
+                           constraint \"identities_user_id_fkey\"";
+            return Err(SqlError::new("23503", message).into());
+        };
+        let fields = write_identities(&user, old, new, self.writer.stamp.time_ms)?.to_bytes();
+        let to = self.ensure_collection(&USERS)?;
+        stage_system_document(self.writer, &to, (id.clone(), fields), Some(existing.clone()))?;
+        self.statement.writes.add(to.id, id, RowChange::Written { before: Some(existing) });
+        Ok(())
+    }
+}

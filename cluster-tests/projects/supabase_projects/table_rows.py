@@ -1,0 +1,84 @@
+"""Compares the stored rows of all tables after `aerodb move`."""
+
+import json
+from collections import Counter
+from typing import Any
+
+import psycopg
+from psycopg import sql
+
+from .findings import DIFFERENT_ROWS, RouteFinding, generalize_message
+from .node import AeroNode, NodeError
+
+EXCERPT_CHARACTERS_MAX = 400
+
+# The tables that migrations create. Those of the stand-ins have other owners.
+_LIST_TABLES = """
+    select n.nspname, c.relname from pg_class c join pg_namespace n on n.oid = c.relnamespace
+    where c.relkind in ('r', 'p') and not c.relispartition and c.relowner = 'postgres'::regrole
+      and not exists (select from pg_depend where objid = c.oid and deptype = 'e')
+    order by 1, 2
+"""
+_USERS = "(select id, email, raw_user_meta_data from auth.users)"
+
+# The rows that each query returns on PostgreSQL, as JSON objects.
+ExpectedRows = dict[str, list[Any]]
+
+
+def read_expected_rows(dsn: str) -> ExpectedRows:
+    with psycopg.connect(dsn) as connection:
+        tables = [sql.Identifier(*row).as_string() for row in connection.execute(_LIST_TABLES)]
+        return {
+            table: [row for (row,) in connection.execute(_make_query(table).encode())]
+            for table in [*tables, _USERS]
+        }
+
+
+def compare_rows(node: AeroNode, expected: ExpectedRows) -> list[RouteFinding]:
+    findings = []
+    for table, rows in expected.items():
+        try:
+            actual = [row for (row,) in node.query_rows(_make_query(table))]
+        except NodeError as error:
+            cause = generalize_message(str(error))
+            findings.append(RouteFinding(DIFFERENT_ROWS, cause, f"{table}: {error}"))
+            continue
+        wanted, found = Counter(map(_normalize_row, rows)), Counter(map(_normalize_row, actual))
+        if wanted != found:
+            cause = "values change" if len(rows) == len(actual) else "the number of rows changes"
+            detail = f"{table}: {len(rows)} rows on PostgreSQL, {len(actual)} on AeroDB\n"
+            detail += _describe_mismatch(list(wanted - found), list(found - wanted))
+            findings.append(RouteFinding(DIFFERENT_ROWS, cause, detail))
+    return findings
+
+
+def _make_query(table: str) -> str:
+    return f"select to_jsonb(stored_row) from {table} stored_row"
+
+
+def _normalize_row(row: Any) -> str:
+    """Makes 1.0 and 1 equal, as they are for a JavaScript client."""
+
+    def parse_number(text: str) -> float | int:
+        number = float(text)
+        return int(number) if number.is_integer() else number
+
+    return json.dumps(json.loads(json.dumps(row), parse_float=parse_number), sort_keys=True)
+
+
+def _describe_mismatch(missing: list[str], unexpected: list[str]) -> str:
+    """Shows the columns in which one missing row differs from the most similar unexpected row."""
+    if not missing or not unexpected:
+        label = "missing" if missing else "unexpected"
+        return f"{label}: {(missing or unexpected)[0][:EXCERPT_CHARACTERS_MAX]}"
+    wanted = json.loads(missing[0])
+
+    def list_changes(found: dict[str, Any]) -> list[str]:
+        return [
+            f"{column}: {wanted.get(column)!r} became {found.get(column)!r}"
+            for column in sorted(wanted | found)
+            if wanted.get(column, ...) != found.get(column, ...)
+        ]
+
+    changes = min((list_changes(json.loads(row)) for row in unexpected), key=len)
+    return "; ".join(changes)[:EXCERPT_CHARACTERS_MAX]

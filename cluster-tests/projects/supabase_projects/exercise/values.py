@@ -163,8 +163,6 @@ class ValueSource:
         keys = re.findall(rf"\b{escaped}\s*->>?\s*'(\w+)'", self._source)
         item: dict[str, Any] = {key: self.rng.randint(1, 5) for key in keys}
         item = item or {"note": self.rng.choice(WORDS)}
-            "note": self.rng.choice(WORDS)
-        }
         is_array = re.search(rf"array_(elements|length)\w*\((\w+\.)?{escaped}\b", self._source)
         if is_array or (variant > 1 and self.rng.random() < 0.4):
             return [item] if variant % 2 == 0 else []

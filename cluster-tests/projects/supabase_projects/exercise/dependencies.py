@@ -53,6 +53,9 @@ class DependencyGraph:
             start = written.union(*(self._parents[word] for word in written))
         return self._to_tables(_find_reachable(start, self._reads)), self._to_tables(written)
 
+    def can_call_random(self, request: ApiRequest) -> bool:
+        return "random" in _find_reachable({_to_word(request.subject)}, self._writes)
+
     def _to_tables(self, words: set[str]) -> frozenset[str]:
         return frozenset(table for word in words for table in self._tables.get(word, ()))
 

@@ -22,12 +22,12 @@ def parse_time(text: str) -> float:
     return (parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)).timestamp()
 
 
-def find_fresh_values(first_run: Any, second_run: Any) -> list[Any]:
-    """Returns the scalars that only the second run of a request produced."""
-    repeated = set(_list_scalars(first_run))
+def find_fresh_values(earlier_runs: list[Any], last_run: Any) -> list[Any]:
+    """Returns the scalars of the last run of a request that an earlier run did not produce."""
+    repeated = set.intersection(*(set(_list_scalars(run)) for run in earlier_runs))
     return [
         value
-        for value in set(_list_scalars(second_run))
+        for value in set(_list_scalars(last_run))
         if (_is_now(value) if value in repeated else _is_recognizable(value))
     ]
 

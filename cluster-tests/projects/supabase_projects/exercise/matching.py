@@ -138,7 +138,7 @@ class ValueMatcher:
         is_number = not isinstance(expected, str)
         if is_number and abs(expected - self._recording.start_time) < RUN_SECONDS_MAX:
             return bool(abs(actual - time.time()) < RUN_SECONDS_MAX)
-        if expected in self._pairs:
+        if expected in self._pairs and expected not in self._recording.recurring_values:
             return bool(self._pairs[expected] == actual)
         if isinstance(expected, str) and bool(UUID.fullmatch(expected)) != bool(
             UUID.fullmatch(actual)

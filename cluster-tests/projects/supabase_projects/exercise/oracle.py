@@ -35,6 +35,8 @@ from .sequences import build_sequence_reset, restart_key_sequences
 from .translation import find_overloads, quote_literal, translate_request
 
 STATEMENT_TIMEOUT = "8s"
+# `random()` is often reduced to a few possible values, on which two runs can agree.
+EXTRA_RANDOM_RUNS = 3
 
 
 @dataclass
@@ -89,9 +91,13 @@ class PostgresOracle:
         result = self._run(request, commit=False)
         has_values = result.tables or result.outcome.body or result.outcome.is_raised
         if (has_values and not is_repeatable) or request.action == "create_bucket":
-            first, result = result, self._run(request, commit=True)
-            for value in find_fresh_values(first.collect_values(), result.collect_values()):
-                self.recording.fresh_values.setdefault(value, index)
+            runs = [result.collect_values()]
+            for _ in range(EXTRA_RANDOM_RUNS if self._graph.can_call_random(request) else 0):
+                runs.append(self._run(request, commit=False).collect_values())
+            result = self._run(request, commit=True)
+            for value in find_fresh_values(runs, result.collect_values()):
+                if self.recording.fresh_values.setdefault(value, index) != index:
+                    self.recording.recurring_values.add(value)
         changed = {name: rows for name, rows in result.tables.items() if rows != self.rows[name]}
         self.coverage.observe(request, result.outcome, self.rows, result.events)
         self.coverage.observe_triggers(

@@ -9,9 +9,9 @@ from .catalog import OBJECTS_TABLE, USERS_TABLE, ForeignKey, quote_qualified
 JsonRow = dict[str, Any]
 
 USER_IDS = {
-    "admin": "11111111-1111-4111-8111-111111111111",
-    "owner": "22222222-2222-4222-8222-222222222222",
-    "stranger": "33333333-3333-4333-8333-333333333333",
+    "admin": "1d1d1d1d-0000-4000-8000-00000000000a",
+    "owner": "2d2d2d2d-0000-4000-8000-00000000000b",
+    "stranger": "3d3d3d3d-0000-4000-8000-00000000000c",
 }
 
 AUTH_ACTIONS = ("sign_up", "confirm", "sign_in", "update_user", "delete_user")
@@ -23,8 +23,9 @@ FILE_CONTENT = b"content"
 # The tables of the platform are compared only in the columns that a project can influence.
 # AeroDB's operators, who have the role `admin`, are not users of the project.
 PLATFORM_QUERIES = {
-    USERS_TABLE: """select id, email, raw_user_meta_data, raw_app_meta_data from auth.users
-        where role is distinct from 'admin'""",
+    USERS_TABLE: """select id, email, coalesce(raw_user_meta_data, '{}') as raw_user_meta_data,
+        coalesce(raw_app_meta_data, '{}') - 'provider' - 'providers' as raw_app_meta_data
+        from auth.users where role is distinct from 'admin'""",
     OBJECTS_TABLE: "select bucket_id, name, owner_id from storage.objects",
 }
 

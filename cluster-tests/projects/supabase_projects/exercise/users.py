@@ -11,6 +11,8 @@ from .values import ROLE_LIKE
 def sign_up_users(builder: RowBuilder) -> None:
     oracle = builder.oracle
     emails = re.findall(r"'([\w.+-]+@[\w-]+\.[\w.]+)'", oracle.catalog.collect_source())
+    taken = {row["email"] for row in oracle.rows[USERS_TABLE]}
+    emails = [email for email in emails if email.lower() not in taken]
     for user in USER_IDS:
         # A project that names an email address usually grants privileges to it.
         email = emails[0].lower() if emails and user == "admin" else f"{user}@example.test"

@@ -28,7 +28,7 @@ pub(super) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 6] = [
 ];
 
 /// The end of the year 9999, which is the latest timestamp of SQL.
-const MILLIS_MAX: u64 = 253_402_300_799_999;
+pub(super) const MILLIS_MAX: u64 = 253_402_300_799_999;
 
 /// The name, the type and the field of a column. Without a field, [`compute_column`] has its value.
 type ViewColumn = (&'static str, SqlType, Option<&'static str>);

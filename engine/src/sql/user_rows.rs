@@ -5,7 +5,7 @@ use aerodb_sql::{JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow};
 
 use super::errors::{unsupported, with_hint};
 use super::rows::{is_header, parse_document};
-use super::service_views::read_millis;
+use super::service_views::{MILLIS_MAX, read_millis};
 use super::tables::{ID_FIELD, MappedTable, TableKind};
 use super::values::{StoredForm, from_sql_json, read_value, to_sql_json};
 use crate::credential::ADMIN;
@@ -73,7 +73,9 @@ pub(crate) fn refuse_operator(user: &Value) -> SqlResult<()> {
 
 fn store_millis(value: &SqlValue) -> Value {
     match value {
-        SqlValue::TimestampTz(micros) => Value::Int((micros / 1_000).max(0)),
+        SqlValue::TimestampTz(micros) => {
+            Value::Int((micros / 1_000).clamp(0, MILLIS_MAX.cast_signed()))
+        }
         _ => Value::Null,
     }
 }
@@ -155,7 +157,10 @@ pub(super) fn write_user(
             // `old` is a document that has not been stored yet.
             "id" if old_value.is_null() => {}
             "encrypted_password" if is_new => {}
-            "email" if is_new => user.set("email", store_email(text)?),
+            "email" => {
+                user.set("email", if is_empty { Value::Null } else { store_email(text)? });
+                user.set("email_unproven", Value::Bool(true));
+            }
             "is_anonymous" if is_new => user.set("is_anonymous", Value::Bool(true)),
             "role" => user.set("role", store_role(text)?),
             "raw_app_meta_data" => user.set("app_metadata", store_metadata(&column.name, value)?),

@@ -408,9 +408,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let days = (micros / day) as i64;
         TimeInterval::new(days / 30, days % 30, micros % day).map(Interval)
     });
-    // Infinite values do not exist here.
-    r.add("isfinite", "date -> bool; timestamp -> bool; timestamptz -> bool", |_, _| {
-        Ok(Bool(true))
+    r.add("isfinite", "date -> bool; timestamp -> bool; timestamptz -> bool", |_, a| {
+        Ok(Bool(!a[0].is_infinite()))
     });
     r.add("to_timestamp", "float8 -> timestamptz", |_, a| {
         let micros =

@@ -16,6 +16,7 @@ mod math;
 mod ordered_sets;
 mod patterns;
 mod periods;
+mod realtime;
 mod settings;
 mod statistics;
 mod strings;
@@ -129,6 +130,7 @@ pub(crate) struct BuiltInFunction {
     pub(crate) is_strict: bool,
     pub(crate) is_volatile: bool,
     is_writing: bool,
+    computes_with_time: bool,
     /// An extension provides it, so a project can have its own function with this signature.
     pub(crate) is_extension: bool,
     /// It is no candidate if all arguments are literals or dynamic, which it would make ambiguous.
@@ -146,6 +148,15 @@ impl PartialEq for BuiltInFunction {
 }
 
 impl BuiltInFunction {
+    /// Refuses infinite dates and timestamps, which can only be compared and bound a range.
+    pub(crate) fn check_arguments(&self, arguments: &[SqlValue]) -> SqlResult<()> {
+        if self.computes_with_time {
+            arguments.iter().try_for_each(SqlValue::require_finite)
+        } else {
+            Ok(())
+        }
+    }
+
     /// The declared integer type whose range the result must be in.
     pub(crate) fn integer_result(&self) -> Option<&SqlType> {
         if let TypePattern::Exact(result) = &self.result { Some(result) } else { None }
@@ -222,6 +233,10 @@ impl FunctionRegistry {
                     is_strict: true,
                     is_volatile: false,
                     is_writing: false,
+                    computes_with_time: (parameters.contains("date")
+                        || parameters.contains("timestamp"))
+                        && !signature.contains("range")
+                        && name != "isfinite",
                     is_extension: false,
                     needs_typed_argument: false,
                     reads_arguments: true,
@@ -300,6 +315,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         ordered_sets::register,
         patterns::register,
         periods::register,
+        realtime::register,
         settings::register,
         statistics::register,
         strings::register,

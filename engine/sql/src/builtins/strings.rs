@@ -233,8 +233,9 @@ fn translate_similar(pattern: &str, escape: &str) -> SqlResult<SqlValue> {
     text(regex + ")$")
 }
 
-/// Bob Jenkins's `lookup3` hash, with PostgreSQL's initial state and final block.
-fn hash_text(bytes: &[u8]) -> i32 {
+/// Bob Jenkins's `lookup3` hash, with PostgreSQL's initial state and final block. The low half is
+/// the 32-bit hash.
+fn hash_text(bytes: &[u8], seed: i64) -> i64 {
     let mut state = [0x9e37_79b9_u32.wrapping_add(bytes.len() as u32).wrapping_add(3_923_095); 3];
     let absorb = |state: &mut [u32; 3], block: &[u8], last_shift: usize| {
         for (at, byte) in block.iter().enumerate() {
@@ -243,7 +244,9 @@ fn hash_text(bytes: &[u8]) -> i32 {
         }
     };
     let (blocks, tail) = bytes.as_chunks::<12>();
-    for block in blocks {
+    // A seed is one more block, with its high half first.
+    let seed_block = (seed != 0).then(|| seed.rotate_left(32).to_le_bytes());
+    for block in seed_block.iter().map(|it| &it[..]).chain(blocks.iter().map(|it| &it[..])) {
         absorb(&mut state, block, 0);
         for (round, rotation) in [4, 6, 8, 16, 19, 4].into_iter().enumerate() {
             let (x, y, z) = (round % 3, (round + 1) % 3, (round + 2) % 3);
@@ -256,7 +259,7 @@ fn hash_text(bytes: &[u8]) -> i32 {
         let (x, y) = ((round + 2) % 3, (round + 1) % 3);
         state[x] = (state[x] ^ state[y]).wrapping_sub(state[y].rotate_left(rotation));
     }
-    state[2] as i32
+    (i64::from(state[1]) << 32) | i64::from(state[2])
 }
 
 fn require_utf8(encoding: &SqlValue) -> SqlResult<()> {
@@ -427,7 +430,10 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         }),
     );
 
-    r.add("hashtext", "text -> int4", |_, a| Ok(Int(hash_text(a[0].bytes()).into())));
+    r.add("hashtext", "text -> int4", |_, a| Ok(Int((hash_text(a[0].bytes(), 0) as i32).into())));
+    r.add("hashtextextended", "text, int8 -> int8", |_, a| {
+        Ok(Int(hash_text(a[0].bytes(), a[1].int())))
+    });
     r.add("encode", "bytea, text -> text", |c, a| match a[1].str().to_ascii_lowercase().as_str() {
         "hex" => text(encode_hex(a[0].bytes())),
         "escape" => {

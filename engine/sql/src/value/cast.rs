@@ -1,6 +1,6 @@
 //! Conversions between types at run time.
 
-use super::structured::NetworkAddress;
+use super::structured::{NetworkAddress, read_bits};
 use super::text::build_vector;
 use super::time::DAY;
 use crate::limits::BYTES_PER_STEP;
@@ -70,6 +70,7 @@ impl SqlValue {
                 charge_formatting(&self, meter)?;
                 Self::from_json(&self.to_json()?, target)?
             }
+            _ if self.is_infinite() => Self::parse(&self.to_string(), target)?,
             (Text(_), To::Text) | (Json(_), To::Json | To::Jsonb) | (Row(..), To::Record) => self,
             (Numeric(_), To::Numeric(None)) | (Float(_), To::Float8) | (Real(_), To::Float4) => {
                 self
@@ -88,6 +89,18 @@ impl SqlValue {
             (Structured(value), To::Structured(kind @ StructuredType::Cidr)) => {
                 let network = NetworkAddress::parse(&value.text).map(|it| it.into_value(*kind));
                 network.map_or_else(|| kind.parse(&value.text), Ok)?
+            }
+            (Text(text), To::Structured(StructuredType::Bits(length))) => {
+                read_bits(text, *length, true)?
+            }
+            (Structured(value), To::Int4 | To::Int8)
+                if matches!(value.kind, StructuredType::Bits(_)) =>
+            {
+                let digits = if *target == To::Int4 { 32 } else { 64 };
+                let number =
+                    u64::from_str_radix(&value.text, 2).ok().filter(|_| value.text.len() <= digits);
+                let wrap = |it: u64| if digits == 32 { i64::from(it as i32) } else { it as i64 };
+                check_integer(number.map(wrap), target)?
             }
             (Citext(text), To::Text) => Text(text.clone()),
             (Bool(value), To::Text | To::Varchar(_)) => Self::parse(&value.to_string(), target)?,

@@ -118,6 +118,19 @@ impl SqlValue {
         matches!(self, Self::Null)
     }
 
+    /// Whether the value is the date or timestamp `infinity` or `-infinity`.
+    pub(crate) fn is_infinite(&self) -> bool {
+        matches!(self, Self::Date(at) | Self::Timestamp(at) | Self::TimestampTz(at)
+            if at.unsigned_abs() == time::INFINITY.unsigned_abs())
+    }
+
+    pub(crate) fn require_finite(&self) -> crate::SqlResult<()> {
+        if self.is_infinite() {
+            refuse!("storing or computing with an infinite date", "Use NULL or 9999-12-31.");
+        }
+        Ok(())
+    }
+
     pub(crate) fn is_true(&self) -> bool {
         matches!(self, Self::Bool(true))
     }

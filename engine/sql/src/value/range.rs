@@ -88,7 +88,7 @@ impl ValueRange {
         let Some((lower, upper)) = self.0 else { return Ok(Self(None)) };
         let shift = |bound: RangeBound, side: i64| -> SqlResult<RangeBound> {
             let next = match &bound.1 {
-                _ if bound.2 == side => return Ok(bound),
+                _ if bound.2 == side || bound.1.is_infinite() => return Ok(bound),
                 SqlValue::Int(number) => check_integer(number.checked_add(1), element)?,
                 SqlValue::Date(days) => SqlValue::Date(check_date(days + 1)?),
                 _ => return Ok(bound),

@@ -9,6 +9,7 @@ const STORED_DIGITS_MAX: usize = 15;
 impl SqlValue {
     /// The value as `to_jsonb` and PostgREST present it.
     pub fn to_json(&self) -> SqlResult<JsonValue> {
+        self.require_finite()?;
         let string = |text: String| JsonValue::String(text.into());
         Ok(match self {
             Self::Null => JsonValue::Null,

@@ -1,5 +1,5 @@
-//! Types that documents store in their text form: `char(n)`, network addresses, `timetz`, `point`
-//! and ranges. A value keeps that form, and the parts by which it is compared.
+//! Types that documents store in their text form: `char(n)`, `bit(n)`, network addresses,
+//! `timetz`, `point` and ranges. A value keeps that form, and the parts by which it is compared.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,6 +17,8 @@ pub(crate) const PADDED_CHARS_MAX: u32 = 1_024;
 pub enum StructuredType {
     /// `char(n)`, or `bpchar` without a length. Trailing spaces do not count in comparisons.
     Char(Option<u32>),
+    /// `bit(n)`, with at most 64 bits.
+    Bits(u32),
     /// `inet`.
     Inet,
     /// `cidr`.
@@ -50,7 +52,8 @@ pub struct StructuredValue {
     pub(crate) parts: Vec<SqlValue>,
 }
 
-const TYPE_NAMES: [(&str, StructuredType); 15] = [
+const TYPE_NAMES: [(&str, StructuredType); 16] = [
+    ("bit", StructuredType::Bits(1)),
     ("character", StructuredType::Char(Some(1))),
     ("char", StructuredType::Char(Some(1))),
     ("bpchar", StructuredType::Char(None)),
@@ -74,7 +77,8 @@ impl StructuredType {
     }
 
     pub(crate) fn name(self) -> &'static str {
-        TYPE_NAMES.iter().find(|(_, kind)| *kind == self).map_or("character", |(name, _)| name)
+        let sized = if matches!(self, Self::Bits(_)) { "bit" } else { "character" };
+        TYPE_NAMES.iter().find(|(_, kind)| *kind == self).map_or(sized, |(name, _)| name)
     }
 
     pub(crate) fn build(self, text: String, parts: Vec<SqlValue>) -> SqlValue {
@@ -85,6 +89,7 @@ impl StructuredType {
         let trimmed = text.trim_ascii();
         let parsed = match self {
             Self::Char(length) => return pad_text(text, length),
+            Self::Bits(length) => return read_bits(text, length, false),
             Self::TimeTz => {
                 let input = DateTimeInput::parse(text)?;
                 let micros = DateTimeInput::require(input.micros, text)?;
@@ -126,6 +131,26 @@ fn pad_text(text: &str, length: Option<u32>) -> SqlResult<SqlValue> {
         None => text.to_owned(),
     };
     Ok(StructuredType::Char(None).build(padded, vec![SqlValue::text(content)]))
+}
+
+/// Reads binary digits, or hexadecimal ones after an `x`. A cast from `text` truncates or pads them.
+pub(crate) fn read_bits(text: &str, length: u32, is_resized: bool) -> SqlResult<SqlValue> {
+    let (digits, width) = match text.strip_prefix(['x', 'X']) {
+        Some(hex) => (hex, 4),
+        None => (text.strip_prefix(['b', 'B']).unwrap_or(text), 1),
+    };
+    if !digits.chars().all(|digit| digit.is_digit(1 << width)) {
+        bail!("22P02", "invalid input syntax for type bit: \"{text}\"");
+    }
+    if !is_resized && digits.len() * width != length as usize {
+        bail!("22026", "the bit string's length does not match type bit({length})");
+    }
+    let values = digits.chars().filter_map(|digit| digit.to_digit(16));
+    let bits = values.flat_map(|it| (0..width).rev().map(move |at| (it >> at) & 1 == 1));
+    let bits = bits.chain(std::iter::repeat(false)).take(length as usize);
+    let bits: String = bits.map(|is_set| if is_set { '1' } else { '0' }).collect();
+    let parts = vec![SqlValue::Bytes(bits.as_bytes().into())];
+    Ok(StructuredType::Bits(length).build(bits, parts))
 }
 
 /// `offset` is in microseconds east of UTC.

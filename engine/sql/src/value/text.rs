@@ -70,6 +70,9 @@ impl fmt::Display for SqlValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Null => Ok(()),
+            _ if self.is_infinite() => {
+                f.write_str(if self.int() < 0 { "-infinity" } else { "infinity" })
+            }
             Self::Bool(value) => f.write_str(if *value { "t" } else { "f" }),
             Self::Int(number) => write!(f, "{number}"),
             Self::Real(number) => write_float(f, number, 6),
@@ -179,6 +182,9 @@ impl SqlValue {
         let invalid = || error!("22P02", "invalid input syntax for type {target}: \"{text}\"");
         let too_large = || error!("22003", "value \"{text}\" is out of range for type {target}");
         let trimmed = text.trim_ascii();
+        if let Some(infinite) = time::parse_infinity(trimmed, target) {
+            return Ok(infinite);
+        }
         Ok(match target {
             SqlType::Unknown | SqlType::Text => Self::text(text),
             SqlType::Citext => Self::Citext(text.into()),

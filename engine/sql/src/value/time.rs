@@ -3,12 +3,14 @@
 
 use std::fmt;
 
-use crate::{SqlError, SqlResult};
+use crate::{SqlError, SqlResult, SqlType, SqlValue};
 
 pub(crate) const SECOND: i64 = 1_000_000;
 pub(crate) const MINUTE: i64 = 60 * SECOND;
 pub(crate) const HOUR: i64 = 60 * MINUTE;
 pub(crate) const DAY: i64 = 24 * HOUR;
+/// `infinity` as a date or timestamp. Its negation is `-infinity`.
+pub(crate) const INFINITY: i64 = i64::MAX - 1;
 /// The days from 0001-01-01 to 9999-12-31.
 const SUPPORTED_DAYS: std::ops::RangeInclusive<i64> = -719_162..=2_932_896;
 
@@ -81,6 +83,18 @@ pub(crate) fn add_interval(timestamp: i64, interval: TimeInterval) -> SqlResult<
     }
     let start = check_date(days + i64::from(interval.days))? * DAY + timestamp.rem_euclid(DAY);
     check_timestamp(start.saturating_add(interval.micros))
+}
+
+/// The date or timestamp of type `target` that `text` gives, if it is infinite.
+pub(crate) fn parse_infinity(text: &str, target: &SqlType) -> Option<SqlValue> {
+    let (sign, word) = text.strip_prefix('-').map_or((1, text), |word| (-1, word));
+    match target {
+        _ if !word.eq_ignore_ascii_case("infinity") => None,
+        SqlType::Date => Some(SqlValue::Date(sign * INFINITY)),
+        SqlType::Timestamp => Some(SqlValue::Timestamp(sign * INFINITY)),
+        SqlType::TimestampTz => Some(SqlValue::TimestampTz(sign * INFINITY)),
+        _ => None,
+    }
 }
 
 pub(crate) fn format_date(days: i64) -> String {

@@ -256,6 +256,7 @@ impl SqlType {
             (Array(element), Vector(_)) if element.category().0 == TypeCategory::Number => {
                 Assignment
             }
+            (Structured(StructuredType::Bits(_)), Int4 | Int8) => Explicit,
             (Int4, Bool) | (Bool, Int4) | (Jsonb, Bool) => Explicit,
             (Jsonb, _) if to == TypeCategory::Number => Explicit,
             _ if to == TypeCategory::String => Assignment,

@@ -39,7 +39,9 @@ impl OverlayHost<'_, '_> {
     ) -> Result<(), HostError> {
         match (table.kind, old, new.as_deref_mut()) {
             (TableKind::AuthIdentities, _, new) => return self.stage_identity(old, new, meter),
-            (TableKind::AuthUsers, _, Some(values)) => self.stage_password(table, values, meter)?,
+            (TableKind::AuthUsers, old, Some(values)) => {
+                self.stage_secrets(table, old, values, meter)?
+            }
             (TableKind::AuthUsers, Some(old), None) => self.remove_credentials(&old.key, meter)?,
             _ => {}
         }
@@ -74,36 +76,37 @@ impl OverlayHost<'_, '_> {
         Ok(user.map_or(Ok(()), |(_, user)| refuse_operator(&user))?)
     }
 
-    /// Moves a new password hash from the row to the user's secrets.
-    fn stage_password(
+    /// Moves a new password hash from the row to the user's secrets. As in the auth service, a new
+    /// password or address invalidates the tokens that were emailed.
+    fn stage_secrets(
         &mut self,
         table: &MappedTable,
+        old: Option<&StoredRow>,
         values: &mut [SqlValue],
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
-        let hidden = SqlValue::text(HIDDEN_PASSWORD_HASH);
-        let column = table.table.row_type.find("encrypted_password");
-        let Some((at, id)) =
-            column.filter(|at| values[*at] != hidden).zip(table.derive_id(values)?)
-        else {
+        let (row_type, hidden) = (&table.table.row_type, SqlValue::text(HIDDEN_PASSWORD_HASH));
+        let password = row_type.find("encrypted_password").filter(|at| values[*at] != hidden);
+        let hash = password.map(|at| std::mem::replace(&mut values[at], hidden).to_string());
+        let has_new_email =
+            old.zip(row_type.find("email")).is_some_and(|(old, at)| old.values[at] != values[at]);
+        let Some(id) = table.derive_id(values)?.filter(|_| hash.is_some() || has_new_email) else {
             return Ok(());
         };
         self.require_no_operator(&id, meter)?;
-        let hash = std::mem::replace(&mut values[at], hidden).to_string();
-        if !hash.is_empty() && !is_bcrypt_hash(&hash) {
+        if hash.as_ref().is_some_and(|hash| !hash.is_empty() && !is_bcrypt_hash(hash)) {
             let message = "encrypted_password must be empty or a bcrypt hash, such as \
                            crypt(password, gen_salt('bf'))";
             return Err(SqlError::new("22023", message).into());
         }
         let (existing, secrets) = self.load_document((USER_SECRETS.name, &id), meter)?.unzip();
-        // As in the auth service, a new password invalidates the tokens that were emailed.
-        let members = secrets.as_ref().and_then(Value::as_object).unwrap_or_default().iter();
-        let mut members: Vec<_> = members
-            .filter(|(name, _)| !name.starts_with('_'))
-            .filter(|(name, _)| !["id", "password_hash", "upgraded", "one_time"].contains(&&**name))
-            .cloned()
-            .collect();
-        if !hash.is_empty() {
+        let mut members = secrets.as_ref().and_then(Value::as_object).unwrap_or_default().to_vec();
+        members.retain(|(name, _)| match name.as_str() {
+            "id" | "one_time" => false,
+            "password_hash" | "upgraded" => hash.is_none(),
+            other => !other.starts_with('_'),
+        });
+        if let Some(hash) = hash.filter(|hash| !hash.is_empty()) {
             members.push(("password_hash".to_owned(), Value::from(hash)));
         }
         meter.spend(DOCUMENT_STEPS)?;

@@ -74,7 +74,7 @@ fn update_keeps_order_absent_fields_and_unknown_members() {
 }
 
 #[test]
-fn an_update_cannot_change_an_address_or_make_an_operator() {
+fn an_update_cannot_set_a_token_or_make_an_operator() {
     let schema = SqlSchema::compile([], &SqlDefinitions::default(), None);
     let users = schema.tables().find(|table| table.kind == TableKind::AuthUsers).unwrap();
     let change = |role: &str, column: &str, value: SqlValue| {
@@ -91,7 +91,7 @@ fn an_update_cannot_change_an_address_or_make_an_operator() {
         r#"{"role":"authenticated","session_epoch":2,"app_metadata":{"plan":"pro"}}"#
     );
     assert_eq!(change("authenticated", "role", SqlValue::text("admin")), "0A000");
-    assert_eq!(change("authenticated", "email", SqlValue::text("a@example.com")), "0A000");
+    assert_eq!(change("authenticated", "recovery_token", SqlValue::text("known")), "0A000");
     assert_eq!(change("authenticated", "raw_app_meta_data", json("[]")), "22023");
     let large = json(&format!(r#"{{"a":"{}"}}"#, "x".repeat(5_000)));
     assert_eq!(change("authenticated", "raw_user_meta_data", large), "22001");

@@ -1,0 +1,62 @@
+//! Broadcasts from the database: `realtime.send` and `realtime.broadcast_changes`.
+
+use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
+use crate::SqlValue::{self, *};
+use crate::{ChannelMessage, JsonValue, SqlResult};
+
+/// The limits of the realtime service.
+const TOPIC_BYTES_MAX: usize = 240;
+const EVENT_BYTES_MAX: usize = 255;
+
+/// As in Supabase, a message that cannot be sent gives a warning and does not fail the write.
+fn send_message(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let session = &mut *context.session;
+    let problem = match (&a[1], &a[2]) {
+        _ if !session.is_definer && !session.host.caller().is_owner => {
+            "only security definer functions and the service key can send"
+        }
+        (Text(event), Text(topic))
+            if (1..=EVENT_BYTES_MAX).contains(&event.len())
+                && (1..=TOPIC_BYTES_MAX).contains(&topic.len()) =>
+        {
+            session.meter.count_request(SqlValue::count_bytes(a))?;
+            let (payload, is_private) = (a[0].to_json()?, a[3] != Bool(false));
+            let message = ChannelMessage { topic, event, payload, is_private };
+            return session.host.enqueue_broadcast(&message).map(|()| Null);
+        }
+        _ => "the topic or the event is empty or too long",
+    };
+    session.host.report_notice("warning", &format!("the message was not broadcast: {problem}"));
+    Ok(Null)
+}
+
+fn send_change(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let is_write = ["INSERT", "UPDATE", "DELETE"].map(SqlValue::text).contains(&a[2]);
+    if !is_write || a[7] == SqlValue::text("STATEMENT") {
+        bail!("P0001", "realtime.broadcast_changes needs an INSERT, UPDATE or DELETE of a row");
+    }
+    let names = ["operation", "table", "schema", "record", "old_record"];
+    let members = names.into_iter().zip(&a[2..]).map(|(name, it)| Ok((name.into(), it.to_json()?)));
+    let payload = Json(JsonValue::object(members.collect::<SqlResult<_>>()?));
+    send_message(context, &[payload, a[1].clone(), a[0].clone(), Bool(true)])
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    for (name, signature, body) in [
+        (
+            "realtime.send",
+            "payload: jsonb, event: text, topic: text, private: bool = true -> void",
+            send_message as ScalarBody,
+        ),
+        (
+            "realtime.broadcast_changes",
+            "topic_name: text, event_name: text, operation: text, table_name: text, \
+             table_schema: text, new: any, old: any, level: text = ROW -> void",
+            send_change,
+        ),
+    ] {
+        r.register(name, signature, FunctionBody::Scalar(body), |it| {
+            (it.is_volatile, it.is_writing, it.is_strict) = (true, true, false);
+        });
+    }
+}

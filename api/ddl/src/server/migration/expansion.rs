@@ -4,7 +4,7 @@ use aerodb_sql::SqlResult;
 
 use super::super::blocks::is_defining;
 use super::super::catalog_views::uses_catalog;
-use super::super::load::load_stored;
+use super::super::changes::StoredState;
 use super::super::reader::DefinitionReader;
 use super::super::{ScriptStatement, StatementKind};
 use super::{MigrationPlanner, PlacedStatement, buckets};
@@ -32,7 +32,9 @@ impl MigrationPlanner<'_, '_> {
         if !self.needs_expansion(statements) {
             return Ok(statements.iter().map(keep).collect());
         }
-        let mut reader = DefinitionReader::new(load_stored(self.catalog).map_err(|it| it.error)?);
+        let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        let mut reader = DefinitionReader::new(stored.model);
+        reader.compiled = Some(stored.compiled);
         let (before, mut expanded) = (self.inputs.blocks.buckets.clone(), Vec::new());
         for (index, statement) in statements.iter().enumerate() {
             reader.origin = Some(index);

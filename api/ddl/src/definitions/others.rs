@@ -274,7 +274,8 @@ fn described(statement: Statement, schema: &DatabaseSchema) -> Option<Descriptio
                     "scheduled jobs are not migrated",
                     "create a scheduled trigger that calls a function",
                 ),
-                "vector" if schema.installed_functions.is_some() => return None,
+                // What uses a missing part of an extension is reported itself.
+                _ if schema.installed_functions.is_some() => return None,
                 "vector" => (
                     "the extension's functions are not available",
                     "use `$near` with a vector index",

@@ -26,8 +26,11 @@ pub(super) struct MoveVerdict {
 }
 
 fn needs_work(note: &PlanNote) -> bool {
+    // The source denies the same operations. Other denials are `Missing`.
+    let is_denied_alike = note.kind == NoteKind::Differs && note.text.contains(" denied to ");
     // An index that is not unique cannot change a result.
     note.kind != NoteKind::Unverified
+        && !is_denied_alike
         && !note.subject.starts_with("index ")
         && !HARMLESS_NOTES.iter().any(|start| note.text.starts_with(start))
 }

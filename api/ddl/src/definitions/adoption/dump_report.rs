@@ -4,7 +4,6 @@ use aerodb_sql::SqlResult;
 
 use super::report::{closes_access, is_about_generated_column};
 use super::{PartSelection, find_collection, find_defined, find_misread_field};
-use crate::definitions::routines::may_use_schema;
 use crate::{
     CollectionPlan, DatabaseSchema, DefinitionPlan, NoteKind, PlanNote, ProjectPlan, StoredCatalog,
     StoredCollection, TableSchema, translate_stored,
@@ -77,7 +76,11 @@ pub(super) fn describe_dump(
         let appended = collection.notes.split_off(native.notes.len().min(collection.notes.len()));
         let notes = translated.remove(&name).map(|it| it.notes).unwrap_or_default().into_iter();
         let notes = notes.filter(|note| is_difference(parts.schema, table, note));
-        collection.notes = notes.map(|note| note.at(&table.place)).collect();
+        let notes = notes.map(|note| {
+            let kind = if closes_access(&note) { NoteKind::Missing } else { note.kind };
+            PlanNote { kind, ..note.at(&table.place) }
+        });
+        collection.notes = notes.collect();
         let appended = appended.into_iter().filter(|it| !is_about_generated_column(table, it));
         collection.notes.extend(appended);
     }
@@ -98,19 +101,11 @@ fn is_difference(schema: &DatabaseSchema, table: &TableSchema, note: &PlanNote) 
     match note.subject.split(' ').next() {
         _ if note.subject == "column privileges" => true,
         Some("table" | "column") => TRUE_OF_TABLES.iter().any(|it| note.text.starts_with(it)),
-        Some("schema") => table.schema != "public" && is_reachable(schema, table),
+        Some("schema") => {
+            table.schema != "public"
+                && schema.served_schemas.iter().flatten().any(|name| *name == table.schema)
+        }
         // PostgreSQL denies the same operations.
         _ => !closes_access(note),
     }
-}
-
-/// Whether the app's callers have any privilege on a table.
-fn is_reachable(schema: &DatabaseSchema, table: &TableSchema) -> bool {
-    let grants = schema.grants.iter().filter(|grant| {
-        !grant.revoked && grant.schema == table.schema && grant.table.as_ref() == Some(&table.name)
-    });
-    grants.flat_map(|grant| &grant.roles).any(|role| {
-        matches!(role.as_str(), "anon" | "authenticated" | "public")
-            && may_use_schema(schema, &table.schema, role)
-    })
 }

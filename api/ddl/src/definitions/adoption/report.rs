@@ -95,6 +95,9 @@ impl PartSelection<'_> {
         });
         collection.indexes.extend(defined.indexes.iter().cloned());
         let sql_keys = self.list_sql_keys();
+        // Only SQL names such a table, and does so as in the source.
+        let is_private =
+            table.schema != "public" && !self.schema.exposed_schemas.contains(&table.schema);
         collection.notes.retain(|note| {
             let is_expression = note.kind == NoteKind::Missing
                 && (note.subject.starts_with("column ") || note.subject.starts_with("check "))
@@ -108,7 +111,8 @@ impl PartSelection<'_> {
                 "comparisons become case-sensitive",
             ];
             let is_outdated = outdated.iter().any(|start| note.text.starts_with(start))
-                || note.text.starts_with("new documents get sequential IDs");
+                || note.text.starts_with("new documents get sequential IDs")
+                || (is_private && note.text.starts_with("renamed to"));
             let is_searchable = note.subject.strip_prefix("index ").is_some_and(|name| {
                 defined.indexes.iter().any(|it| it["name"] == name && it.get("fields").is_none())
             });

@@ -108,6 +108,18 @@ impl SortOrder {
         Self::parse_for_groups(text).map(Self::for_documents)
     }
 
+    /// As [`SortOrder::parse`], for a SQL table whose IDs are a text column and sort like one.
+    ///
+    /// # Errors
+    /// As [`SortOrder::parse`].
+    pub fn parse_with_text_id(text: &str) -> Result<Self, Error> {
+        let mut order = Self::parse_for_groups(text)?;
+        order.mark_string_orders(|path| {
+            (*path == FieldPath::id()).then_some(StringOrder::Linguistic)
+        });
+        Ok(order)
+    }
+
     /// Reads the order of groups, whose `id` is a field as any other: nothing is left out.
     ///
     /// # Errors
@@ -338,6 +350,7 @@ impl SortKey {
 
     fn is_id(&self) -> bool {
         matches!(self.path.segments(), [only] if only.name() == "id")
+            && !self.path.is_linguistic_id()
     }
 }
 

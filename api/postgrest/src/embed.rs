@@ -688,9 +688,16 @@ fn build_query_within(
         .map(|order| postgrest_query::order(order, types).map_err(|error| error.within("order")))
         .transpose()?;
     let order = order.unwrap_or_default();
+    let mut filter = filter.map_err(|error| refused(error.code(), error.to_string()))?;
+    let order = if types.has_text_id() {
+        filter = filter.map(Filter::with_text_id);
+        SortOrder::parse_with_text_id(&order)
+    } else {
+        SortOrder::parse(&order)
+    };
     Ok(ListQuery {
-        filter: filter.map_err(|error| refused(error.code(), error.to_string()))?,
-        order: SortOrder::parse(&order)
+        filter,
+        order: order
             .map(|order| lacking.fold(order, SortOrder::without_rank))
             .map_err(|error| refused(error.code(), error.to_string()))?,
         ..ListQuery::of(super::request::ROWS_MAX)

@@ -456,7 +456,13 @@ impl<'a> RowWrite<'a> {
         let RowSelection { limit, offset, .. } = self.query.rows;
         // A bulk write takes a maximum of 0 as no maximum.
         let may_change_rows = self.preferences.affected_max != Some(0);
-        let is_whole = limit.is_none() && offset == 0 && self.assigned_id.is_none();
+        // The leader would compare such IDs by code point.
+        let has_id_range = self.types.has_text_id()
+            && query(&self.query.rows.conditions, None, &self.types, Vec::new())?
+                .filter
+                .is_some_and(|filter| filter.has_text_id_range());
+        let is_whole =
+            limit.is_none() && offset == 0 && self.assigned_id.is_none() && !has_id_range;
         if !self.returns_rows() && is_whole && may_change_rows {
             return self.bulk(all).await;
         }

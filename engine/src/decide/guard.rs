@@ -135,7 +135,14 @@ impl<'w> PolicyGuard<'w> {
         let lookup = StatementLookup { overlay, cache: &self.lookups, meter: self.meter };
         let rules = policies.resolve(path, self.who, (operation, side), self.now_ms, &lookup)?;
         self.meter.spend(rules.count() * POLICY_STEPS)?;
-        let access = Rc::new(rules.access());
+        let mut access = rules.access();
+        // Defaults and BEFORE triggers run before PostgreSQL rejects the row.
+        if operation == AccessOperation::Insert
+            && crate::sql::affects_no_rows(overlay.catalog(), &to.name, self.who, operation)
+        {
+            access = access.or_match_nothing();
+        }
+        let access = Rc::new(access);
         self.known.borrow_mut().insert(key, access.clone());
         Ok(access)
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use aerodb_proto::SqlColumn;
 
 use super::{FieldTest, Filter, FilterCondition, ValueSet};
-use crate::json::Value;
+use crate::json::{FieldPath, Value};
 use crate::order::StringOrder;
 
 impl Filter {
@@ -14,25 +14,42 @@ impl Filter {
     #[must_use]
     pub fn with_column_types(mut self, columns: &[SqlColumn]) -> Self {
         if !columns.is_empty() {
-            apply_column_types(&mut self, columns);
+            apply_orders(&mut self, &|path| StringOrder::find(columns, path));
         }
         self
     }
+
+    /// This filter for a SQL table whose IDs are a text column and compare like one. Its JSON form
+    /// does not keep that.
+    #[must_use]
+    pub fn with_text_id(mut self) -> Self {
+        apply_orders(&mut self, &|path| {
+            (*path == FieldPath::id()).then_some(StringOrder::Linguistic)
+        });
+        self
+    }
+
+    /// Whether [`Filter::with_text_id`] has changed one of its conditions.
+    pub fn has_text_id_range(&self) -> bool {
+        let mut is_found = false;
+        self.each_path(&mut |path| is_found |= path.is_linguistic_id());
+        is_found
+    }
 }
 
-fn apply_column_types(filter: &mut Filter, columns: &[SqlColumn]) {
+fn apply_orders(filter: &mut Filter, find: &dyn Fn(&FieldPath) -> Option<StringOrder>) {
     for condition in &mut filter.conditions {
         if let FilterCondition::And(filters)
         | FilterCondition::Or(filters)
         | FilterCondition::Nor(filters) = condition
         {
-            filters.iter_mut().for_each(|filter| apply_column_types(filter, columns));
+            filters.iter_mut().for_each(|filter| apply_orders(filter, find));
         } else if let FilterCondition::Not(filter) = condition {
-            apply_column_types(filter, columns);
+            apply_orders(filter, find);
         } else if let FilterCondition::Field { path, tests } = condition
             && tests.iter().any(has_range)
         {
-            match StringOrder::find(columns, path) {
+            match find(path) {
                 Some(StringOrder::Labels(positions)) => {
                     tests.iter_mut().for_each(|test| list_labels(test, &positions));
                 }

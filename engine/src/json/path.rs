@@ -141,6 +141,11 @@ impl FieldPath {
         self.string_order = Some(Arc::new(order));
     }
 
+    /// Whether it leads to the ID, which then does not sort as documents are stored.
+    pub(crate) fn is_linguistic_id(&self) -> bool {
+        self.string_order.is_some() && matches!(self.segments(), [only] if only.name() == "id")
+    }
+
     /// Compares two values of the field.
     #[inline]
     pub(crate) fn compare_values(&self, a: &Value, b: &Value) -> Ordering {

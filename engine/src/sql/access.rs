@@ -67,6 +67,7 @@ pub(crate) fn decide_access(
     is_definer: bool,
 ) -> SqlResult<Option<DocumentAccess>> {
     use AccessOperation::{Delete, Insert, Select};
+    use TableKind::{AuthIdentities, AuthUsers, CronJobs, CronRuns, StorageBuckets};
     let is_allowed = match (table.kind, who) {
         _ if is_definer => true,
         (TableKind::Collection | TableKind::StorageObjects, _) if who.is_bound_by_policies() => {
@@ -75,7 +76,14 @@ pub(crate) fn decide_access(
             }
             true
         }
-        (TableKind::AuthUsers | TableKind::StorageObjects, Principal::Scoped(_)) => false,
+        // As in Supabase without a policy, users see no buckets.
+        (StorageBuckets, _) if who.is_bound_by_policies() && operation == Select => {
+            return Ok(Some(DocumentAccess::Closed));
+        }
+        // Commands of jobs often contain secrets.
+        (CronJobs | CronRuns, _) => who.is_developer(),
+        (AuthUsers | AuthIdentities, _) if operation != Select => who.is_developer(),
+        (kind, Principal::Scoped(_)) if kind != TableKind::Collection => false,
         _ => who.may(operation, &table.collection),
     };
     match (table.kind, operation) {
@@ -83,9 +91,15 @@ pub(crate) fn decide_access(
             let message = format!("permission denied for table {}", table.table.definition.name);
             Err(SqlError::new("42501", message))
         }
-        (TableKind::AuthUsers, Insert | Delete) => Err(unsupported(
-            "SQL cannot insert into or delete from auth.users",
-            "Use the admin API at /auth/v1/admin/users.",
+        (CronJobs, Delete) | (CronJobs | CronRuns, Insert | AccessOperation::Update) => {
+            Err(unsupported(
+                "SQL cannot write to this table of the schema cron",
+                "Use cron.schedule, cron.alter_job or cron.unschedule.",
+            ))
+        }
+        (StorageBuckets, _) if operation != Select => Err(unsupported(
+            "SQL cannot change storage.buckets outside a migration",
+            "Use the storage API at /storage/v1.",
         )),
         (TableKind::StorageObjects, _) if operation != Select => Err(refuse_object_write()),
         _ => Ok(Some(DocumentAccess::Open)),
@@ -141,7 +155,7 @@ pub fn check_privilege(
     }
 }
 
-/// Whether `who` has the privilege for an update or delete, but no policy allows it for any row.
+/// Whether `who` has the privilege for a write, but no policy allows it for any row.
 pub fn affects_no_rows(
     catalog: &Catalog,
     collection: &str,

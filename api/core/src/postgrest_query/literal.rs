@@ -42,6 +42,8 @@ pub struct TableSchema {
     is_untyped: bool,
     /// It is a SQL table whose column `id` is not the whole primary key.
     has_id_column: bool,
+    /// It is a SQL table whose primary key is one text column.
+    has_text_id: bool,
     /// It is a SQL table in which no column holds the document ID.
     hides_id: bool,
     /// The `timestamptz` fields of a SQL table. They end in `Z` in documents and `+00:00` in rows.
@@ -70,6 +72,11 @@ impl TableSchema {
         Self { schema, sql_columns, ..Self::of_ids(collection) }
     }
 
+    /// Whether IDs sort and compare linguistically.
+    pub fn has_text_id(&self) -> bool {
+        self.has_text_id
+    }
+
     /// Derives only the type and name of IDs, without parsing the schema.
     pub fn of_ids(collection: &proto::Collection) -> Self {
         let refers = |index: &proto::Index| {
@@ -93,6 +100,11 @@ impl TableSchema {
         let has_id_column = columns.iter().any(|column| column.field == ID_COLUMN_FIELD);
         let hides_id = !columns.is_empty()
             && collection.sql_table.as_ref().is_some_and(|it| it.primary_key.len() != 1);
+        let has_text_id = columns.iter().any(|column| {
+            let name = column.sql_type.split('(').next().unwrap_or_default();
+            column.field == "id"
+                && matches!(name, "text" | "character varying" | "varchar" | "citext")
+        });
         let timestamps =
             columns.iter().filter(|it| it.field.is_empty() && is_timestamp(&it.sql_type));
         let timestamps = timestamps.map(|column| column.name.clone()).collect();
@@ -102,6 +114,7 @@ impl TableSchema {
             id_name,
             text_indexes,
             has_id_column,
+            has_text_id,
             hides_id,
             timestamps,
             ..Self::default()

@@ -23,15 +23,19 @@ impl RowWrite<'_> {
         Ok(document.get("id").map(text))
     }
 
-    /// Adds the assigned ID to the patches of the documents that have another one. This follows
-    /// their preparation, which refuses it because no other document can change its ID.
+    /// Adds the assigned ID to the patches of the documents that have another one, and to empty
+    /// patches, which fire no trigger. This follows their preparation, which refuses it because no
+    /// other document can change its ID.
     pub(super) fn add_assigned_id(&self, operations: &mut [Operation]) -> Result<(), Problem> {
         let Some(id) = &self.assigned_id else { return Ok(()) };
-        for operation in operations.iter_mut().filter(|operation| operation.id != *id) {
+        for operation in operations {
             let Some(Action::Patch(patch)) = &mut operation.action else { continue };
             let parsed = json::parse(&patch[..], &json::STORED).map_err(Problem::internal)?;
             let mut columns =
                 parsed.get("$set").and_then(Value::as_object).unwrap_or_default().to_vec();
+            if operation.id == *id && !columns.is_empty() {
+                continue;
+            }
             columns.push(("id".to_owned(), Value::from(id.as_str())));
             let update = Value::Object(vec![("$set".to_owned(), Value::Object(columns))]);
             *patch = update.to_bytes().into();

@@ -14,7 +14,8 @@ use aerodb_api_http::error::{Code, Problem};
 pub(super) enum WriteScope {
     /// The policies decide for each row.
     Rows,
-    /// The caller has the privilege on a SQL table, but no policy applied at this revision.
+    /// The caller has the privilege on a SQL table, but no policy applied at this revision. An
+    /// insert still goes to the leader, where invalid values and BEFORE triggers fail first.
     Nothing(u64),
 }
 

@@ -41,6 +41,9 @@ impl RowWrite<'_> {
                 let message = format!("permission denied for table {}", self.collection);
                 Some(RestError::new(status, "42501", message).details(problem.detail()))
             }
+            Code::Forbidden if self.sql_key.is_some() && self.caller.is_anonymous() => {
+                Some(self.denied(401, problem))
+            }
             Code::Forbidden => Some(self.denied(403, problem)),
             Code::Unauthorized if self.caller.is_anonymous() => Some(self.denied(401, problem)),
             _ => None,

@@ -55,6 +55,12 @@ const SCHEMA: &str = "
       id text primary key, site text, code text,
       foreign key (site, code) references badges (site, code));
 
+    create table words (word text primary key, edits int not null default 0);
+    create function count_edit() returns trigger language plpgsql
+      as 'begin new.edits := old.edits + 1; return new; end';
+    create trigger counted before update on words for each row execute function count_edit();
+    insert into words values ('Zoo'), ('ant'), ('bee');
+
     create schema inner_circle;
     grant usage on schema inner_circle to authenticated;
     create table inner_circle.passes (id text primary key, holder uuid);
@@ -94,6 +100,7 @@ async fn policies_fail_or_filter_as_in_postgresql() {
         ("failing policies", check_failing_policies(&ann).await),
         ("other schemas", check_other_schemas(&ann).await),
         ("embedding", check_embedding(&ann).await),
+        ("text keys", check_text_keys(&service).await),
         ("files", check_files(&service, &ann).await),
         ("large lookups", check_large_lookups(&service, &ann, &id).await),
     ]);
@@ -126,6 +133,11 @@ async fn check_missing_policies(ann: &TestClient) -> Result<()> {
     let updated = send(ann, (Method::PATCH, path), "return=representation", &label).await?;
     ensure!(updated.body == json!([]), "{updated}");
     ann.delete(path).await?.expect_status(204)?;
+    let anonymous = ann.with_token(None);
+    anonymous.delete(path).await?.expect_status(204)?;
+    let inserted = anonymous.post("/rest/v1/shelves", &json!({ "id": "n" })).await?;
+    expect_sqlstate(&inserted, "42501")?;
+    inserted.expect_status(401)?;
     expect_body(ann, "/rest/v1/shelves?select=label", json!([{ "label": "old" }])).await
 }
 
@@ -163,6 +175,13 @@ async fn check_embedding(ann: &TestClient) -> Result<()> {
     expect_body(ann, "/rest/v1/badges?select=visits(id),scans(id)", badges).await?;
     let hinted = json!([{ "shelves": { "id": "s" } }]);
     expect_body(ann, "/rest/v1/visits?select=shelves!stored_on(id)", hinted).await
+}
+
+async fn check_text_keys(service: &TestClient) -> Result<()> {
+    service.patch("/rest/v1/words?word=eq.ant", &json!({ "word": "ant" })).await?.ok()?;
+    service.delete("/rest/v1/words?word=gt.ant&word=lt.Cat").await?.ok()?;
+    let words = json!([{ "word": "ant", "edits": 1 }, { "word": "Zoo", "edits": 0 }]);
+    expect_body(service, "/rest/v1/words?select=word,edits&order=word", words).await
 }
 
 /// The policy for deletes fails, which must not affect other operations.

@@ -1,5 +1,5 @@
 //! How PostgreSQL responds to the operations that a table's policies leave closed: with an error,
-//! or without affecting a row.
+//! or as if a policy admitted no row.
 
 use aerodb_engine::policy::UNEXPOSED_POLICY;
 use aerodb_proto::SqlClosedAccess;
@@ -50,7 +50,7 @@ pub(in crate::definitions) fn list_closed_access(
                 (DENIED, format!("permission denied for schema {}", table.schema))
             } else if !access.has_privilege(role, operation) {
                 (DENIED, format!("permission denied for table {}", table.name))
-            } else if matches!(operation, "update" | "delete")
+            } else if operation != "select"
                 && table.schema == "public"
                 && access.allows(role, operation)
                 && !bodies.iter().any(opens)

@@ -1,7 +1,7 @@
 """Compares the contents of AeroDB's tables with those that PostgreSQL had at the same step."""
 
 import json
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import dataclass
 
 from .client import AerodbClient
@@ -33,6 +33,10 @@ class TableMirror:
         self._actual: dict[str, Counter[str]] = {}
         # Rows that matched before, which need no second comparison.
         self._partners: dict[str, str] = {}
+        # The tables that a write to each table can change.
+        self._side_effects: dict[str, set[str]] = defaultdict(set)
+        for step in recording.steps:
+            self._side_effects[step.request.subject] |= step.writes
 
     def compare_tables(self, names: set[str]) -> list[TableMismatch]:
         ordered = [name for name in self.expected if name in names and name not in self.diverged]
@@ -46,13 +50,14 @@ class TableMirror:
 
     def repair_tables(self, mismatches: list[TableMismatch]) -> None:
         """Copies PostgreSQL's rows with the service key, so that later requests are comparable."""
+        self.diverged |= {mismatch.table for mismatch in mismatches if mismatch.error}
         # The second round repairs what the triggers of the first one changed.
         for _ in range(2):
-            if not mismatches:
-                return
+            affected: set[str] = set()
             for mismatch in mismatches:
                 self._repair_table(mismatch)
-            mismatches = self.compare_tables(set(self.expected))
+                affected |= {mismatch.table, *self._side_effects[mismatch.table]}
+            mismatches = self.compare_tables(affected)
         self.diverged |= {mismatch.table for mismatch in mismatches}
 
     def _compare_rows(self, name: str, rows: list[JsonRow]) -> TableMismatch | None:

@@ -58,7 +58,8 @@ class RecordingReplay:
     def _replay_step(self, index: int, step: RecordedStep) -> None:
         mirror, matcher = self._mirror, self._matcher
         mirror.expected.update(step.tables)
-        is_comparable = not step.reads & mirror.diverged
+        lacks_privilege = step.outcome.message.startswith("permission denied for")
+        is_comparable = lacks_privilege or not step.reads & mirror.diverged
         request = step.request
         request = replace(
             request,

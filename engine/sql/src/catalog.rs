@@ -297,14 +297,17 @@ impl SqlCatalog {
         }
     }
 
-    /// The functions that `function` names but that are neither built in nor defined.
+    /// The functions that `function` names but that are neither built in nor defined, and the
+    /// statements that it cannot run.
     pub fn list_missing_calls(&self, function: &SqlFunction) -> Vec<String> {
         let path = function.syntax.options.search_path.as_deref();
         let calls = summarize(&function.syntax).flat_map(|summary| &summary.calls);
         let missing = calls.filter(|name| {
             !builtins::is_function(name) && self.find_functions(name, path).is_empty()
         });
-        missing.map(ToString::to_string).collect()
+        let verbs = function.syntax.program.summary.refused_verbs.iter();
+        let statements = verbs.map(|verb| format!("{} in a function", verb.to_uppercase()));
+        missing.map(ToString::to_string).chain(statements).collect()
     }
 
     /// Follows calls by name alone, to every overload in every schema, so it never misses a write.

@@ -208,6 +208,9 @@ impl SqlSession<'_> {
                 self.push_result(run, value)?;
             }
             StatementKind::ReturnQuery(query) => self.return_query(run, query)?,
+            StatementKind::Refused(verb) => {
+                refuse!(format!("{} in a function", verb.to_uppercase()), "Use a migration.")
+            }
             StatementKind::Open(cursor, query) => self.open_cursor(run, *cursor, query)?,
             StatementKind::Fetch(cursor, targets) => {
                 let cursor = run.cursors.get_mut(cursor).ok_or_else(report_closed_cursor)?;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use sqlparser::ast::{self, Expr, Spanned};
 
-use super::rewrite::ALL_PATTERNS;
+use super::rewrite::{ALL_PATTERNS, VARIADIC_ARGUMENT};
 use super::tokens::{TokenCursor, locate, tokenize, with_parser_stack};
 use super::tree::*;
 use crate::limits::{COLUMNS_MAX, PLAN_NODES_MAX, check_syntax_depth, too_complex, with_stack};
@@ -587,6 +587,15 @@ impl<'a> TreeLowering<'a> {
                     refuse!("* as an argument", "Name the table.")
                 }
             }
+        }
+        // Dumps write the arguments of a variadic built-in function as an array.
+        if call.argument_names == [VARIADIC_ARGUMENT]
+            && !crate::builtins::find_function(&call.name).is_empty()
+            && let Some(SyntaxExpr::Array(items)) =
+                call.arguments.pop_if(|last| matches!(last, SyntaxExpr::Array(_)))
+        {
+            call.argument_names.clear();
+            call.arguments.extend(items);
         }
         Ok(call)
     }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use sqlparser::ast;
 
 use super::lower_expr::{FOREIGN_SYNTAX, TreeLowering, lower_type, refuse_clauses};
+use super::rewrite::ALL_FIELDS;
 use super::tokens::locate;
 use super::tree::*;
 use crate::limits::{RELATIONS_MAX, too_complex};
@@ -16,6 +17,10 @@ macro_rules! refuse_foreign {
     ($($field:ident),*) => {
         refuse_clauses(&[$(($field.iter().next().is_some(), concat!("the clause ", stringify!($field)))),*], FOREIGN_SYNTAX)?
     };
+}
+
+fn is_spread(expr: &ast::Expr) -> bool {
+    matches!(expr, ast::Expr::QualifiedWildcard(..))
 }
 
 fn cross_join(left: FromSyntax, right: FromSyntax) -> FromSyntax {
@@ -135,6 +140,14 @@ impl TreeLowering<'_> {
                         sides,
                     }
                 }
+                // As in `VALUES (NEW.*)`.
+                SetExpr::Values(values)
+                    if let [row] = &values.rows[..]
+                        && row.content.iter().any(is_spread) =>
+                {
+                    let items = this.lower_all(&row.content, Self::lower_unnamed)?;
+                    QueryBody::Select(Box::new(SelectSyntax { items, ..Default::default() }))
+                }
                 SetExpr::Values(ast::Values {
                     explicit_row: false,
                     value_keyword: false,
@@ -227,10 +240,20 @@ impl TreeLowering<'_> {
         })
     }
 
+    fn lower_unnamed(&mut self, expr: &ast::Expr) -> SqlResult<SelectItem> {
+        Ok(match self.lower_expr(expr)? {
+            SyntaxExpr::Field(row, name) if name == ALL_FIELDS => {
+                SelectItem::Star(Some(*row), self.position)
+            }
+            row if is_spread(expr) => SelectItem::Star(Some(row), self.position),
+            value => SelectItem::Expr(value, None),
+        })
+    }
+
     fn lower_item(&mut self, item: &ast::SelectItem) -> SqlResult<SelectItem> {
         use ast::{SelectItem::*, SelectItemQualifiedWildcardKind as Qualifier};
         let (row, options) = match item {
-            UnnamedExpr(expr) => return Ok(SelectItem::Expr(self.lower_expr(expr)?, None)),
+            UnnamedExpr(expr) => return self.lower_unnamed(expr),
             ExprWithAlias { expr, alias } => {
                 return Ok(SelectItem::Expr(
                     self.lower_expr(expr)?,

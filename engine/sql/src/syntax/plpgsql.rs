@@ -11,19 +11,10 @@ use super::tree::TypeSyntax;
 use crate::limits::{COLUMNS_MAX, check_syntax_depth, too_complex, with_stack};
 use crate::{SqlResult, SqlType};
 
-/// Prefixes of the settings that tune PostgreSQL and cannot change a result.
-const TUNING_SETTINGS: [&str; 10] = [
-    "statement_timeout",
-    "lock_timeout",
-    "work_mem",
-    "jit",
-    "enable_",
-    "plan_cache_mode",
-    "client_min_messages",
-    "synchronous_commit",
-    "hnsw.",
-    "ivfflat.",
-];
+/// Statements that a function can contain but not run. They are usually behind a check for an
+/// administrator, and refusing the function would fail its whole migration.
+const ADMINISTRATIVE_VERBS: [&str; 9] =
+    ["create", "alter", "drop", "grant", "revoke", "comment", "truncate", "refresh", "reindex"];
 
 /// Which forms of `RETURN` a body can use.
 #[derive(Clone, Copy, Default)]
@@ -42,6 +33,7 @@ pub(crate) struct ProgramParser<'a> {
     enclosing: Vec<(Option<String>, bool)>,
     depth: usize,
     cursors: Vec<cursors::BoundCursor>,
+    is_function: bool,
     /// Whether the function is declared not to write, so that `EXECUTE` cannot either.
     pub(crate) is_stable: bool,
 }
@@ -63,6 +55,7 @@ impl<'a> ProgramParser<'a> {
             enclosing: Vec::new(),
             depth: 0,
             cursors: Vec::new(),
+            is_function: !name.is_empty(),
             is_stable: false,
         };
         for parameter in parameters {
@@ -189,6 +182,14 @@ impl<'a> ProgramParser<'a> {
     }
 
     fn read_dynamic_source(&mut self, stops: &[&str]) -> SqlResult<QueryId> {
+        let mut ahead = self.cursor.clone();
+        ahead.eat("format (");
+        let written = ahead.eat_string().and_then(|source| source.split_whitespace().next());
+        let is_written = |verb: &&str| written.is_some_and(|it| it.eq_ignore_ascii_case(verb));
+        self.program
+            .summary
+            .refused_verbs
+            .extend(ADMINISTRATIVE_VERBS.into_iter().find(is_written));
         self.program.summary.has_writes |= !self.is_stable;
         self.read_expression(&[stops, &["using"]].concat())
     }
@@ -222,11 +223,9 @@ impl<'a> ProgramParser<'a> {
     fn skip_inert_statement(&mut self) -> bool {
         let mut ahead = self.cursor.clone();
         let is_inert = match ahead.eat_any(&["lock", "notify", "analyze", "set local", "set"]) {
-            Some("set local" | "set") => {
-                ahead.read_list(".", TokenCursor::read_name).is_ok_and(|name| {
-                    TUNING_SETTINGS.iter().any(|prefix| name.join(".").starts_with(prefix))
-                })
-            }
+            Some("set local" | "set") => ahead
+                .read_list(".", TokenCursor::read_name)
+                .is_ok_and(|name| super::definitions::is_tuning_setting(&name.join("."))),
             other => other.is_some(),
         };
         if is_inert {
@@ -370,6 +369,13 @@ impl<'a> ProgramParser<'a> {
                 target,
                 value.ok_or_else(|| self.cursor.reject(":="))?,
             ));
+        }
+        if self.is_function
+            && let Some(verb) = self.cursor.eat_any(&ADMINISTRATIVE_VERBS)
+        {
+            self.cursor.take_until(&[]);
+            self.program.summary.refused_verbs.insert(verb);
+            return Ok(StatementKind::Refused(verb));
         }
         if self.skip_inert_statement() {
             return Ok(StatementKind::Block(Box::default()));

@@ -148,6 +148,8 @@ pub(crate) enum StatementKind {
     ReturnNext(Option<QueryId>),
     /// `RETURN QUERY`, or the last statement of an SQL function.
     ReturnQuery(RowCommand),
+    /// An administrative statement, by its first word.
+    Refused(&'static str),
     /// Cursors are identified by their variables.
     Open(usize, RowCommand),
     Fetch(usize, Vec<AssignTarget>),

@@ -8,6 +8,8 @@ use super::tokens::TokenCursor;
 pub(crate) const VARIADIC_ARGUMENT: &str = "variadic argument";
 /// The function that marks the operand of `LIKE ALL`.
 pub(super) const ALL_PATTERNS: &str = "all patterns";
+/// The field that stands for the `*` of `(row).*`.
+pub(super) const ALL_FIELDS: &str = "all fields";
 const LOCK_STRENGTHS: [&str; 4] = ["for update", "for share", "for no key update", "for key share"];
 
 fn quote_name(name: &str) -> Token {
@@ -43,7 +45,10 @@ pub(super) fn rewrite_query(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
             Token::RParen => depth = depth.saturating_sub(1),
             _ => {}
         }
-        output.push(next.clone());
+        let is_spread = next.token == Token::Mul
+            && matches!(&output[..], [.., row, _] if follows_period && row.token == Token::RParen);
+        let token = if is_spread { quote_name(ALL_FIELDS) } else { next.token.clone() };
+        output.push(TokenWithSpan::new(token, next.span));
         cursor.advance();
     }
     let end = tokens.last().map_or(Span::empty(), |last| last.span);

@@ -18,9 +18,12 @@ use crate::value::structured::{PADDED_CHARS_MAX, StructuredType};
 use crate::{SourcePosition, SqlError, SqlResult, SqlType};
 
 /// Ordinary names in PostgreSQL, which `sqlparser` would read as the syntax of other dialects.
-const FOREIGN_KEYWORDS: [Keyword; 12] = {
+const FOREIGN_KEYWORDS: [Keyword; 18] = {
     use Keyword::*;
-    [TOP, QUALIFY, PREWHERE, SETTINGS, FORMAT, MINUS, OUTPUT, GLOBAL, PIVOT, UNPIVOT, SAMPLE, PRIOR]
+    [
+        TOP, QUALIFY, PREWHERE, SETTINGS, FORMAT, MINUS, OUTPUT, GLOBAL, PIVOT, UNPIVOT, SAMPLE,
+        PRIOR, CONNECT, OPEN, SEMI, ANTI, VIEW, CLUSTER,
+    ]
 };
 /// Stack for `sqlparser`, whose frames are large.
 const PARSER_STACK_BYTES: usize = 16 << 20;
@@ -413,6 +416,9 @@ impl<'a> TokenCursor<'a> {
                 Some(SqlType::Structured(StructuredType::Char(_))),
                 &[length @ 1..=PADDED_CHARS_MAX],
             ) => SqlType::Structured(StructuredType::Char(Some(length))),
+            (Some(SqlType::Structured(StructuredType::Bits(_))), &[length @ 1..=64]) => {
+                SqlType::Structured(StructuredType::Bits(length))
+            }
             (Some(SqlType::Vector(_)), &[dimensions]) => SqlType::Vector(Some(dimensions)),
             (Some(time @ (SqlType::Time | SqlType::Timestamp | SqlType::TimestampTz)), [6]) => time,
             (Some(_), _) => {

@@ -33,6 +33,8 @@ pub(crate) enum TypeSyntax {
 pub(crate) struct SyntaxSummary {
     pub(crate) calls: BTreeSet<QualifiedName>,
     pub(crate) has_writes: bool,
+    /// The first words of the administrative statements, which fail when they are reached.
+    pub(crate) refused_verbs: BTreeSet<&'static str>,
 }
 
 #[derive(Debug)]

@@ -108,6 +108,20 @@ fn filters_reach_the_scans_beneath_a_view() {
         check(db, &format!("select id from {name} where id = 3 + 4"), "(7)");
         assert!(db.host.examined_rows <= 2, "{name}: {}", db.host.examined_rows);
     }
+    db.run("create table tags (id int primary key, event int index, label int index)").unwrap();
+    db.run("insert into tags select i, i, i from generate_series(1, 200) i").unwrap();
+    for kind in ["inner", "left"] {
+        let query = format!(
+            "select a.id, b.n, t.label from events a {kind} join tags t on t.event = a.id
+             {kind} join events b on b.id = t.id"
+        );
+        add_view(db, &format!("{kind}_triple"), false, &query);
+        for column in ["id", "label"] {
+            db.host.examined_rows = 0;
+            check(db, &format!("select n from {kind}_triple where {column} = 7"), "(7)");
+            assert_eq!(db.host.examined_rows, 3, "{kind} join, by {column}");
+        }
+    }
     // A filter must not change the rows that a window counts.
     add_view(db, "numbered", false, "select id, row_number() over (order by id) n from events");
     check(db, "select n from numbered where id = 7", "(7)");

@@ -142,7 +142,7 @@ select run_source('update parcels set grams = grams where id > $1 or depot = $2'
 select run_source(null);
 select run_source('select total');
 create function list_parcels(int) returns setof text language plpgsql as $$
-declare least_grams alias for $1; heavy cursor (floor int) for select code from parcels where grams >= floor order by id;
+declare least_grams alias for $1; heavy cursor (lightest int) for select code from parcels where grams >= lightest order by id;
   other refcursor; r record; v text; begin
   lock table parcels in exclusive mode;
   set local lock_timeout = '5s';
@@ -200,3 +200,6 @@ select list_pairs();
 create procedure note_parcel(line text) language sql as $$ insert into parcel_log (line) values (line) $$;
 do $$ begin call note_parcel('called'); end $$;
 select count(*) from parcel_log where line = 'called';
+create table parcel_copies (id int, depot text, grams int, code text);
+do $$ declare r parcels; begin select * into r from parcels where id = 2; insert into parcel_copies values (r.*); end $$;
+select (c).*, jsonb_extract_path_text('{"a": {"b": 1}}', variadic array['a', 'b']) from parcel_copies c;

@@ -14,6 +14,7 @@ EXCERPT_CHARACTERS_MAX = 200
 
 # The SQLSTATEs for undefined and duplicate objects, which skipping a statement causes later on.
 _DEPENDENT_STATES = {"42P01", "42703", "42704", "42883", "3F000", "42P07", "42710", "42701"}
+_FOREIGN_KEY_VIOLATION = "23503"
 
 
 def apply_migrations(
@@ -75,9 +76,11 @@ class _MigrationDiagnosis:
     def record_failure(self, file: Path, statement: SqlStatement, result: CommandResult) -> None:
         message = _describe_error(result)
         names = re.findall(r'(\w+)["(]', message.lower())
-        is_consequence = message[:5] in _DEPENDENT_STATES and bool(
-            self.skipped_words.intersection(names)
-        )
+        if message.startswith(_FOREIGN_KEY_VIOLATION):
+            is_consequence = "insert" in self.skipped_words
+        else:
+            names_skipped_object = not self.skipped_words.isdisjoint(names)
+            is_consequence = message[:5] in _DEPENDENT_STATES and names_skipped_object
         self.skipped_words.update(re.findall(r"\w+", statement.text.lower()))
         excerpt = " ".join(statement.text.split())[:EXCERPT_CHARACTERS_MAX]
         detail = f"{file.name}:{statement.line}: {message}\n{excerpt}"
@@ -104,4 +107,8 @@ def _describe_error(result: CommandResult) -> str:
     problem = error.get("problem", {})
     if sql := problem.get("sql"):
         return f"{sql['sqlstate']} {sql['message']}"
-    return str(problem.get("detail") or error.get("error"))
+    message = str(problem.get("detail") or error.get("error"))
+    # A step that fails while running reports its SQLSTATE only in the message.
+    if reason := re.search(r"why: (.*?)(?:; /\d+: .*)? \(SQLSTATE (\w+)\)", message, re.DOTALL):
+        return f"{reason[2]} {reason[1]}"
+    return message

@@ -19,7 +19,8 @@ _LIST_TABLES = """
       and not exists (select from pg_depend where objid = c.oid and deptype = 'e')
     order by 1, 2
 """
-_USERS = "(select id, email, raw_user_meta_data from auth.users)"
+# Missing and empty metadata are the same to an application.
+_USERS = "(select id, email, coalesce(raw_user_meta_data, '{}') as metadata from auth.users)"
 
 # The rows that each query returns on PostgreSQL, as JSON objects.
 ExpectedRows = dict[str, list[Any]]

@@ -13,7 +13,7 @@ DIAGNOSIS_SECONDS_MAX = 90
 EXCERPT_CHARACTERS_MAX = 200
 
 # The SQLSTATEs for undefined and duplicate objects, which skipping a statement causes later on.
-_DEPENDENT_STATES = {"42P01", "42703", "42704", "42883", "3F000", "42P07", "42710", "42701"}
+_DEPENDENT_STATES = {"42P01", "42703", "42704", "42883", "42P07", "42710", "42701", "42723"}
 _FOREIGN_KEY_VIOLATION = "23503"
 
 
@@ -75,7 +75,7 @@ class _MigrationDiagnosis:
 
     def record_failure(self, file: Path, statement: SqlStatement, result: CommandResult) -> None:
         message = _describe_error(result)
-        names = re.findall(r'(\w+)["(]', message.lower())
+        names = re.findall(r'(\w+)(?:["(]| does not exist)', message.lower())
         if message.startswith(_FOREIGN_KEY_VIOLATION):
             is_consequence = "insert" in self.skipped_words
         else:

@@ -8,7 +8,7 @@ use aerodb_sql::SqlError;
 
 use super::cursor::{advise, exceed, refuse};
 use super::foreign_keys::check_key_targets;
-use super::load::{load_native, load_stored, read_sources};
+use super::load::{load_native, read_sources};
 use super::model::{
     API_ROLES, DefinitionModel, ModelTable, ObjectKey, StatementOrigin, describe_key,
     name_collection,
@@ -36,10 +36,7 @@ pub(super) struct StoredState<'s> {
 
 impl<'s> StoredState<'s> {
     pub(super) fn load(stored: &'s StoredCatalog) -> Result<Self, DefinitionError> {
-        let mut reader = DefinitionReader::new(load_stored(stored)?);
-        let compiled = reader.compile()?.clone();
-        let plan = translate_model(&reader.model, &compiled);
-        Ok(Self { stored, model: reader.model, compiled, plan })
+        super::recent::load_state(stored)
     }
 
     fn find_record(&self, collection: &str) -> Option<&'s SqlTableSchema> {
@@ -220,21 +217,28 @@ fn describe_wanted(
     // The order of triggers and functions means nothing, and must not look like a change.
     definitions.service_triggers.sort();
     let wanted = WantedState { compiled, records, definitions };
-    check_round_trip(old.stored, &wanted)?;
+    check_round_trip(old, &wanted)?;
     Ok(wanted)
 }
 
 /// Later statements start from `source`, so one that does not read back must never be stored.
-fn check_round_trip(stored: &StoredCatalog, wanted: &WantedState) -> Result<(), DefinitionError> {
+fn check_round_trip(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), DefinitionError> {
     let tables = wanted.records.iter().map(|(name, (_, it))| SqlFile { name, content: &it.source });
     let shared = SqlFile { name: "_sql", content: &wanted.definitions.source };
-    let sources: Vec<_> = tables.chain([shared]).collect();
+    let mut sources: Vec<_> = tables.chain([shared]).collect();
     if sources.iter().map(|file| file.content.len()).sum::<usize>() > SOURCES_BYTES_MAX {
         return Err(exceed("sources_bytes_max", SOURCES_BYTES_MAX).into());
     }
-    let model = read_sources(load_native(stored), &sources)?;
+    let is_stored =
+        |name: &str, source: &str| old.find_record(name).is_some_and(|it| it.source == source);
+    sources.retain(|file| !is_stored(file.name, file.content));
+    let model = read_sources(load_native(old.stored), &sources)?;
     let is_equal = |(key, record): &(ObjectKey, SqlTableSchema)| {
-        model.tables.get(key).is_some_and(|it| render_table(&model, key, it) == record.source)
+        is_stored(&name_collection(key), &record.source)
+            || model
+                .tables
+                .get(key)
+                .is_some_and(|it| render_table(&model, key, it) == record.source)
     };
     if wanted.records.values().all(is_equal) && render_definitions(&model) == shared.content {
         return Ok(());

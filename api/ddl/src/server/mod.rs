@@ -20,6 +20,7 @@ mod model;
 mod policies;
 mod query_names;
 mod reader;
+mod recent;
 mod records;
 mod renames;
 mod render;
@@ -147,6 +148,13 @@ pub struct CollectionChange {
 
 /// Plans statements that change the stored definitions, in their order.
 pub fn plan_statements(
+    stored: &StoredCatalog,
+    statements: &[ScriptStatement<'_>],
+) -> Result<DefinitionPlan, DefinitionError> {
+    recent::plan_once(stored, statements, || plan_new_statements(stored, statements))
+}
+
+fn plan_new_statements(
     stored: &StoredCatalog,
     statements: &[ScriptStatement<'_>],
 ) -> Result<DefinitionPlan, DefinitionError> {

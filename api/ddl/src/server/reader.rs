@@ -36,22 +36,30 @@ const ABSENT_EXTENSIONS: &str = "autoinc cube dblink earthdistance fuzzystrmatch
     index_advisor insert_username intarray ltree pg_hashids pg_jsonschema pg_prewarm pg_repack \
     pg_stat_monitor pg_tle pgaudit pgmq pgroonga pgtap plpgsql_check postgis postgres_fdw rum \
     tablefunc tsm_system_rows wrappers";
-const BUILT_IN_EXTENSIONS: [&str; 7] =
-    ["citext", "moddatetime", "pg_net", "pgcrypto", "plpgsql", "uuid-ossp", "vector"];
+const BUILT_IN_EXTENSIONS: [&str; 11] = [
+    "citext",
+    "fuzzystrmatch",
+    "moddatetime",
+    "pg_cron",
+    "pg_net",
+    "pg_trgm",
+    "pgcrypto",
+    "plpgsql",
+    "unaccent",
+    "uuid-ossp",
+    "vector",
+];
 /// Dumps and migrations create these whether or not the app uses them. They do nothing until SQL
 /// names their functions or types, which fails.
-const INERT_EXTENSIONS: [&str; 11] = [
+const INERT_EXTENSIONS: [&str; 8] = [
     "btree_gin",
     "btree_gist",
     "http",
-    "pg_cron",
     "pg_graphql",
     "pg_stat_statements",
-    "pg_trgm",
     "pgjwt",
     "pgsodium",
     "supabase_vault",
-    "unaccent",
 ];
 
 pub(super) struct DefinitionReader {

@@ -1,6 +1,7 @@
 //! Renders definitions as canonical SQL, which reads back to the same definitions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use aerodb_proto::{SqlDefinitions, SqlTableSchema, SqlViewSource};
 
@@ -24,10 +25,12 @@ const RESERVED_WORDS: &str = "all analyse analyze and any array as asc asymmetri
     similar some storage symmetric table tablesample then to trailing true union unique user \
     using variadic verbose when where window with";
 
+static RESERVED: LazyLock<BTreeSet<&str>> = LazyLock::new(|| RESERVED_WORDS.split(' ').collect());
+
 pub(super) fn quote_name(name: &str) -> String {
     let is_plain = name.starts_with(|first: char| first.is_ascii_lowercase() || first == '_')
         && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
-        && !RESERVED_WORDS.split(' ').any(|word| word == name);
+        && !RESERVED.contains(name);
     if is_plain { name.to_owned() } else { quote_always(name) }
 }
 

@@ -114,6 +114,9 @@ fn spell_type(column_type: &SqlType) -> String {
         SqlType::Dynamic => "jsonb".to_owned(),
         SqlType::Numeric(Some((precision, scale))) => format!("numeric({precision},{scale})"),
         SqlType::Varchar(length) => format!("varchar({length})"),
+        SqlType::Structured(aerodb_sql::StructuredType::Char(length)) => {
+            length.map_or("text".to_owned(), |length| format!("char({length})"))
+        }
         SqlType::Vector(Some(dimensions)) => format!("vector({dimensions})"),
         SqlType::Enum(labels) => quote_name(&labels.name),
         SqlType::Array(element) => spell_type(element) + "[]",

@@ -17,11 +17,27 @@ use crate::definitions::sql::type_text;
 
 /// The labels of one enum.
 const LABELS_MAX: usize = 10_000;
+/// Types as they are rendered. Every plan reads all stored columns, so these skip the parsers.
+const COMMON_TYPES: [&str; 9] = [
+    "bigint",
+    "boolean",
+    "date",
+    "integer",
+    "jsonb",
+    "numeric",
+    "text",
+    "timestamp with time zone",
+    "uuid",
+];
 
 impl DefinitionReader {
     pub(super) fn read_type(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<ColumnType> {
         let (mut element, start) = (*cursor, *cursor);
         let written = cursor.take_until(&COLUMN_OPTIONS);
+        if COMMON_TYPES.contains(&written) {
+            let element = ElementType::BuiltIn(written.to_owned());
+            return Ok(ColumnType { element, is_array: false });
+        }
         // The interpreter refuses the types and modifiers that it lacks, with an alternative.
         SqlStatement::parse(&format!("drop function f(in a {written})"))
             .map_err(|error| start.locate(error))?;

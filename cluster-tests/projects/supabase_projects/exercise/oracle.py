@@ -37,6 +37,7 @@ from .translation import find_overloads, quote_literal, translate_request
 STATEMENT_TIMEOUT = "8s"
 # `random()` is often reduced to a few possible values, on which two runs can agree.
 EXTRA_RANDOM_RUNS = 3
+OTHER_ERRORS_MAX = 10
 
 
 @dataclass
@@ -114,28 +115,27 @@ class PostgresOracle:
         return result.outcome
 
     def _find_other_codes(self, request: ApiRequest, outcome: RequestOutcome) -> set[str]:
-        """Finds the error that comes next when the cause of the first one is taken away."""
-        table = self.catalog.tables[request.target]
-        altered = f"alter table {quote_qualified(table.name)}"
-        if outcome.is_raised:
-            setup = "set local session_replication_role = replica;"
-        elif outcome.code == "42501":
-            setup, request = "", replace(request, caller="service")
-        elif outcome.code == "23502" and outcome.culprit in table.columns:
-            setup = f"{altered} alter {quote_name(outcome.culprit)} drop not null;"
-        elif outcome.code in ("23505", "23514") and outcome.culprit in table.constraints:
-            setup = f"{altered} drop constraint {quote_name(outcome.culprit)} cascade;"
-        else:
-            return set()
-        try:
-            self._begin(request, setup)
-            code = self._execute(request).code
-        except psycopg.DatabaseError:
-            # A primary key must stay NOT NULL, and a unique index is not a constraint.
-            return set()
-        finally:
-            self._roll_back()
-        return {code} if code else set()
+        """Finds the errors that follow when the cause of each earlier one is taken away."""
+        codes: set[str] = set()
+        setup = ""
+        for _ in range(OTHER_ERRORS_MAX):
+            if outcome.code == "42501" and not outcome.is_raised and request.caller != "service":
+                request = replace(request, caller="service")
+            elif removal := _build_cause_removal(outcome):
+                setup += removal
+            else:
+                break
+            try:
+                self._begin(request, setup)
+                outcome = self._execute(request)
+            except psycopg.DatabaseError:
+                # For example, the column of a primary key must stay NOT NULL.
+                break
+            finally:
+                self._roll_back()
+            if outcome.code:
+                codes.add(outcome.code)
+        return codes
 
     def _run(self, request: ApiRequest, commit: bool) -> TrialResult:
         start = time.time()
@@ -203,6 +203,7 @@ class PostgresOracle:
                 message=details.message_primary or "",
                 is_raised=is_raised,
                 culprit=details.constraint_name or details.column_name or "",
+                table=f"{details.schema_name}.{details.table_name}" if details.table_name else "",
                 context=details.context or "",
             )
         row = cursor.fetchone() if cursor.description else None
@@ -238,6 +239,18 @@ class PostgresOracle:
         cursor.nextset()
         tables, calls = cursor.fetchall()[0]
         return tables, calls
+
+
+def _build_cause_removal(outcome: RequestOutcome) -> str | None:
+    if outcome.is_raised:
+        return "set local session_replication_role = replica;"
+    if not outcome.culprit or not outcome.table:
+        return None
+    table, culprit = quote_qualified(outcome.table), quote_name(outcome.culprit)
+    if outcome.code == "23502":
+        return f"alter table {table} alter {culprit} drop not null;"
+    return f"""alter table {table} drop constraint if exists {culprit} cascade;
+        drop index if exists {quote_name(outcome.table.split(".")[0])}.{culprit};"""
 
 
 def _encode_tables(tables: dict[str, list[JsonRow]]) -> dict[str, list[str]]:

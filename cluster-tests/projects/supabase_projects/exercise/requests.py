@@ -71,8 +71,9 @@ class RequestOutcome:
     message: str = ""
     # Whether a `RAISE` statement produced the error. Only PostgreSQL reports this.
     is_raised: bool = False
-    # The constraint or column that PostgreSQL's error names.
+    # The constraint or column that PostgreSQL's error names, and its table.
     culprit: str = ""
+    table: str = ""
     # The functions that were running when PostgreSQL's error occurred.
     context: str = ""
 

@@ -63,6 +63,9 @@ async fn check_statement_trigger(service: &TestClient, user: &TestClient) -> Res
     ]);
     let response = user.post("/rest/v1/cards", &cards).await?;
     ensure!(response.status.is_success(), "{response}");
+    // The duplicate is reported, and not the missing list.
+    let invalid = json!({ "id": 3, "list": 7, "title": "paint" });
+    expect_sqlstate(&user.post("/rest/v1/cards", &invalid).await?, "23505")?;
     expect_rows(service, "select line from journal", json!([["added 2"]])).await
 }
 

@@ -99,7 +99,7 @@ impl<'a> SqlSession<'a> {
             let mut seen = BTreeSet::new();
             inputs.retain(|input| seen.insert(input[arguments.clone()].to_vec()));
             let first = arguments.start;
-            self.charge_collation(&[(first, Default::default())], &inputs)?;
+            self.charge_collation(&[(first + 1, Default::default())], &inputs)?;
             inputs.sort_by(|a, b| SqlValue::collate_lists(&a[first..], &b[first..]));
         }
         self.charge_collation(&call.directions, &inputs)?;

@@ -207,7 +207,8 @@ impl<'a> SqlSession<'a> {
         keys: &[(usize, SortDirection)],
         rows: &[Vec<SqlValue>],
     ) -> SqlResult<()> {
-        let values = rows.iter().flat_map(|row| keys.iter().map(move |(at, _)| &row[*at]));
+        let values =
+            rows.iter().flat_map(|row| keys.iter().filter_map(move |(at, _)| row.get(*at)));
         let steps: usize = values.map(count_collation_steps).sum();
         self.meter.spend(steps * rows.len().max(1).ilog2() as usize)
     }

@@ -471,7 +471,7 @@ impl<'a> TreeLowering<'a> {
             }
             Expr::Extract { field, syntax: ast::ExtractSyntax::From, expr } => {
                 let arguments = vec![
-                    make_literal(field.to_string().trim_matches('\'')),
+                    make_literal(field.to_string().trim_matches(['\'', '"'])),
                     self.lower_expr(expr)?,
                 ];
                 self.call_built_in("extract", arguments)

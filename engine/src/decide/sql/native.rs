@@ -177,6 +177,21 @@ impl OverlayWriter<'_> {
         Ok(())
     }
 
+    /// Replaces the refusal that ends a command by its unique violation, if it has one. PostgreSQL
+    /// reports that before foreign keys and AFTER triggers.
+    pub(in crate::decide) fn prefer_unique_violation(&mut self, stop: DecideError) -> DecideError {
+        let DecideError::Refused(refusal) = &stop else { return stop };
+        let is_later = [SQL_ERROR, "reference_violation"].contains(&refusal.code.as_str());
+        if !is_later || !self.overlay.sql.native.has_run {
+            return stop;
+        }
+        match self.overlay.staged_effects() {
+            Err(DecideError::Refused(found)) if found.code == "unique_violation" => found.into(),
+            Err(failed @ DecideError::Failed(_)) => failed,
+            _ => stop,
+        }
+    }
+
     /// Runs SQL on behalf of `request_rows` rows, each of which adds to the command's limits.
     fn run_for_rows<T>(
         &mut self,

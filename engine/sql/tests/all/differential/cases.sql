@@ -203,3 +203,4 @@ select count(*) from parcel_log where line = 'called';
 create table parcel_copies (id int, depot text, grams int, code text);
 do $$ declare r parcels; begin select * into r from parcels where id = 2; insert into parcel_copies values (r.*); end $$;
 select (c).*, jsonb_extract_path_text('{"a": {"b": 1}}', variadic array['a', 'b']) from parcel_copies c;
+select extract("dow" from date '2024-02-29');

@@ -266,6 +266,13 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             )
         },
     );
+    r.add("gcd", "int4, int4 -> int4; int8, int8 -> int8", |_, a| {
+        let (mut a, mut b) = (a[0].int(), a[1].int());
+        while b != 0 {
+            (a, b) = (b, a.wrapping_rem(b));
+        }
+        checked(a.checked_abs())
+    });
     r.add("scale", "numeric -> int4", |_, a| Ok(Int(a[0].decimal().scale())));
     r.add("trim_scale", "numeric -> numeric", |_, a| Ok(Numeric(a[0].decimal().trim_scale())));
     r.add("sqrt", FRACTION, |_, a| match &a[0] {

@@ -322,6 +322,14 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("regexp_like", "text, text, flags: text = '' -> bool", |c, a| {
         is_match(c, a, a[2].str()).map(Bool)
     });
+    r.add("regexp_count", "text, text -> int4", |c, a| {
+        Ok(SqlValue::Int(find_matches(c, a[0].str(), a[1].str(), "g")?.len() as i64))
+    });
+    r.add("regexp_substr", "text, text -> text", |c, a| {
+        let matches = find_matches(c, a[0].str(), a[1].str(), "")?;
+        let whole = matches.first().and_then(|groups| groups[0].clone());
+        Ok(whole.map_or(Null, |range| SqlValue::text(&a[0].str()[range])))
+    });
     r.add("regexp_replace", "text, text, text, flags: text = '' -> text", replace_matches);
     r.add("regexp_matches", "text, text, flags: text = '' -> setof text[]", list_groups);
     r.add("regexp_match", "text, text, flags: text = '' -> text[]", |c, a| {

@@ -225,11 +225,24 @@ impl<'a> DateTimeInput<'a> {
     }
 }
 
-/// Converts between UTC and the local time of an IANA time zone.
+/// The offset of a zone such as `UTC+3` or `-05:30`. As in POSIX, it counts westward.
+fn parse_posix_offset(zone: &str) -> Option<i64> {
+    let signed = ["UTC", "utc", "GMT", "gmt", ""].iter().find_map(|it| zone.strip_prefix(it))?;
+    let digits = signed.strip_prefix(['+', '-'])?;
+    let (hours, minutes) = digits.split_once(':').unwrap_or((digits, "0"));
+    let hours = parse_digits(hours).filter(|hours| *hours < 16)?;
+    let offset = hours * HOUR + parse_digits(minutes).filter(|minutes| *minutes < 60)? * MINUTE;
+    Some(if signed.starts_with('-') { -offset } else { offset })
+}
+
+/// Converts between UTC and the local time of an IANA time zone or a fixed offset.
 pub(crate) fn shift_zone(micros: i64, zone: &str, is_to_local: bool) -> SqlResult<i64> {
     use jiff::tz::{AmbiguousOffset, Offset, TimeZoneDatabase};
     if zone.eq_ignore_ascii_case("utc") {
         return Ok(micros);
+    }
+    if let Some(west) = parse_posix_offset(zone) {
+        return check_timestamp(if is_to_local { micros - west } else { micros + west });
     }
     // The bundled database is the same on every node.
     let Ok(zone) = TimeZoneDatabase::bundled().get(zone) else {

@@ -18,7 +18,7 @@ use super::scope::{NamedRow, Refusal, RuleScope};
 use crate::definitions::columns::ColumnKind;
 use crate::definitions::names::field_of;
 use crate::definitions::routines::{may_execute, may_use_schema};
-use crate::definitions::sql::{bare, name_of, parse_expression, parts_of, table_name};
+use crate::definitions::sql::{bare, name_of, parts_of, table_name};
 use crate::definitions::statements::USE_DUMP;
 use crate::{PolicyStatement, TableSchema};
 
@@ -373,7 +373,7 @@ impl<'s> RuleScope<'s> {
         let (mut is_known, mut is_implied) = (true, false);
         for policy in table.policies.iter().filter(reads) {
             let using = policy.using.as_deref().unwrap_or("false");
-            let using = parse_expression(using).ok().filter(|_| policy.unknown.is_none());
+            let using = self.facts.cache.parse(using).ok().filter(|_| policy.unknown.is_none());
             let rule = using.and_then(|using| scope.decide(&using, true, row).ok());
             match rule {
                 // Such a policy can raise an error, even if another one admits the row.

@@ -6,6 +6,7 @@
 //! predicate. If the server cannot run that either, a permissive policy opens nothing, and a
 //! restrictive one closes everything.
 
+mod cache;
 mod claims;
 mod closed_access;
 mod coalesce;

@@ -9,7 +9,7 @@ use super::decide::chain;
 use super::formula::Formula;
 use super::scope::{CallerClass, DatabaseFacts, Refusal, RuleScope};
 use crate::definitions::routines::called_bodies;
-use crate::definitions::sql::{bare, parse_expression};
+use crate::definitions::sql::bare;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::{PolicyStatement, TableSchema};
 
@@ -55,10 +55,19 @@ impl PolicyTranslation<'_> {
         Ok(formula)
     }
 
+    fn identify(&self, text: &str) -> (String, String, String) {
+        (self.table.schema.clone(), self.table.name.clone(), text.to_owned())
+    }
+
     fn translate_to_filter(&self, text: &str, is_exact: bool) -> Result<Formula, Refusal> {
-        let expression = parse_expression(text)
-            .map_err(|error| Refusal::of(text, &format!("cannot read the file: {error}")))?;
-        let formula = self.decide(&expression, is_exact)?;
+        let cache = &self.facts.cache;
+        let key = (self.identify(text), self.caller.role().to_owned(), is_exact);
+        let formula = cache.filters.find_or(key, || {
+            let expression = cache
+                .parse(text)
+                .map_err(|error| Refusal::of(text, &format!("cannot read the file: {error}")))?;
+            self.decide(&expression, is_exact)
+        })?;
         match formula.too_long() {
             Some(reason) => Err(Refusal::of(text, &reason)),
             None => Ok(formula),
@@ -68,7 +77,7 @@ impl PolicyTranslation<'_> {
     /// The condition `text` as a formula that has no variable which a caller can lack.
     fn translate_with_predicates(&self, text: &str) -> Result<Formula, Refusal> {
         self.facts.spend(1 + text.len() / 64)?;
-        let split = parse_expression(text).ok().and_then(|it| self.split(&it).ok());
+        let split = self.facts.cache.parse(text).ok().and_then(|it| self.split(&it).ok());
         match split.filter(|formula| formula.too_long().is_none()) {
             Some(formula) => Ok(formula),
             None => self.build_predicate(text),
@@ -99,7 +108,13 @@ impl PolicyTranslation<'_> {
 
     pub(super) fn build_predicate(&self, source: &str) -> Result<Formula, Refusal> {
         self.facts.spend(1 + source.len() / 64)?;
-        match self.find_problem(source) {
+        let problem = if self.facts.schema.interpreter.is_some() {
+            self.facts.cache.problems.find_or(self.identify(source), || self.find_problem(source))
+        } else {
+            // The problem then depends on the policy.
+            self.find_problem(source)
+        };
+        match problem {
             Some(problem) => Err(Refusal::of(source, &problem)),
             None => Ok(Formula::test(PREDICATE, source.into())),
         }

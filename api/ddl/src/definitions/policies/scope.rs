@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use sqlparser::ast::{AccessExpr, Expr, Subscript, Value as Literal};
 
+use super::cache::TranslationCache;
 use super::functions::DatabaseFunction;
 use super::operands::{ColumnOperand, PolicyOperand, arguments};
 use crate::definitions::columns::{ColumnKind, columns_with};
@@ -29,6 +30,7 @@ pub(in crate::definitions) struct DatabaseFacts<'s> {
     pub(in crate::definitions) user_roles: BTreeSet<String>,
     /// The work that remains for translating policies. Inlining functions can be exponential.
     pub(in crate::definitions) steps_left: Cell<usize>,
+    pub(in crate::definitions) cache: TranslationCache,
 }
 
 impl DatabaseFacts<'_> {
@@ -192,9 +194,11 @@ impl<'s> RuleScope<'s> {
             // Here a document has what its writer says.
             return None;
         }
-        self.facts.spend(row.table.columns.len().pow(2) / 256).ok()?;
-        let fields = columns_with(row.table, self.facts.schema, &self.facts.references);
-        let field = fields.into_iter().nth(at)?;
+        let key = (row.table.schema.clone(), row.table.name.clone());
+        let fields = self.facts.cache.columns.find_or(key, || {
+            columns_with(row.table, self.facts.schema, &self.facts.references).into()
+        });
+        let field = fields.get(at)?.clone();
         Some(PolicyOperand::Column(ColumnOperand {
             row: row.number,
             field: field.name,

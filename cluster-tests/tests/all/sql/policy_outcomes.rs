@@ -47,6 +47,12 @@ const SCHEMA: &str = "
     create policy own on boxes
       using (shelf in (select id from shelves where holder = auth.uid()));
 
+    create table lids (id text primary key, shelf text);
+    alter table lids enable row level security;
+    create policy own on lids using (exists (select from shelves s where s.id = lids.shelf
+      and (s.holder = auth.uid() or auth.jwt() -> 'app_metadata' ->> 'rank' = 'chief')));
+    insert into lids values ('l', 's');
+
     create table badges (id text primary key, code text unique, site text, unique (site, code));
     create table visits (
       id text primary key, badge text references badges (code),
@@ -155,6 +161,8 @@ async fn check_new_rows(service: &TestClient, ann: &TestClient) -> Result<()> {
 async fn check_failing_policies(ann: &TestClient) -> Result<()> {
     expect_sqlstate(&ann.get("/rest/v1/staff_notes").await?, "42501")?;
     expect_body(ann, "/rest/v1/crews", json!([])).await?;
+    // A claim that the caller lacks does not fail the rest of a subquery.
+    expect_body(ann, "/rest/v1/lids?select=id", json!([{ "id": "l" }])).await?;
     expect_sqlstate(&ann.post("/rest/v1/crews", &json!({ "id": "c" })).await?, "42P17")?;
     expect_sqlstate(&ann.get("/rest/v1/plans").await?, "21000")?;
     expect_sqlstate(&ann.get("/rest/v1/maps").await?, "42P01")

@@ -157,7 +157,7 @@ pub(super) fn describe_table(
     let key_index = (table.primary_key.len() > 1)
         .then(|| (free_name(&format!("{}_pkey", key.1), |_| false), &table.primary_key_name));
     let indexes = table.indexes.iter().map(|it| (free_name(&it.name, |_| false), &it.name));
-    let (mut targets, mut stems) = (BTreeSet::new(), BTreeMap::new());
+    let (mut targets, mut stems) = (BTreeSet::new(), BTreeMap::<_, usize>::new());
     let references = table.foreign_keys.iter().filter_map(|foreign_key| {
         let column = foreign_key.columns.first().filter(|_| has_reference(model, foreign_key))?;
         targets.insert((column, &foreign_key.table)).then_some(())?;

@@ -254,7 +254,10 @@ pub(super) fn list_conflicts(
         RowConstraint { key, table, index }.render_violation()
     };
     let known = known.iter().flat_map(|it| {
-        it.indexes.iter().filter(|index| index.restricts_rows()).map(|index| describe(it, index))
+        it.indexes
+            .iter()
+            .filter(|index| index.restricts_rows())
+            .map(move |index| describe(it, index))
     });
     let known: Vec<_> = known.collect();
     let is_scalar = |name: &str| {

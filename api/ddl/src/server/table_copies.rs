@@ -39,7 +39,7 @@ impl DefinitionReader {
             "statistics",
             "compression",
         ];
-        let (from, mut included) = (cursor.read_key()?, BTreeSet::new());
+        let (from, mut included) = (cursor.read_key()?, BTreeSet::<&str>::new());
         while let Some(verb) = cursor.eat_any(&["including", "excluding"]) {
             let option = cursor.eat_any(&OPTIONS).ok_or_else(|| cursor.reject("an option"))?;
             let options = OPTIONS.into_iter().filter(|it| option == "all" || *it == option);

@@ -141,12 +141,16 @@ impl DefinitionReader {
         }
         let mut routine = *cursor;
         if routine.eat_any(&["function", "procedure", "routine"]).is_some() {
-            // Every role can execute the built-in functions that SQL may call at all.
-            if is_granted
-                && !is_app_schema(&routine.read_key()?.0)
-                && !routine.tokens.contains(") ,")
-            {
+            let key = routine.read_key()?;
+            // Dumps also grant each function that an extension has created in `public`. Every role
+            // can execute those that are built in.
+            let is_foreign = !is_app_schema(&key.0)
+                || !self.model.extensions.is_empty()
+                    && !self.compile()?.has_function(&key.0, &key.1);
+            if is_granted && is_foreign && !routine.tokens.contains(") ,") {
                 cursor.take_until(&[]);
+                let message = "grants on functions that no statement has defined are skipped";
+                self.notify("notice", message.to_owned());
                 return Ok(());
             }
             return self.define_routine(cursor);

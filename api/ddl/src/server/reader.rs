@@ -195,7 +195,7 @@ impl DefinitionReader {
             return self.create_view(cursor, replaces);
         }
         if cursor.is_at("trigger") || cursor.is_at("constraint trigger") {
-            return self.define_routine(cursor);
+            return self.create_trigger(cursor);
         }
         let kinds = [
             "table",

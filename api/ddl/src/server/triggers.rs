@@ -95,6 +95,22 @@ fn report_missing_trigger(name: &str, table: &ObjectKey) -> SqlError {
 }
 
 impl DefinitionReader {
+    /// Skips the triggers of Supabase's own services, which schema diffs often include.
+    pub(super) fn create_trigger(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let is_internal = TriggerParts::read(cursor.text).is_ok_and(|parts| {
+            let schema = parts.table.0.as_str();
+            let call = tokenize(&cursor.text[parts.condition_bytes.end..]);
+            let [_, _, first, dot, ..] = &call[..] else { return false };
+            matches!(schema, "storage" | "realtime") && first.name() == Some(schema) && dot.is(".")
+        });
+        if !is_internal {
+            return self.define_routine(cursor);
+        }
+        cursor.take_until(&[]);
+        self.notify("notice", "the triggers of Supabase's own services are skipped".to_owned());
+        Ok(())
+    }
+
     /// Replaces each trigger of a table by what `edit` returns, or drops it for `None`.
     fn edit_triggers(
         &mut self,

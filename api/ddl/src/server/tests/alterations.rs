@@ -158,6 +158,8 @@ fn statements_about_the_cluster_are_accepted() {
         create function on_ddl() returns event_trigger language plpgsql set lock_timeout = '1s'
           as $$ begin perform pg_event_trigger_ddl_commands(); end $$;
         grant all on function on_ddl() to anon with grant option;
+        create extension vector; grant all on function public.vector_out(vector) to anon;
+        create trigger t after delete on storage.objects execute function storage.tidy();
         alter table sales alter note set statistics 50, cluster on sales_pkey";
     assert!(render_after(&mut stored, script).contains("create role editor;"));
     for (script, code) in [

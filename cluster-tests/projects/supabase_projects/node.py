@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 START_SECONDS_MAX = 60
-COMMAND_SECONDS_MAX = 300
+COMMAND_SECONDS_MAX = 900
 
 
 class NodeError(Exception):

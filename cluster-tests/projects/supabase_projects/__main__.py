@@ -40,7 +40,7 @@ def parse_arguments() -> argparse.Namespace:
     if not arguments.projects and not arguments.self_test:
         parser.error("specify at least one project, or --self-test")
     for root in arguments.projects:
-        if not SupabaseProject(root).list_migrations():
+        if not SupabaseProject(root / "supabase").list_migrations():
             parser.error(f"{root} has no supabase/migrations/*.sql")
     if len({root.name for root in arguments.projects}) < len(arguments.projects):
         parser.error("the project directories must have distinct names")
@@ -50,7 +50,7 @@ def parse_arguments() -> argparse.Namespace:
 def compare_projects(settings: ComparisonSettings, arguments: argparse.Namespace) -> bool:
     started = time.time()
     arguments.output.mkdir(parents=True, exist_ok=True)
-    projects = [SupabaseProject(root) for root in arguments.projects]
+    projects = [SupabaseProject(root / "supabase") for root in arguments.projects]
     # Small projects start first, so that the summary is useful early.
     projects.sort(key=lambda it: sum(file.stat().st_size for file in it.list_migrations()))
     results = []
@@ -78,12 +78,12 @@ def run_self_test(settings: ComparisonSettings) -> bool:
     @contextmanager
     def load_postgres(supabase_dir: Path) -> Iterator[str]:
         with settings.template.start_copy() as server:
-            server.load_project(SupabaseProject(supabase_dir.parent))
+            server.load_project(SupabaseProject(supabase_dir))
             yield server.make_dsn()
 
     @contextmanager
     def load_aerodb(supabase_dir: Path) -> Iterator[tuple[str, str]]:
-        project = SupabaseProject(supabase_dir.parent)
+        project = SupabaseProject(supabase_dir)
         with start_node(settings.binary) as node:
             if failure := apply_migrations(node, project, project.seed.exists()):
                 raise NodeError(failure.detail)

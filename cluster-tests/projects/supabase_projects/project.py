@@ -7,17 +7,13 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class SupabaseProject:
-    """A directory that contains `supabase/migrations`."""
+    """A directory that contains `migrations`. The project is named after its parent."""
 
-    root: Path
+    supabase_dir: Path
 
     @property
     def name(self) -> str:
-        return self.root.name
-
-    @property
-    def supabase_dir(self) -> Path:
-        return self.root / "supabase"
+        return self.supabase_dir.parent.name
 
     @property
     def seed(self) -> Path:

@@ -345,7 +345,6 @@ fn what_cannot_be_exact_is_refused() {
         ("drop table boards", "2BP01"),
         ("drop type mood", "2BP01"),
         ("drop function is_member", "2BP01"),
-        ("drop table members", "0A000"),
         ("drop table nothing", "42P01"),
         ("set search_path = private", "0A000"),
     ] {

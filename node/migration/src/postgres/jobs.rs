@@ -62,6 +62,9 @@ pub(crate) fn add_jobs(mut rows: TableReader<'_>, adoption: &mut AdoptionPlan) {
             }
         };
         let subject = format!("job {}", job.name);
+        if notes.iter().any(|note| note.subject == subject) {
+            continue;
+        }
         notes.push(if !job.is_active {
             PlanNote::new(
                 NoteKind::Differs,

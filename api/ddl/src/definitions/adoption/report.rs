@@ -109,9 +109,13 @@ impl PartSelection<'_> {
                 "new documents without an ID",
                 "the field is renamed to id_",
                 "comparisons become case-sensitive",
+                "the column is stored as a string, which a vector index",
+                "the column is stored as a string; full-text search",
             ];
             let is_outdated = outdated.iter().any(|start| note.text.starts_with(start))
                 || note.text.starts_with("new documents get sequential IDs")
+                || (self.schema.has_all_grants
+                    && note.text.starts_with("row-level security is disabled and nothing"))
                 || (is_private && note.text.starts_with("renamed to"));
             let is_searchable = note.subject.strip_prefix("index ").is_some_and(|name| {
                 defined.indexes.iter().any(|it| it["name"] == name && it.get("fields").is_none())

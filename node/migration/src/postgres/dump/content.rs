@@ -40,8 +40,10 @@ impl DumpContent {
         tables.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         for (table, parts) in tables {
             let subject = format!("table {}.{}", table.0, table.1);
+            // Jobs are identified by their names, so it does not matter how many files have them.
+            let is_jobs = table.0 == "cron" && table.1 == "job";
             let known = self.rows.entry(table).or_default();
-            if has_rows(known) && has_rows(&parts) {
+            if has_rows(known) && has_rows(&parts) && !is_jobs {
                 let place = parts.first().map(|part| format!("{}{}", part.place, part.first));
                 self.notes.push(PlanNote {
                     kind: NoteKind::Differs,

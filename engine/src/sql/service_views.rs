@@ -34,17 +34,17 @@ pub(super) const MILLIS_MAX: u64 = 253_402_300_799_999;
 type ViewColumn = (&'static str, SqlType, Option<&'static str>);
 
 fn list_columns(kind: TableKind) -> Vec<ViewColumn> {
-    use SqlType::{Bool, Int2, Int4, Int8, Jsonb, Text, TimestampTz, Uuid};
+    use SqlType::{Bool, Int2, Int4, Int8, Jsonb, Text, TimestampTz, Uuid, Varchar};
     match kind {
         TableKind::Collection => Vec::new(),
         TableKind::AuthUsers => vec![
             ("id", Uuid, Some(ID_FIELD)),
-            ("aud", Text, None),
-            ("role", Text, Some("role")),
-            ("email", Text, Some("email")),
+            ("aud", Varchar(255), None),
+            ("role", Varchar(255), Some("role")),
+            ("email", Varchar(255), Some("email")),
             ("email_confirmed_at", TimestampTz, None),
             ("invited_at", TimestampTz, None),
-            ("email_change", Text, Some("new_email")),
+            ("email_change", Varchar(255), Some("new_email")),
             ("last_sign_in_at", TimestampTz, None),
             ("raw_app_meta_data", Jsonb, Some("app_metadata")),
             ("raw_user_meta_data", Jsonb, Some("user_metadata")),
@@ -59,10 +59,10 @@ fn list_columns(kind: TableKind) -> Vec<ViewColumn> {
             ("deleted_at", TimestampTz, None),
             ("is_anonymous", Bool, None),
             ("instance_id", Uuid, None),
-            ("encrypted_password", Text, None),
-            ("confirmation_token", Text, None),
+            ("encrypted_password", Varchar(255), None),
+            ("confirmation_token", Varchar(255), None),
             ("confirmation_sent_at", TimestampTz, None),
-            ("recovery_token", Text, None),
+            ("recovery_token", Varchar(255), None),
             ("recovery_sent_at", TimestampTz, None),
             ("email_change_token_new", Text, None),
             ("email_change_token_current", Text, None),

@@ -124,12 +124,7 @@ fn store_email(email: &str) -> SqlResult<Value> {
 }
 
 fn create_blank_user() -> Value {
-    let members = [
-        ("role", Value::from(AUTHENTICATED)),
-        ("session_epoch", Value::Int(0)),
-        ("app_metadata", Value::empty_object()),
-        ("user_metadata", Value::empty_object()),
-    ];
+    let members = [("role", Value::from(AUTHENTICATED)), ("session_epoch", Value::Int(0))];
     Value::Object(members.map(|(name, value)| (name.to_owned(), value)).into())
 }
 

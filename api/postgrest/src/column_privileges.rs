@@ -3,14 +3,13 @@
 //! Hidden columns never reach this crate. Without these checks they would appear as null, and an
 //! update that matches no row would succeed.
 
-use aerodb_engine::StateView;
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::json::Value;
 
 use super::embed::Embedder;
 use super::error::RestFailure;
 use super::relations::CollectionRelation;
-use aerodb_api_core::access::{find_field_access, refuse_field};
+use aerodb_api_core::access::{find_granted_fields, refuse_field};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{SelectItem, TableSchema};
 use aerodb_api_core::state::ApiState;
@@ -29,36 +28,34 @@ pub(super) fn check_assigned(
     let assigned = patch.get("$set").and_then(Value::as_object).unwrap_or_default();
     let fields = assigned.iter().map(|(name, _)| name.split('.').next().unwrap_or_default());
     let fields = fields.chain(assigns_id.then_some("id"));
-    check_fields(&*state.local()?, caller, collection, AccessOperation::Update, fields)
+    check_fields(state, caller, collection, AccessOperation::Update, fields)
 }
 
 fn check_fields<'f>(
-    view: &StateView,
+    state: &ApiState,
     caller: &Caller,
     collection: &str,
     operation: AccessOperation,
     mut fields: impl Iterator<Item = &'f str>,
 ) -> Result<(), Problem> {
-    view.check_privilege(collection, &caller.who(view)?, operation)?;
-    let Some(collection) = view.collection(collection) else { return Ok(()) };
-    let access = find_field_access(view, caller, &collection, operation)?;
+    let access = find_granted_fields(state, caller, collection, operation)?;
     fields.try_for_each(|field| access.check(field)).map_err(refuse_field)
 }
 
 /// Checks the columns that `items` select from `collection` itself.
 fn check_selected(
-    view: &StateView,
+    state: &ApiState,
     caller: &Caller,
     collection: &str,
     items: &[SelectItem],
 ) -> Result<(), Problem> {
-    view.check_privilege(collection, &caller.who(view)?, AccessOperation::Select)?;
-    let Some(collection) = view.collection(collection) else { return Ok(()) };
-    let readable = find_field_access(view, caller, &collection, AccessOperation::Select)?;
+    let readable = find_granted_fields(state, caller, collection, AccessOperation::Select)?;
     if readable.is_all() {
         return Ok(());
     }
-    let types = TableSchema::of(&collection);
+    let catalog = state.catalog();
+    let Some(collection) = catalog.get(collection) else { return Ok(()) };
+    let types = TableSchema::of(collection);
     let check = |path: &str| {
         let column = path.split('.').next().unwrap_or_default();
         readable.check(types.stored_path(column)).map_err(refuse_field)
@@ -90,7 +87,7 @@ impl Embedder<'_> {
         if !self.caller.is_bound_by_policies() {
             return Ok(());
         }
-        check_selected(&*self.state.local()?, self.caller, collection, items)?;
+        check_selected(self.state, self.caller, collection, items)?;
         self.check_embedded_privileges(collection, items)
     }
 
@@ -104,10 +101,9 @@ impl Embedder<'_> {
             let SelectItem::Embedded(wanted) = item else { continue };
             // Embedding reports an unknown relation itself.
             let Ok((target, relation)) = self.relation(collection, wanted) else { continue };
-            let view = self.state.local()?;
             let check = |table: &str, columns: &[&String]| {
                 let fields = columns.iter().map(|it| it.split('.').next().unwrap_or_default());
-                check_fields(&view, self.caller, table, AccessOperation::Select, fields)
+                check_fields(self.state, self.caller, table, AccessOperation::Select, fields)
             };
             if let CollectionRelation::One { column, .. } = &relation {
                 check(collection, &[column])?;

@@ -28,7 +28,7 @@ use http::request::Parts;
 use http::{StatusCode, header};
 use proto::bulk_write::Action;
 
-use self::privileges::{WriteScope, authorize_write};
+use self::privileges::list_other_privileges;
 use super::aggregates::RowGroups;
 use super::embed::{Embedder, FETCHED_MAX, query, query_time};
 use super::embedding_budget::EMBEDDED_BYTES_MAX;
@@ -42,7 +42,9 @@ use super::row_formats::respond_with_rows;
 use super::rows::{DocumentRow, OBJECT_TYPE, check_columns};
 use super::stored_queries::StoredQuery;
 use super::written_rows::WrittenRows;
-use aerodb_api_core::access::{BulkSelection, CallerWriter, DocumentReader, new_id};
+use aerodb_api_core::access::{
+    BulkSelection, CallerWriter, DocumentReader, WriteScope, authorize_table_write, new_id,
+};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{
     self, SelectItem, TableSchema, has_aggregates, with_own_count,
@@ -198,7 +200,8 @@ impl<'a> RowWrite<'a> {
             caller.meter().mark_write_by_filter();
         }
         let preferences = RequestPreferences::of(&parts.headers);
-        let scope = authorize_write(state, caller, collection, action, preferences).await;
+        let others = list_other_privileges(action, preferences);
+        let scope = authorize_table_write(state, caller, collection, action, others).await;
         let scope = scope.map_err(|problem| with_table(problem, state, caller, collection))?;
         state.acquire_write()?;
         let mut query = UrlQuery::parse(&parts)?;

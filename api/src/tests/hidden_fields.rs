@@ -221,10 +221,11 @@ fn remove_stamps(value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(remove_stamps),
         Value::Object(members) => {
             for (name, member) in members {
-                let is_stamp =
-                    ["revision", "_at", "timestamp"].iter().any(|end| name.ends_with(end))
-                        || ["from", "to", "request_id", "next_cursor", "access"]
-                            .contains(&name.as_str());
+                let is_stamp = ["revision", "_at", "timestamp", "now_ms"]
+                    .iter()
+                    .any(|end| name.ends_with(end))
+                    || ["from", "to", "request_id", "next_cursor", "access"]
+                        .contains(&name.as_str());
                 if is_stamp {
                     *member = member.is_null().into();
                 } else {

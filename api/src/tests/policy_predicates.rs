@@ -14,7 +14,7 @@ async fn subscribers_receive_the_changes_that_their_predicates_admit() {
          create table cards (id text primary key, team text);
          alter table cards enable row level security;
          create function sits_in(wanted text) returns boolean language plpgsql as $$
-         begin return exists (select from seats where team = wanted and holder = auth.uid()); end $$;
+         begin perform 1 from seats where team = wanted and holder = auth.uid(); return found; end $$;
          create policy seated on cards using (sits_in(team))",
     )
     .await;

@@ -19,7 +19,7 @@ use crate::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
 /// The fields of `collection` to which `caller` can apply `operation` in `view`.
-pub fn find_field_access(
+pub(super) fn find_field_access(
     view: &StateView,
     caller: &Caller,
     collection: &Collection,

@@ -21,6 +21,7 @@ mod list;
 mod page_size;
 mod pages;
 mod patch;
+mod privileges;
 mod system;
 mod write;
 
@@ -52,7 +53,8 @@ pub use assumed::{assumed_identity, user_with_address};
 pub use bulk::{BulkOutcome, BulkSelection};
 pub use bulk_part::BulkPart;
 pub use changes::{ChangesRequest, subscribe};
-pub use fields::{find_field_access, refuse_field};
+use fields::find_field_access;
+pub use fields::refuse_field;
 pub(crate) use fields::{find_readable, mask_change, mask_outcome};
 pub use follow::{
     ChangeFilter, FollowedChanges, SettledCollections, callers_version, follow, refresh_callers,
@@ -62,6 +64,7 @@ pub use history::history;
 pub use list::{ListRequest, list};
 pub use page_size::PageSize;
 pub use pages::{ListTotals, PageWalker};
+pub use privileges::{WriteScope, authorize_table_write, find_granted_fields};
 pub use system::{SystemDocuments, TypedCollection, write_and_respond};
 pub use write::{CallerWriter, WriteResult, new_id};
 

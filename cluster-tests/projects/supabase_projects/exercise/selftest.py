@@ -108,8 +108,8 @@ def _replay_with_defect(
             return replay_recording(recording, url, service_key)
 
 
-def _identify_difference(difference: Difference) -> tuple[str, str, str]:
-    return difference.kind, difference.subject, difference.request.split()[0]
+def _identify_difference(difference: Difference) -> tuple[str, ...]:
+    return difference.kind, difference.subject, difference.caller, difference.request.split()[0]
 
 
 def _print_result(name: str, has_passed: bool, details: list[str]) -> bool:

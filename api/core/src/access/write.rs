@@ -235,8 +235,7 @@ impl CallerWriter<'_> {
         }
         let mut hidden = BTreeSet::new();
         let mut visible = Vec::new();
-        let documents = outcome.documents_mut().map(|(id, document)| (id, document.clone()));
-        let documents: Vec<_> = documents.collect();
+        let documents: Vec<_> = outcome.documents_mut().map(|(id, it)| (id, it.clone())).collect();
         for (at, (id, document)) in documents.into_iter().enumerate() {
             if let Some((_, access)) = known.get(&id)
                 && let Ok(true) =

@@ -10,7 +10,7 @@ mod statements;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -20,6 +20,7 @@ use serde_json::{Map, Value};
 pub(super) use deferral::has_definitions;
 
 use super::catalog_views::uses_catalog;
+use super::migration::list_write_targets;
 use super::reader::DefinitionReader;
 use super::script::{
     START, ScriptStatement, StatementKind, advance_position, find_block_body, shift_error,
@@ -40,6 +41,8 @@ pub struct BlockContext {
     pub seed: [u8; 32],
     /// The settings of each bucket, by ID.
     pub buckets: BTreeMap<String, Map<String, Value>>,
+    /// The tables that the file has written to so far, whose earlier rows predict nothing.
+    pub written_tables: BTreeSet<String>,
     /// Without one, tables are taken for empty.
     pub sampler: Option<Arc<RowSampler>>,
 }
@@ -78,6 +81,7 @@ impl DefinitionReader {
         let (tokens, functions) = (TokenCursor(&tokens), self.list_known_functions(text));
         let calls_defining = functions.calls_defining(tokens);
         if !calls_defining && !uses_catalog(tokens) {
+            context.written_tables.extend(list_write_targets(text));
             return Ok(None);
         }
         let mut host = BlockHost::new(self, Some(context));

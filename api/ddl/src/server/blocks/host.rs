@@ -166,7 +166,8 @@ impl<'h> BlockHost<'h> {
 
     /// Adds data statements. Unknown names fail now, so that a handler can catch the error.
     fn defer(&mut self, statements: Vec<String>) -> SqlResult<()> {
-        self.context.as_ref().ok_or_else(require_migration)?;
+        let context = self.context.as_mut().ok_or_else(require_migration)?;
+        context.written_tables.extend(statements.iter().flat_map(|it| list_write_targets(it)));
         for statement in statements {
             check_statement(self.reader.compile()?, &statement).map_err(|mut error| {
                 error.position = None;
@@ -243,7 +244,11 @@ impl<'h> BlockHost<'h> {
     }
 
     fn sample_rows(&mut self, table: &SqlTable) -> Vec<StoredRow> {
-        let sampler = self.context.as_ref().and_then(|context| context.sampler.as_ref());
+        // A name with a placeholder of `format` can be that of any table.
+        let is_own =
+            |name: &String| name.contains('%') || name.eq_ignore_ascii_case(&table.definition.name);
+        let context = self.context.as_ref().filter(|it| !it.written_tables.iter().any(is_own));
+        let sampler = context.and_then(|context| context.sampler.as_ref());
         let Some(sampler) = sampler.filter(|_| self.is_repeatable) else { return Vec::new() };
         let (definition, fields) = (&table.definition, table.row_type.fields());
         let parse_row = |row: Vec<Option<String>>| {

@@ -35,6 +35,7 @@ impl MigrationPlanner<'_, '_> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let mut reader = DefinitionReader::new(stored.model);
         reader.compiled = Some(stored.compiled);
+        self.inputs.blocks.written_tables.clear();
         let (before, mut expanded) = (self.inputs.blocks.buckets.clone(), Vec::new());
         for (index, statement) in statements.iter().enumerate() {
             reader.origin = Some(index);

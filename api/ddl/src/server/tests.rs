@@ -195,7 +195,7 @@ fn privileges_decide_what_is_open() {
         grant all on private.secrets to anon;",
     );
     assert_eq!(list_policies(&plan, "closed"), "[]");
-    assert_eq!(list_policies(&plan, "private_secrets"), "[]");
+    assert!(list_policies(&plan, "private_secrets").contains("schema is not exposed"));
     assert!(list_policies(&plan, "readable").contains("granted select to anon"));
 }
 

@@ -118,7 +118,7 @@ async fn send(
     prefer: &str,
     row: &Value,
 ) -> Result<TestAnswer> {
-    Ok(client.request(method, path).header("prefer", prefer).json(row).send().await?)
+    client.request(method, path).header("prefer", prefer).json(row).send().await
 }
 
 async fn expect_body(client: &TestClient, path: &str, expected: Value) -> Result<()> {

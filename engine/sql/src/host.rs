@@ -178,6 +178,55 @@ pub struct HttpRequest {
     pub timeout_ms: i64,
 }
 
+/// A message of `realtime.send`.
+#[derive(Clone, Debug)]
+pub struct ChannelMessage<'a> {
+    /// The name of the channel.
+    pub topic: &'a str,
+    /// The name of the event.
+    pub event: &'a str,
+    /// The content.
+    pub payload: JsonValue,
+    /// Whether it goes to the private channel with this name.
+    pub is_private: bool,
+}
+
+/// Identifies a scheduled job.
+#[derive(Clone, Copy, Debug)]
+pub enum CronJobKey<'a> {
+    /// Its `jobid`.
+    Id(i64),
+    /// Its `jobname`.
+    Name(&'a str),
+}
+
+/// A call of a function in the schema `cron`.
+#[derive(Clone, Copy, Debug)]
+pub enum CronChange<'a> {
+    /// Creates a job, or changes the one with this name.
+    Schedule {
+        /// The name, if it has one.
+        name: Option<&'a str>,
+        /// When it runs.
+        schedule: &'a str,
+        /// The SQL that it runs.
+        command: &'a str,
+    },
+    /// Changes the parts of a job that are given.
+    Alter {
+        /// The job.
+        id: i64,
+        /// When it runs.
+        schedule: Option<&'a str>,
+        /// The SQL that it runs.
+        command: Option<&'a str>,
+        /// Whether it runs.
+        is_active: Option<bool>,
+    },
+    /// Removes a job.
+    Unschedule(CronJobKey<'a>),
+}
+
 fn read_only() -> SqlError {
     error!("25006", "cannot write in a read-only transaction")
 }
@@ -230,6 +279,18 @@ pub trait SqlHost {
 
     /// Receives the message of `RAISE NOTICE` and the other levels that do not fail.
     fn report_notice(&mut self, _level: &str, _message: &str) {}
+
+    /// Runs a statement that is no query or write, for `EXECUTE` or a delegated `DO` block.
+    fn apply_definition(&mut self, source: &str) -> SqlResult<()> {
+        let verb = source.split_whitespace().next().unwrap_or_default().to_uppercase();
+        refuse!(format!("EXECUTE of {verb} in a function"), "Run the statement in a migration.")
+    }
+
+    /// Runs an expression, query or write for [`crate::SqlSession::run_delegated`]. A write
+    /// without `RETURNING` has no columns.
+    fn run_block_query(&mut self, _query: &crate::BlockQuery<'_>) -> SqlResult<crate::QueryResult> {
+        refuse!("a DO block with definitions", "Run it in a migration.")
+    }
 
     /// Whether writes fire no triggers, as when a migration rewrites a table.
     fn skips_triggers(&self) -> bool {
@@ -337,6 +398,25 @@ pub trait SqlHost {
     /// `setval`. Savepoints do not undo this.
     fn advance_sequence(&mut self, _name: &str, _restart: Option<(i64, bool)>) -> SqlResult<i64> {
         Err(read_only())
+    }
+
+    /// Changes a scheduled job, and returns its ID. The interpreter has checked the privilege.
+    fn change_cron_job(
+        &mut self,
+        _change: &CronChange<'_>,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<i64> {
+        Err(read_only())
+    }
+
+    /// Queues a message, to be broadcast after the commit.
+    fn enqueue_broadcast(&mut self, _message: &ChannelMessage<'_>) -> SqlResult<()> {
+        Err(read_only())
+    }
+
+    /// Charges for a password hash before it is computed.
+    fn charge_hashing(&mut self, steps: usize, meter: &mut SqlMeter) -> SqlResult<()> {
+        self.check_interrupt().and_then(|()| meter.spend(steps))
     }
 
     /// Puts a request into the outbox, to be sent after the commit, and returns its id.

@@ -22,18 +22,20 @@ pub mod testing;
 mod value;
 mod view;
 
+pub use builtins::HIDDEN_PASSWORD_HASH;
 pub use catalog::{SqlCatalog, SqlFunction, SqlTrigger};
 pub use error::{ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
-pub use host::FieldUse;
 pub use host::{
     CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanOrder, ScanPage,
     ScanRequest, ScanSearch, SearchKind, SqlCaller, SqlHost, StoredRow, TableField,
 };
+pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse};
 pub use limits::{SqlLimits, SqlMeter};
 pub use run::condition::RowCondition;
+pub use run::dynamic::BlockQuery;
 pub use run::write::phases::{HostWrite, RequestRegexes, RowVerdict};
 pub use session::{QueryResult, SqlSession, contain_panics, is_panic_contained};
-pub use syntax::definitions::{DefinitionName, SqlStatement};
+pub use syntax::definitions::{DefinitionName, SqlStatement, is_tuning_setting};
 pub use syntax::tokens::{check_nesting, split_script};
 pub use syntax::tree::SortDirection;
 pub use table::{
@@ -42,6 +44,7 @@ pub use table::{
 pub use value::collation::collate_text;
 pub use value::decimal::ExactDecimal;
 pub use value::json::JsonValue;
+pub use value::structured::{StructuredType, StructuredValue};
 pub use value::time::TimeInterval;
 pub use value::types::{EnumType, RowType, SqlType, UNDECLARED_FIELDS};
 pub use value::{SharedList, SqlValue};

@@ -129,6 +129,11 @@ impl SqlMeter {
         self.steps
     }
 
+    /// The rows that the host has examined so far.
+    pub fn read_rows(&self) -> u64 {
+        self.read_rows
+    }
+
     /// The steps that are left.
     pub fn remaining_steps(&self) -> u64 {
         self.limits.steps_max.saturating_sub(self.steps)

@@ -1,24 +1,109 @@
-//! Runs `EXECUTE`. Its source is parsed and bound each time, and both are charged.
+//! Runs SQL that is parsed at run time: `EXECUTE`, and the queries of a delegated `DO` block.
 
 use super::QuerySite;
-use crate::catalog::ProgramCache;
+use crate::catalog::{ProgramCache, SearchPath};
 use crate::limits::{DYNAMIC_SOURCE_BYTES_MAX, too_complex};
-use crate::syntax::program::{ProgramSyntax, RowCommand};
-use crate::syntax::tokens::{parse_query, tokenize};
+use crate::syntax::plpgsql::{ProgramParser, separate_ranges};
+use crate::syntax::program::{ProgramSyntax, QueryId, RowCommand, VariableSyntax};
+use crate::syntax::tokens::{TokenCursor, parse_query, starts_query, tokenize, with_parser_stack};
 use crate::{QueryResult, RowType, SqlResult, SqlSession, SqlType, SqlValue, split_script};
 
 /// Steps for starting the parser, and for each byte that it reads.
 const PARSE_STEPS: usize = 256;
 const PARSE_STEPS_PER_BYTE: usize = 8;
 
+/// The rows of a statement, whether it returns rows, and whether it writes.
+type CommandOutput = (QueryResult, bool, bool);
+
+/// A query or write of a delegated block, with the variables that it sees.
+#[derive(Clone, Copy, Debug)]
+pub struct BlockQuery<'q> {
+    source: &'q str,
+    /// The block and its innermost visible variable. Without one, the values are `$1`, `$2`, etc.
+    scope: Option<(&'q ProgramSyntax, Option<usize>)>,
+    values: &'q [SqlValue],
+    types: &'q [SqlType],
+}
+
+impl BlockQuery<'_> {
+    /// The statement without `INTO` and comments. An expression is preceded by `SELECT`.
+    pub fn source(&self) -> &str {
+        self.source
+    }
+
+    /// The visible variables, innermost first, or the unnamed parameters of `EXECUTE` in order.
+    pub fn variables(&self) -> Vec<(&str, &SqlValue, &SqlType)> {
+        let Some((program, scope)) = self.scope else {
+            return self.values.iter().zip(self.types).map(|(value, it)| ("", value, it)).collect();
+        };
+        std::iter::successors(scope, |&slot| program.variables[slot].previous)
+            .map(|slot| (&*program.variables[slot].name, &self.values[slot], &self.types[slot]))
+            .collect()
+    }
+
+    /// Runs `source` with these variables. `session` can have any catalog.
+    pub fn run(&self, session: &mut SqlSession<'_>, source: &str) -> SqlResult<QueryResult> {
+        let query = BlockQuery { source, ..*self };
+        session.enter(|session| Ok(session.run_source(&query, None, false, usize::MAX)?.0))
+    }
+
+    fn parse(&self) -> SqlResult<ProgramSyntax> {
+        let mut program = ProgramSyntax::default();
+        let query = parse_query(tokenize(self.source)?, &mut program.summary)?;
+        program.queries.push((query, self.scope.and_then(|(_, scope)| scope)));
+        let Some((block, _)) = self.scope else {
+            program.positional = (0..self.values.len()).collect();
+            return Ok(program);
+        };
+        program.name_conflict = block.name_conflict;
+        program.variables.extend(block.variables.iter().map(|variable| VariableSyntax {
+            name: variable.name.clone(),
+            label: variable.label.clone(),
+            previous: variable.previous,
+            ..Default::default()
+        }));
+        Ok(program)
+    }
+}
+
 impl SqlSession<'_> {
-    /// Runs `command` as [`Self::run_query`] does. Only a static statement counts as a write.
+    /// Runs the control flow of a `DO` block. All its expressions, queries and writes go to
+    /// [`crate::SqlHost::run_block_query`], and other statements to
+    /// [`crate::SqlHost::apply_definition`].
+    pub fn run_delegated(&mut self, body: &str) -> SqlResult<()> {
+        self.enter(|session| {
+            let tokens = separate_ranges(tokenize(body)?);
+            let program = with_parser_stack(|| ProgramParser::parse_delegated(&tokens))?;
+            session.run_anonymous(&program)
+        })
+    }
+
+    /// Lets the host run the query `id`, if it is one of a delegated block.
+    pub(super) fn try_delegate(
+        &mut self,
+        site: &QuerySite<'_>,
+        id: QueryId,
+        rows_max: usize,
+    ) -> Option<SqlResult<CommandOutput>> {
+        let (source, scope) = site.program.delegated.get(id)?;
+        let (scope, values, types) = (Some((site.program, *scope)), site.values, site.types);
+        Some(self.delegate(&BlockQuery { source, scope, values, types }, rows_max))
+    }
+
+    fn delegate(&mut self, query: &BlockQuery<'_>, rows_max: usize) -> SqlResult<CommandOutput> {
+        let mut result = self.host.run_block_query(query)?;
+        result.rows.truncate(rows_max);
+        let returns_rows = !result.row_type.fields.is_empty();
+        Ok((result, returns_rows, false))
+    }
+
+    /// Runs `command`, and keeps its first `rows_max` rows.
     pub(super) fn run_command(
         &mut self,
         site: &QuerySite<'_>,
         command: &RowCommand,
         rows_max: usize,
-    ) -> SqlResult<(QueryResult, bool, bool)> {
+    ) -> SqlResult<CommandOutput> {
         let (script, parameters) = match command {
             RowCommand::Static(id) => return self.run_query(site, *id, rows_max),
             RowCommand::Dynamic(script, parameters) => (*script, parameters),
@@ -26,7 +111,8 @@ impl SqlSession<'_> {
         let SqlValue::Text(script) = self.evaluate_as(site, script, &SqlType::Text)? else {
             bail!("22004", "query string argument of EXECUTE is null");
         };
-        if script.len() > DYNAMIC_SOURCE_BYTES_MAX {
+        let is_delegated = !site.program.delegated.is_empty();
+        if script.len() > DYNAMIC_SOURCE_BYTES_MAX && !is_delegated {
             return Err(too_complex("dynamic_source_bytes_max", DYNAMIC_SOURCE_BYTES_MAX));
         }
         self.meter.spend(script.len() * PARSE_STEPS_PER_BYTE)?;
@@ -37,34 +123,38 @@ impl SqlSession<'_> {
             values.push(value);
             types.push(value_type);
         }
-        let site = QuerySite { values: &values, types: &types, ..*site };
-        self.run_script(&site, &script, rows_max).map_err(|mut error| {
+        let mut output = None;
+        for source in split_script(&script)? {
+            self.meter.spend(PARSE_STEPS + values.len())?;
+            let query = BlockQuery { source, scope: None, values: &values, types: &types };
+            let result = if !starts_query(&TokenCursor::new(&tokenize(source)?)) {
+                self.host.apply_definition(source).map(|()| None)
+            } else if is_delegated {
+                self.delegate(&query, rows_max).map(Some)
+            } else {
+                self.run_source(&query, site.path, site.is_stable, rows_max).map(Some)
+            };
             // A position in the string would be taken for one in the function.
-            error.position = None;
-            error
-        })
+            output = result.map_err(|mut error| {
+                error.position = None;
+                error
+            })?;
+        }
+        let empty =
+            QueryResult { row_type: RowType::new(Vec::new())?, rows: Vec::new(), row_count: 0 };
+        Ok(output.map_or((empty, false, false), |(result, has_rows, _)| (result, has_rows, false)))
     }
 
-    /// Returns the result of the last statement. The values of `site` are `$1`, `$2` and so on.
-    fn run_script(
+    fn run_source(
         &mut self,
-        site: &QuerySite<'_>,
-        script: &str,
+        query: &BlockQuery<'_>,
+        path: SearchPath<'_>,
+        is_stable: bool,
         rows_max: usize,
-    ) -> SqlResult<(QueryResult, bool, bool)> {
-        let row_type = RowType::new(Vec::new())?;
-        let mut output = (QueryResult { row_type, rows: Vec::new(), row_count: 0 }, false, false);
+    ) -> SqlResult<CommandOutput> {
+        let (program, values, types) = (&query.parse()?, query.values, query.types);
         // Without room for plans, binding is charged.
         let cache = &ProgramCache { variable_types: Vec::new(), plans: Vec::new() };
-        for source in split_script(script)? {
-            self.meter.spend(PARSE_STEPS + site.values.len())?;
-            let positional = (0..site.values.len()).collect();
-            let mut program = ProgramSyntax { positional, ..Default::default() };
-            let query = parse_query(tokenize(source)?, &mut program.summary)?;
-            program.queries.push((query, None));
-            let site = QuerySite { program: &program, cache, ..*site };
-            (output.0, output.1, _) = self.run_query(&site, 0, rows_max)?;
-        }
-        Ok(output)
+        self.run_query(&QuerySite { program, cache, path, values, types, is_stable }, 0, rows_max)
     }
 }

@@ -3,7 +3,7 @@
 mod aggregate;
 pub(crate) mod condition;
 mod domain;
-mod dynamic;
+pub(crate) mod dynamic;
 mod eval;
 mod function;
 mod program;
@@ -146,6 +146,9 @@ impl SqlSession<'_> {
         id: QueryId,
         rows_max: usize,
     ) -> SqlResult<(QueryResult, bool, bool)> {
+        if let Some(output) = self.try_delegate(site, id, rows_max) {
+            return output;
+        }
         self.with_query(site, id, |session, query, frame| {
             let mut result =
                 QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count: 0 };
@@ -164,6 +167,15 @@ impl SqlSession<'_> {
 
     /// Evaluates a query that has one column and at most one row.
     fn evaluate(&mut self, site: &QuerySite<'_>, id: QueryId) -> SqlResult<(SqlValue, SqlType)> {
+        if let Some(output) = self.try_delegate(site, id, 2) {
+            let (result, ..) = output?;
+            return match (&result.row_type.fields[..], &result.rows[..]) {
+                ([(_, only)], []) => Ok((SqlValue::Null, only.clone())),
+                ([(_, only)], [row]) => Ok((row[0].clone(), only.clone())),
+                ([_], _) => bail!("21000", "query returned more than one row"),
+                (fields, _) => bail!("42601", "query returned {} columns", fields.len()),
+            };
+        }
         self.with_query(site, id, |session, query, frame| {
             let [output] = &query.outputs[..] else {
                 bail!("42601", "query returned {} columns", query.outputs.len())

@@ -211,6 +211,7 @@ impl SqlSession<'_> {
             StatementKind::Refused(verb) => {
                 refuse!(format!("{} in a function", verb.to_uppercase()), "Use a migration.")
             }
+            StatementKind::Definition(source) => self.host.apply_definition(source)?,
             StatementKind::Open(cursor, query) => self.open_cursor(run, *cursor, query)?,
             StatementKind::Fetch(cursor, targets) => {
                 let cursor = run.cursors.get_mut(cursor).ok_or_else(report_closed_cursor)?;

@@ -600,7 +600,7 @@ impl TreeLowering<'_> {
                 }
             },
             source: source.as_ref().map(|query| self.lower_query(query)).transpose()?,
-            conflict: on.as_ref().map(|on| self.lower_conflict(on)).transpose()?,
+            conflict: on.as_ref().map(|on| self.lower_conflict(on).map(Box::new)).transpose()?,
         };
         Ok(ModifySyntax {
             table,

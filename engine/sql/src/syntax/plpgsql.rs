@@ -6,7 +6,8 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::conditions::find_sqlstate;
 use super::program::*;
-use super::tokens::{TokenCursor, is_token, parse_expression, parse_query, tokenize};
+use super::rewrite::write_tokens;
+use super::tokens::{TokenCursor, is_token, parse_expression, parse_query, starts_query, tokenize};
 use super::tree::TypeSyntax;
 use crate::limits::{COLUMNS_MAX, check_syntax_depth, too_complex, with_stack};
 use crate::{SqlResult, SqlType};
@@ -34,6 +35,8 @@ pub(crate) struct ProgramParser<'a> {
     depth: usize,
     cursors: Vec<cursors::BoundCursor>,
     is_function: bool,
+    /// Whether the host runs the queries and definitions.
+    is_delegated: bool,
     /// Whether the function is declared not to write, so that `EXECUTE` cannot either.
     pub(crate) is_stable: bool,
 }
@@ -56,6 +59,7 @@ impl<'a> ProgramParser<'a> {
             depth: 0,
             cursors: Vec::new(),
             is_function: !name.is_empty(),
+            is_delegated: false,
             is_stable: false,
         };
         for parameter in parameters {
@@ -68,6 +72,12 @@ impl<'a> ProgramParser<'a> {
             parser.program.positional.push(slot);
         }
         Ok(parser)
+    }
+
+    /// Parses the body of a `DO` block, and keeps its queries and definitions as source.
+    pub(crate) fn parse_delegated(tokens: &'a [TokenWithSpan]) -> SqlResult<ProgramSyntax> {
+        let parser = Self::new(tokens, "", &[], ReturnRules::default())?;
+        Self { is_delegated: true, ..parser }.parse_plpgsql(false)
     }
 
     /// Parses statements. The last one gives the result if `has_result` is set.
@@ -143,12 +153,23 @@ impl<'a> ProgramParser<'a> {
     }
 
     fn add_expression(&mut self, tokens: &[TokenWithSpan]) -> SqlResult<QueryId> {
+        if self.is_delegated && !tokens.is_empty() {
+            return Ok(self.delegate(format!("SELECT {}", write_tokens(tokens))));
+        }
         let query = parse_expression(tokens, &mut self.program.summary)?;
         self.program.queries.push((query, self.scope));
         Ok(self.program.queries.len() - 1)
     }
 
+    fn delegate(&mut self, source: String) -> QueryId {
+        self.program.delegated.push((source, self.scope));
+        self.program.delegated.len() - 1
+    }
+
     fn add_query(&mut self, tokens: Vec<TokenWithSpan>) -> SqlResult<QueryId> {
+        if self.is_delegated {
+            return Ok(self.delegate(write_tokens(&tokens)));
+        }
         let query = parse_query(tokens, &mut self.program.summary)?;
         self.program.queries.push((query, self.scope));
         Ok(self.program.queries.len() - 1)
@@ -409,6 +430,9 @@ impl<'a> ProgramParser<'a> {
             Some("open") => self.read_open()?,
             Some("fetch") => self.read_fetch()?,
             Some(_) => StatementKind::Close(self.read_cursor_name()?),
+            None if self.is_delegated && !starts_query(&self.cursor) => {
+                StatementKind::Definition(write_tokens(self.cursor.take_until(&[])))
+            }
             None if self.cursor.is_at("set local") => self.read_local_setting()?,
             None => self.read_sql()?,
         })

@@ -48,6 +48,8 @@ pub(crate) struct ProgramSyntax {
     pub(crate) body: Vec<ProgramStatement>,
     pub(crate) name_conflict: NameConflict,
     pub(crate) summary: SyntaxSummary,
+    /// Replaces `queries` in a block whose host runs them. They are not parsed.
+    pub(crate) delegated: Vec<(String, Option<usize>)>,
     /// Whether PostgreSQL resolves the names at definition, as in `RETURN expression`.
     pub(crate) is_resolved_early: bool,
 }
@@ -150,6 +152,8 @@ pub(crate) enum StatementKind {
     ReturnQuery(RowCommand),
     /// An administrative statement, by its first word.
     Refused(&'static str),
+    /// The source of a statement that only the host of a delegated block can run.
+    Definition(String),
     /// Cursors are identified by their variables.
     Open(usize, RowCommand),
     Fetch(usize, Vec<AssignTarget>),

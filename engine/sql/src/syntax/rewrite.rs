@@ -1,4 +1,5 @@
-//! Rewrites valid PostgreSQL that `sqlparser` rejects into forms that it reads.
+//! Rewrites valid PostgreSQL that `sqlparser` rejects into forms that it reads, and writes tokens
+//! back as source.
 
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
@@ -11,6 +12,27 @@ pub(super) const ALL_PATTERNS: &str = "all patterns";
 /// The field that stands for the `*` of `(row).*`.
 pub(super) const ALL_FIELDS: &str = "all fields";
 const LOCK_STRENGTHS: [&str; 4] = ["for update", "for share", "for no key update", "for key share"];
+
+/// The source of `tokens`, without comments.
+pub(super) fn write_tokens(tokens: &[TokenWithSpan]) -> String {
+    let (mut source, mut end) = (String::new(), None);
+    for TokenWithSpan { token, span } in tokens {
+        if end.is_some_and(|end| end != span.start || span.start.line == 0) {
+            source.push(' ');
+        }
+        end = Some(span.end);
+        source += &match token {
+            Token::SingleQuotedString(text)
+            | Token::EscapedStringLiteral(text)
+            | Token::UnicodeStringLiteral(text) => format!("'{}'", text.replace('\'', "''")),
+            Token::Word(word) if word.quote_style.is_some() => {
+                format!("\"{}\"", word.value.replace('"', "\"\""))
+            }
+            other => other.to_string(),
+        };
+    }
+    source
+}
 
 fn quote_name(name: &str) -> Token {
     Token::make_word(name, Some('"'))

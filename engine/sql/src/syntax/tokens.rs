@@ -148,7 +148,7 @@ fn check_chain_length(tokens: &[TokenWithSpan]) -> SqlResult<()> {
 }
 
 /// Whether a statement is one for [`parse_query`].
-fn starts_query(cursor: &TokenCursor<'_>) -> bool {
+pub(crate) fn starts_query(cursor: &TokenCursor<'_>) -> bool {
     ["select", "with", "values", "insert", "update", "delete", "call", "("]
         .iter()
         .any(|it| cursor.is_at(it))

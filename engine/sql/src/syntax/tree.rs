@@ -231,7 +231,7 @@ pub(crate) enum ModifyAction {
         /// `None` is `DEFAULT VALUES`.
         source: Option<QuerySyntax>,
         overrides_identity: bool,
-        conflict: Option<ConflictSyntax>,
+        conflict: Option<Box<ConflictSyntax>>,
     },
     /// `UPDATE`, or `DELETE` if there are no assignments.
     Change { change: ChangeSyntax, from: Option<FromSyntax> },

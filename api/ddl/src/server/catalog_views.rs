@@ -169,6 +169,8 @@ fn describe_view(id: u32, schema: &str, name: &str, columns: &str) -> TableDefin
         name: name.to_owned(),
         fields: vec![TableField::Column(at)],
         kind,
+        is_partial: false,
+        is_partial: false,
     });
     TableDefinition {
         id,

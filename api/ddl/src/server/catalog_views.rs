@@ -170,7 +170,6 @@ fn describe_view(id: u32, schema: &str, name: &str, columns: &str) -> TableDefin
         fields: vec![TableField::Column(at)],
         kind,
         is_partial: false,
-        is_partial: false,
     });
     TableDefinition {
         id,

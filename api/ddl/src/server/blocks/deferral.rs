@@ -11,7 +11,6 @@ use aerodb_sql::SqlResult;
 
 use super::super::catalog_views::{is_name_type, uses_catalog};
 use super::super::cursor::{StatementCursor, exceed};
-use super::statements::quote_dollars;
 use crate::definitions::tokens::{SqlToken, TokenCursor, tokenize};
 
 /// The function that a marker calls, with the index of its part.
@@ -151,7 +150,7 @@ fn list_live(list: &[BlockNode], mut live: NameSet) -> NameSet {
 struct BlockReader<'t> {
     cursor: StatementCursor<'t>,
     functions: &'t KnownFunctions,
-    /// Replacements of the statements and types that the interpreter lacks.
+    /// Replacements of the types that the interpreter lacks.
     edits: Vec<(Range<usize>, String)>,
 }
 
@@ -199,11 +198,6 @@ impl<'t> BlockReader<'t> {
 
     fn read_simple(&mut self, node: &mut BlockNode) {
         let mut tokens = self.read_fragment(node, ";");
-        // The interpreter passes only what a block executes to its host.
-        if let ([first, .., last], true) = (tokens.0, starts_definition(tokens)) {
-            let statement = quote_dollars(&self.cursor.text[first.offset..last.end]);
-            self.edits.push((first.offset..last.end, format!("execute {statement}")));
-        }
         if ROW_VERBS.iter().chain(&["select", "with"]).any(|verb| tokens.starts_with(verb)) {
             node.assigns.insert(FOUND.to_owned());
         }
@@ -420,7 +414,7 @@ pub(super) fn divide_block(body: &str, functions: &KnownFunctions) -> SqlResult<
             continue;
         };
         divided.body.extend([kept, &replacement]);
-        divided.body.extend(replaced.matches('\n').skip(replacement.matches('\n').count()));
+        divided.body.extend(replaced.matches('\n'));
         copied = range.end;
     }
     divided.body.push_str(&body[copied..]);

@@ -22,7 +22,7 @@ use super::super::migration::{buckets, check_statement, list_write_targets};
 use super::super::model::DefinitionModel;
 use super::super::reader::DefinitionReader;
 use super::super::render::quote_key;
-use super::super::script::{StatementKind, classify_statement, find_definition_block};
+use super::super::script::{StatementKind, classify_script, find_definition_block};
 use super::BlockContext;
 use super::deferral::{DividedBlock, MARKER};
 use super::statements::{insert_parameters, quote_text, render_statements};
@@ -312,22 +312,25 @@ impl SqlHost for BlockHost<'_> {
         })
     }
 
-    fn apply_definition(&mut self, source: &str) -> SqlResult<bool> {
-        let (kind, command) = classify_statement(source);
-        if let Some(body) = find_definition_block(source) {
-            self.run_body(&source[body])?;
-        } else if kind == StatementKind::Definition {
-            self.save_state()?;
-            self.catalog = None;
-            self.view_rows.clear();
-            self.reader.apply(source)?;
-            self.add_effect(source.to_owned())?;
-        } else if ["select", "insert", "update", "delete"].contains(&command.as_str()) {
-            return Ok(false);
-        } else {
-            self.defer(vec![source.to_owned()])?;
+    fn apply_definition(&mut self, source: &str) -> SqlResult<()> {
+        for statement in classify_script(source)? {
+            let text = statement.text;
+            if let Some(body) = find_definition_block(text) {
+                self.run_body(&text[body])?;
+            } else if statement.kind == StatementKind::Definition {
+                self.save_state()?;
+                self.catalog = None;
+                self.view_rows.clear();
+                self.reader.apply(text).map_err(|mut error| {
+                    error.position = None;
+                    error
+                })?;
+                self.add_effect(text.to_owned())?;
+            } else {
+                self.defer(vec![text.to_owned()])?;
+            }
         }
-        Ok(true)
+        Ok(())
     }
 
     fn open_savepoint(&mut self) {

@@ -35,11 +35,11 @@ pub(super) fn insert_parameters(source: &str, variables: &BlockVariables<'_>) ->
     replaced + &source[copied..]
 }
 
-/// A dollar-quoted string. The space keeps a final `$` of `body` apart from the tag.
-pub(super) fn quote_dollars(body: &str) -> String {
+/// A `DO` block with this body.
+pub(super) fn quote_block(body: &str) -> String {
     let mut tags = (0_u32..).map(|number| format!("$block{number}$"));
     let tag = tags.find(|tag| !body.contains(tag)).unwrap_or_default();
-    format!("{tag}{body} {tag}")
+    format!("do {tag} {body}\n{tag}")
 }
 
 /// Top-level statements that have the effect of `statements`, which end with semicolons.
@@ -83,11 +83,11 @@ pub(super) fn render_statements(
         }
     }
     // Outside a block, updates and deletions can run in batches.
-    let is_plain =
-        |it: &String| TokenCursor(&tokenize(it)).eat_any(&["insert", "update", "delete"]);
+    let is_plain = |it: &String| {
+        TokenCursor(&tokenize(it)).eat_any(&["insert", "update", "delete", "truncate"])
+    };
     if declarations.is_empty() && assignments.is_empty() && statements.iter().all(is_plain) {
         return statements.iter().map(|it| it.trim_end_matches(';').to_owned()).collect();
     }
-    let block = format!("declare {declarations} begin {assignments} {body}\nend");
-    vec![format!("do {}", quote_dollars(&block))]
+    vec![quote_block(&format!("declare {declarations} begin {assignments} {body}\nend"))]
 }

@@ -203,3 +203,11 @@ fn long_inserts_are_divided_and_updates_fill_no_table() {
     assert!(statements[9].ends_with("(1000, 'a), (b') on conflict do nothing"));
     assert_eq!(cluster.migrate("alter table teams rename to crews").unwrap_err().code, "55000");
 }
+
+#[test]
+fn truncation_starts_with_referencing_tables() {
+    let mut cluster = TestCluster::create();
+    assert_eq!(cluster.migrate("truncate teams").unwrap_err().code, "0A000");
+    let statements = cluster.list_statements("truncate table teams restart identity cascade");
+    assert_eq!(statements, ["delete from public.tasks", "delete from public.teams"]);
+}

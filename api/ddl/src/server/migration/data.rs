@@ -55,6 +55,10 @@ impl MigrationPlanner<'_, '_> {
         self.function_targets = None;
         for statement in group {
             let text = statement.text;
+            if statement.command == "TRUNCATE" {
+                self.plan_truncation(&model, statement).map_err(|it| statement.locate_error(it))?;
+                continue;
+            }
             check_statement(&compiled, text).map_err(|error| statement.locate_error(error))?;
             self.note_writes(&model, text);
             if let Some(action) = read_batched_write(&model, text) {
@@ -134,9 +138,12 @@ fn split_insert(model: &DefinitionModel, text: &str) -> Option<Vec<String>> {
 
 /// Fails if a statement does not parse, or names something that does not exist.
 pub(in crate::server) fn check_statement(compiled: &SqlSchema, text: &str) -> SqlResult<()> {
-    SqlStatement::parse(text)?;
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
+    if cursor.is_at("truncate") {
+        return Ok(());
+    }
+    SqlStatement::parse(text)?;
     if cursor.eat_any(&["insert into", "delete from"]).is_some()
         && let Ok((schema, name)) = cursor.read_key()
         && schema == "storage"

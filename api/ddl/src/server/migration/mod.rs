@@ -4,6 +4,7 @@ pub(super) mod buckets;
 mod data;
 mod expansion;
 mod rewrite;
+mod truncation;
 
 use std::collections::BTreeSet;
 

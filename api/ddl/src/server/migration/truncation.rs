@@ -1,0 +1,81 @@
+//! `TRUNCATE`, as deletions in batches that fire no triggers.
+
+use aerodb_sql::SqlResult;
+
+use super::super::ScriptStatement;
+use super::super::cursor::{StatementCursor, refuse};
+use super::super::model::{DefinitionModel, ObjectKey, describe_key, mentions, name_collection};
+use super::super::records::describe_table;
+use super::super::render::{quote_always, quote_key};
+use super::rewrite::has_text_key;
+use super::{MigrationPlanner, RowSelection, StepAction};
+use crate::definitions::tokens::tokenize;
+
+const ALTERNATIVE: &str = "Use DELETE.";
+
+fn list_referencing<'m>(model: &'m DefinitionModel, key: &ObjectKey) -> Vec<&'m ObjectKey> {
+    let others = model.tables.iter().filter(|(other, _)| *other != key);
+    let found = others.filter(|(_, table)| table.foreign_keys.iter().any(|it| it.table == *key));
+    found.map(|(other, _)| other).collect()
+}
+
+impl MigrationPlanner<'_, '_> {
+    pub(super) fn plan_truncation(
+        &mut self,
+        model: &DefinitionModel,
+        statement: &ScriptStatement<'_>,
+    ) -> SqlResult<()> {
+        let tokens = tokenize(statement.text);
+        let mut cursor = StatementCursor::new(statement.text, &tokens);
+        cursor.eat_any(&["truncate table", "truncate"]);
+        let mut pending = cursor.read_list(|cursor| {
+            cursor.eat("only");
+            cursor.read_key()
+        })?;
+        cursor.eat("continue identity");
+        let (restarts, cascades) = (cursor.eat("restart identity"), cursor.read_cascade());
+        cursor.expect_end()?;
+        let mut at = 0;
+        while let Some(key) = pending.get(at).cloned() {
+            for other in list_referencing(model, &key) {
+                if !pending.contains(other) {
+                    let what =
+                        format!("truncating a table that {} references", describe_key(other));
+                    cascades.then_some(()).ok_or_else(|| refuse(&what, "Add CASCADE."))?;
+                    pending.push(other.clone());
+                }
+            }
+            at += 1;
+        }
+        while !pending.is_empty() {
+            // Referencing tables come first.
+            let is_free = |key| list_referencing(model, key).iter().all(|it| !pending.contains(it));
+            let next = pending.iter().position(is_free).unwrap_or(0);
+            let key = pending.remove(next);
+            let collection = name_collection(&key);
+            let mut triggers = model.triggers.get(&collection).into_iter().flatten();
+            let table =
+                model.tables.get(&key).filter(|_| !triggers.any(|it| mentions(it, "truncate")));
+            let Some(table) = table else {
+                return Err(refuse(&format!("TRUNCATE of {}", describe_key(&key)), ALTERNATIVE));
+            };
+            if self.inputs.populated.contains(&collection) {
+                if restarts && table.columns.iter().any(|it| it.source.sequence().is_some()) {
+                    return Err(refuse("RESTART IDENTITY of a table with rows", "Omit it."));
+                }
+                self.inputs.uncertain.insert(collection);
+            }
+            let is_recursive = table.foreign_keys.iter().any(|it| it.table == key);
+            let rows = RowSelection {
+                table: quote_key(&key),
+                alias: quote_always(&key.1),
+                key: table.primary_key.first().filter(|_| !is_recursive).map(|it| quote_always(it)),
+                is_key_text: has_text_key(&describe_table(model, &key, table)),
+                filter: "true".to_owned(),
+            };
+            let head = format!("delete from {}", quote_key(&key));
+            self.push(statement.position, StepAction::Write { rows, head, fires_triggers: false });
+        }
+        Ok(())
+    }
+}

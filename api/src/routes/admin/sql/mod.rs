@@ -8,6 +8,7 @@ mod builds;
 pub(super) mod changes;
 mod errors;
 pub(super) mod guard;
+mod inspection;
 pub(super) mod listing;
 pub(super) mod migrations;
 pub(super) mod native;
@@ -20,6 +21,7 @@ mod undo;
 
 use std::sync::Arc;
 
+use aerodb_engine::sql::SqlInspection;
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use axum::extract::{Request, State};
@@ -59,6 +61,9 @@ pub(crate) struct SqlScript {
     /// If true, reject a script that contains a definition or can write.
     #[serde(default)]
     read_only: bool,
+    /// Run with the rights of this caller: a user ID, an email address, or `anon`. Implies
+    /// `read_only`. Admins cannot be chosen.
+    as_user: Option<String>,
 }
 
 /// The results of a script.
@@ -143,8 +148,8 @@ pub(super) async fn run(
     let (parts, body) = request.into_parts();
     require_json(&parts.headers)?;
     let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
-    let SqlScript { sql, dry_run, read_only } =
-        serde_json::from_slice(&body.bytes).map_err(|error| {
+    let SqlScript { mut sql, dry_run, read_only, as_user } = serde_json::from_slice(&body.bytes)
+        .map_err(|error| {
             Problem::new(Code::InvalidParameter, format!("invalid SQL request: {error}"))
         })?;
     let path = parts.uri.path();
@@ -153,8 +158,17 @@ pub(super) async fn run(
     stored::check_feature_level(&view)?;
     let mut response = SqlScriptResults { revision: view.revision(), ..Default::default() };
     let planning = state.clone();
-    let check = move || CheckedScript::check(&sql, read_only, &planning, &view);
-    let (script, notices) = run_planner(&state, &caller, check).await?;
+    let check = move || {
+        let assumed = as_user.map(|name| inspection::resolve_user(&view, &name)).transpose()?;
+        let inspection = SqlInspection { assumed, explain: inspection::strip_explain(&mut sql)? };
+        let is_read_only = read_only || inspection.is_active();
+        let (mut script, notices) = CheckedScript::check(&sql, is_read_only, &planning, &view)?;
+        if let (Some(_), [statement]) = (inspection.explain, &mut script.statements[..]) {
+            statement.command = inspection::EXPLAIN.to_owned();
+        }
+        Ok((script, notices, inspection))
+    };
+    let (script, notices, inspection) = run_planner(&state, &caller, check).await?;
     if key.is_some() && !script.is_one_data_transaction() {
         return Err(Problem::header(
             "Idempotency-Key",
@@ -168,7 +182,11 @@ pub(super) async fn run(
         response.add_notices(notices);
     } else {
         let mode = if read_only { SqlMode::ReadOnly } else { SqlMode::Inferred };
-        let runner = ScriptRunner { state: &state, caller: &caller, script: &script, mode, key };
+        if let Some(assumed) = &inspection.assumed {
+            inspection::audit_assumed_run(&state, &caller, assumed, &script).await?;
+        }
+        let runner =
+            ScriptRunner { state: &state, caller: &caller, script: &script, mode, key, inspection };
         for transaction in &script.transactions {
             let ran = runner.run_transaction(transaction, &mut sets, &mut response).await;
             ran.map_err(|failure| failure.into_problem(&script.statements))?;
@@ -201,6 +219,7 @@ struct ScriptRunner<'a> {
     script: &'a Arc<CheckedScript>,
     mode: SqlMode,
     key: Option<proto::IdempotencyKey>,
+    inspection: SqlInspection,
 }
 
 impl ScriptRunner<'_> {
@@ -224,6 +243,7 @@ impl ScriptRunner<'_> {
             mode: self.mode,
             idempotency: self.key.clone(),
             audit: Some(("sql_executed", "sql".to_owned(), transaction.audit_detail.clone())),
+            inspection: self.inspection.clone(),
             ..SqlRequest::new(sql)
         };
         let outcome = run_sql(self.state, self.caller, request)
@@ -251,23 +271,21 @@ impl ScriptRunner<'_> {
         let (script, range) = (self.script.clone(), transaction.statements.clone());
         let plan = move |stored: &_| script.plan_definitions(stored, range.clone());
         let entry = ("sql_defined", transaction.audit_detail.clone());
-        let applied =
+        let mut applied =
             changes::apply(self.state, self.caller, plan, entry).await.map_err(|problem| {
                 ScriptFailure::of_definitions(problem, transaction, &self.script.statements)
             })?;
         response.revision = response.revision.max(applied.revision);
-        response.add_notices(applied.notices);
-        let problem = match applied.builds.wait(self.state, applied.revision).await {
+        response.add_notices(std::mem::take(&mut applied.notices));
+        let (problem, undone) = match applied.settle(self.state, self.caller).await {
             Ok(pending) => {
                 response.add_notices(pending);
                 return Ok(());
             }
-            Err(problem) if problem.status().is_server_error() => {
-                return Err(ScriptFailure::after(problem, transaction));
-            }
-            Err(problem) => problem,
+            Err((problem, None)) => return Err(ScriptFailure::after(problem, transaction)),
+            Err((problem, Some(undone))) => (problem, undone),
         };
-        Err(match applied.undo.apply(self.state, self.caller).await {
+        Err(match undone {
             Ok(()) => ScriptFailure::of_definitions(problem, transaction, &self.script.statements),
             Err(failure) => {
                 let advice = format!(

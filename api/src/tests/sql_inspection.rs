@@ -1,0 +1,116 @@
+//! `/admin/sql`: `EXPLAIN`, and statements that run as a user.
+
+use serde_json::json;
+
+use super::*;
+
+const NOTES: &str = "
+    create table notes (id text primary key, author uuid, topic text, secret text);
+    create index by_topic on notes (topic);
+    alter table notes enable row level security;
+    create policy own on notes to authenticated using (author = auth.uid());
+    revoke all on notes from authenticated;
+    grant select (id, author, topic), delete on notes to authenticated;
+    create function clear() returns void language sql as 'delete from notes';
+    insert into notes (id, topic, secret) values ('a', 'tea', 'x'), ('b', 'tea', 'y'),
+      ('c', 'jam', 'z')";
+
+async fn send_script(api: &TestApi, token: &str, body: Value) -> TestResponse {
+    api.ask("POST", "/admin/sql", Some(token), &body.to_string()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn explain_reports_how_each_table_is_read() {
+    let api = TestApi::start().await;
+    api.run_sql(NOTES).await;
+    for (condition, access, index) in [
+        ("id = 'a'", "ID lookup", None),
+        ("topic = 'tea'", "index scan", Some("by_topic")),
+        ("secret = 'x'", "full scan", None),
+    ] {
+        let sql = format!("-- é\nEXPLAIN /* é */ select * from notes where {condition};");
+        assert_eq!(api.run_sql(&sql).await, json!([["public.notes", access, index]]), "{sql}");
+    }
+    for option in ["analyze", "(analyze)"] {
+        let sql = format!("explain {option} select count(*) from notes where topic = 'tea'");
+        let response = send_script(&api, KEY, json!({ "sql": sql })).await.json();
+        let result = &response["results"][0];
+        assert_eq!(result["command"], "EXPLAIN", "{response}");
+        let [scan, total] = [0, 1].map(|row| result["rows"][row].as_array().unwrap());
+        assert_eq!(json!(scan[3..6]), json!([1, 2, 2]), "{response}");
+        assert_eq!(json!(total[..6]), json!([null, "total", null, 1, 2, 1]), "{response}");
+        assert!(total[6].as_u64().unwrap() > scan[6].as_u64().unwrap(), "{response}");
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn explain_refuses_what_it_cannot_explain_without_running_it() {
+    let api = TestApi::start().await;
+    api.run_sql(NOTES).await;
+    for (sql, sqlstate) in [
+        ("explain analyze delete from notes", "0A000"),
+        ("explain drop table notes", "0A000"),
+        ("explain (format json) select 1", "0A000"),
+        ("explain", "0A000"),
+        ("delete from notes; explain select 1", "0A000"),
+        ("explain analyze select clear()", "25006"),
+        ("explain select * from missing", "42P01"),
+    ] {
+        let response = send_script(&api, KEY, json!({ "sql": sql })).await;
+        assert_eq!(response.json()["sql"]["sqlstate"], sqlstate, "{sql}: {response:?}");
+    }
+    assert_eq!(api.run_sql("select count(*) from notes").await, json!([[3]]));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statements_run_with_the_rights_of_the_chosen_user() {
+    let api = TestApi::start().await;
+    api.run_sql(NOTES).await;
+    let new = json!({ "email": "ann@x.example", "password": "correct horse" });
+    let user = api.done("POST", "/auth/v1/admin/users", Some(KEY), &new).await;
+    let id = user["id"].as_str().unwrap();
+    api.run_sql(&format!("update notes set author = '{id}' where id = 'b'")).await;
+    let developer = api.sign_up_operator("developer").await;
+    let run = async |user: &str, sql: &str| {
+        send_script(&api, &developer, json!({ "sql": sql, "as_user": user })).await
+    };
+    for (user, sql, rows) in [
+        (id, "select id, auth.uid() from notes", json!([["b", id]])),
+        ("ann@x.example", "select id from notes where topic <> 'hush'", json!([["b"]])),
+        ("anon", "select count(*), auth.uid() from notes", json!([[0, null]])),
+        ("anon", "explain select id from notes", json!([["public.notes", "not read", null]])),
+    ] {
+        let response = run(user, sql).await;
+        assert_eq!(response.json()["results"][0]["rows"], rows, "{sql}: {response:?}");
+    }
+    for (sql, sqlstate) in [
+        ("select secret from notes", "42501"),
+        ("select email from auth.users", "42501"),
+        ("delete from notes", "25006"),
+        ("select clear()", "25006"),
+        ("drop table notes", "25006"),
+    ] {
+        let response = run(id, sql).await;
+        assert_eq!(response.json()["sql"]["sqlstate"], sqlstate, "{sql}: {response:?}");
+    }
+    assert_eq!(api.run_sql("select count(*) from notes").await, json!([[3]]));
+
+    let viewer = api.sign_up_operator("viewer").await;
+    for user in ["viewer@x.example", "developer@x.example", "nobody", ""] {
+        run(user, "select 1").await.refused(400, "invalid_parameter");
+    }
+    let body = json!({ "sql": "select 1", "as_user": id });
+    send_script(&api, &viewer, body).await.refused(403, "forbidden");
+
+    let log = api.get("/admin/audit?action=sql_run_as_user").await.json();
+    let entries = log["items"].as_array().unwrap();
+    let targets = |target: &str| entries.iter().filter(|entry| entry["target"] == target).count();
+    assert_eq!((targets(id), targets("anonymous")), (4, 2), "{log}");
+    let account = api.ask("GET", "/auth/v1/user", Some(&developer), "").await.json();
+    let actor = format!("user {}", account["id"].as_str().unwrap());
+    assert!(entries.iter().all(|entry| entry["actor"] == actor.as_str()), "{log}");
+    assert!(!log.to_string().contains("hush"), "{log}");
+    api.end().await;
+}

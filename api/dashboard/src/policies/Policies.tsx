@@ -136,8 +136,9 @@ export function Policies({ collection, editable }: { collection: string; editabl
           onDrop={(policy) =>
             confirm({
               title: `Delete the policy “${policy.name}”?`,
-              text:
-                policy.kind === 'permissive'
+              text: policy.fields
+                ? 'Its roles lose these fields. If no other field policy covers the operation, all fields are allowed immediately.'
+                : policy.kind === 'permissive'
                   ? 'Access granted only by this policy is revoked immediately.'
                   : 'Access restricted only by this policy is allowed immediately.',
               action: 'Delete',
@@ -276,7 +277,7 @@ function List(props: {
           <Title order={2}>{policy.name}</Title>
           {policy.kind === 'restrictive' && (
             <Badge size="sm" variant="light" color="orange" tt="none">
-              restrictive
+              {policy.fields ? 'field policy' : 'restrictive'}
             </Badge>
           )}
         </Group>
@@ -299,7 +300,7 @@ function List(props: {
         )}
       </Group>
       <Text size="sm">{sentence(policy)}</Text>
-      {!ruleOf(policy) && (policy.using || policy.check) && (
+      {!policy.fields && !ruleOf(policy) && (policy.using || policy.check) && (
         <Text size="xs" c="dimmed" component="div" style={{ overflowWrap: 'anywhere' }}>
           {policy.using && <code>{stringify(policy.using)}</code>}
           {policy.check && (

@@ -49,9 +49,14 @@ export function PolicyEditor(props: {
   const [restrictive, setRestrictive] = useState(policy.kind === 'restrictive');
   const [fields, setFields] = useState(policy.fields ?? []);
   const [enabled, setEnabled] = useState(policy.enabled ?? true);
+  // Saving a field policy as another kind would lift its limit, or allow all documents.
+  const wasFieldPolicy = exists && policy.fields !== undefined;
+  const isFieldPolicy = wasFieldPolicy || (scope.kind === 'all' && fields.length > 0);
   const writes = operation !== 'select' && operation !== 'delete';
 
   async function submit() {
+    if (isFieldPolicy && fields.length === 0)
+      throw new Error('A field policy needs at least one field. To allow no others, enter id.');
     const own = rulePolicy({ kind: 'own', field: field.trim() });
     const [found, written] =
       scope.kind === 'filter'
@@ -63,10 +68,10 @@ export function PolicyEditor(props: {
       name: name.trim(),
       operation,
       roles,
-      ...(found ? { using: found } : {}),
-      ...(written && writes ? { check: written } : {}),
-      ...(fields.length > 0 ? { fields } : {}),
-      kind: restrictive || fields.length > 0 ? 'restrictive' : 'permissive',
+      ...(isFieldPolicy
+        ? { fields }
+        : { ...(found ? { using: found } : {}), ...(written && writes ? { check: written } : {}) }),
+      kind: restrictive || isFieldPolicy ? 'restrictive' : 'permissive',
       enabled,
     };
     const warnings = await savePolicy(collection, body, exists ? policy.name : undefined);
@@ -123,6 +128,7 @@ export function PolicyEditor(props: {
       <Select
         label="Documents"
         value={scope.kind}
+        disabled={wasFieldPolicy}
         onChange={(to) => setScope({ ...scope, kind: (to ?? 'all') as typeof scope.kind })}
         allowDeselect={false}
         data={[
@@ -143,6 +149,7 @@ export function PolicyEditor(props: {
       {scope.kind === 'filter' && (
         <Filters
           {...{ operation, writes, using, setUsing, check, setCheck }}
+          hadCheck={policy.check !== undefined}
           example={exampleFilter(known)}
         />
       )}
@@ -156,7 +163,8 @@ export function PolicyEditor(props: {
         />
       )}
       <SegmentedControl
-        value={restrictive ? 'restrictive' : 'permissive'}
+        disabled={isFieldPolicy}
+        value={restrictive || isFieldPolicy ? 'restrictive' : 'permissive'}
         onChange={(to) => setRestrictive(to === 'restrictive')}
         data={[
           { value: 'permissive', label: 'Permissive: any can allow' },
@@ -180,22 +188,26 @@ function Filters(props: {
   setUsing: (to: string) => void;
   check: string;
   setCheck: (to: string) => void;
+  hadCheck: boolean;
   example: string;
 }) {
   const { operation } = props;
+  // A stored `check` decides inserts, so it must stay visible.
+  const hasOneFilter = operation === 'insert' && !props.hadCheck && props.check.trim() === '';
   return (
     <>
       <div>
         <Text size="sm" fw={500}>
-          {operation === 'insert' ? 'New documents' : 'Existing documents (using)'}
+          {hasOneFilter ? 'New documents' : 'Existing documents (using)'}
         </Text>
         <Text size="xs" c="dimmed" mb={4}>
           For example, <code>{props.example}</code>; {'{}'} matches all documents. You can use the
-          variables $auth.uid, $auth.email, $auth.role, $auth.claims.app_metadata.… and $now.
+          variables $auth.uid, $auth.email, $auth.role, $auth.claims.app_metadata.… and $now, and a
+          SQL condition as <code>{'{"$sql":"…"}'}</code>.
         </Text>
         <JsonEditor label="Documents" value={props.using} onChange={props.setUsing} />
       </div>
-      {props.writes && operation !== 'insert' && (
+      {props.writes && !hasOneFilter && (
         <div>
           <Text size="sm" fw={500}>
             Documents after the change (check)

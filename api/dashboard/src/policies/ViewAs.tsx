@@ -109,6 +109,7 @@ export function ViewAs({ collection }: { collection: string }) {
             ) : (
               'Policies do not hide any documents.'
             )}{' '}
+            Field policies are not applied here.{' '}
             <PageLink
               to="/documents/$collection"
               params={{ collection }}

@@ -89,6 +89,11 @@ export const dropPolicy = (collection: string, name: string) =>
 export const tryPolicies = (wanted: JsonObject) =>
   exchange<Trial>('POST', '/admin/policies/test', wanted);
 
+const hasPredicate = (filter: Json): boolean =>
+  Array.isArray(filter)
+    ? filter.some(hasPredicate)
+    : isObject(filter) && ('$sql' in filter || Object.values(filter).some(hasPredicate));
+
 /** The filter that policies add for this caller: null for none, false if nothing can be read. */
 export async function readableBy(
   collection: string,
@@ -98,6 +103,11 @@ export async function readableBy(
   const { policy = null } = await exchange<{ policy?: JsonObject | false }>('POST', from, {
     caller,
   });
+  // Queries cannot use predicates, and omitting one would show too many documents.
+  if (hasPredicate(policy))
+    throw new Error(
+      'A policy of this user has a SQL predicate. Use “Run as user” in the SQL editor instead.',
+    );
   return policy;
 }
 
@@ -121,6 +131,7 @@ export function rightOf(all: Policy[], role: string, operation: Operation): Righ
   const bound = all.filter(
     (policy) =>
       policy.enabled &&
+      !policy.fields &&
       [operation, 'all'].includes(policy.operation) &&
       policy.roles.some((one) => own.includes(one)),
   );

@@ -144,6 +144,8 @@ function which(filter: JsonObject | undefined): string {
   if (rule?.kind === 'own') return `documents whose ${rule.field} is their user ID`;
   if (rule?.kind === 'team')
     return `documents whose ${rule.field} matches their ${rule.team} in ${rule.members}`;
+  if (typeof filter.$sql === 'string' && Object.keys(filter).length === 1)
+    return `documents that meet the SQL condition ${filter.$sql}`;
   return `documents that match ${stringify(filter)}`;
 }
 
@@ -151,7 +153,9 @@ function which(filter: JsonObject | undefined): string {
 export function sentence(policy: Omit<Policy, 'name'>): string {
   const { operation, roles, using, check, kind, fields } = policy;
   if (fields) return `Fields for ${roles.join(', ')} (${operation}): ${fields.join(', ')}`;
-  const about = which(using ?? check);
+  // Only `check` decides an insert; for the user's own documents, `using` says the same.
+  const isByCheck = operation === 'insert' && scopeOf(policy).kind !== 'own';
+  const about = which(isByCheck ? (check ?? using) : (using ?? check));
   return kind === 'restrictive'
     ? `${who(roles)} can ${VERBS[operation]} only ${about}, regardless of other policies.`
     : `${who(roles)} can ${VERBS[operation]} ${about}.`;

@@ -202,3 +202,79 @@ test('a viewer sees definitions without their literals, and no editor', async ({
     await ask('DELETE', `/auth/v1/admin/users/${id}`);
   }
 });
+
+test('a query is explained, and runs as a user until that is turned off', async ({
+  signedIn: page,
+}) => {
+  await runSql(`${SCHEMA}
+    alter table gigs enable row level security;
+    create policy large on gigs for select using (seats > 50);
+    insert into gigs (title, seats) values ('arena', 100), ('cellar', 5)`);
+  await page.goto(`${pages()}/sql`);
+  await run(page, 'select title from gigs order by title');
+  const titles = page.getByRole('region', { name: 'SELECT' }).getByRole('cell');
+  await expect(titles).toHaveText(['arena', 'cellar']);
+
+  await page.getByRole('button', { name: 'Run as user' }).click();
+  const banner = page.getByRole('group', { name: 'Run as user' });
+  await expect(banner).toContainText('Running as an anonymous caller');
+  await page.getByRole('button', { name: 'Run', exact: true }).click();
+  await expect(titles).toHaveText(['arena']);
+  expect((await new AxeBuilder({ page }).analyze()).violations).toEqual([]);
+  await run(page, 'delete from gigs');
+  await expect(page.getByRole('alert').filter({ hasText: '25006' })).toContainText('cannot write');
+  expect(await countGigs()).toBe(2);
+  await banner.getByRole('button', { name: 'Back to admin' }).click();
+
+  await run(page, 'select title from gigs where seats = 5');
+  await expect(titles).toHaveText(['cellar']);
+  await page.getByRole('button', { name: 'Explain' }).click();
+  await expect(page.getByRole('region', { name: 'EXPLAIN' })).toContainText('full scan');
+});
+
+test('views are listed and completed', async ({ signedIn: page }) => {
+  await runSql(`${SCHEMA} create view posters as select title as headline from gigs`);
+  try {
+    await page.goto(`${pages()}/sql`);
+    await page.getByRole('tab', { name: 'Tables' }).click();
+    await page.getByRole('link', { name: /^posters/ }).click();
+    await expect(editor(page)).toContainText('select * from posters');
+    await editor(page).press('ControlOrMeta+a');
+    await editor(page).pressSequentially('select * from posters where head');
+    await expect(page.getByRole('option', { name: /^headline/ })).toBeVisible();
+  } finally {
+    await runSql('drop view posters');
+  }
+});
+
+test('field policies and SQL predicates survive editing', async ({ signedIn: page }) => {
+  const path = '/admin/collections/flyers';
+  await ask('POST', '/admin/collections', { name: 'flyers' });
+  try {
+    for (const policy of [
+      { name: 'columns', operation: 'select', fields: ['title'] },
+      { name: 'rows', operation: 'select', using: { $sql: 'auth.uid() is not null' } },
+    ])
+      await ask('POST', `${path}/policies`, policy);
+    const listPolicies = async () => (await (await ask('GET', `${path}/policies`)).json()).items;
+    const before = await listPolicies();
+    expect(before).toHaveLength(2);
+    await page.goto(`${pages()}/collections/flyers?tab=policies`);
+    const dialog = page.getByRole('dialog');
+    const edit = (index: number) =>
+      page.getByRole('button', { name: 'Edit', exact: true }).nth(index).click();
+    for (const index of [0, 1]) {
+      await edit(index);
+      await dialog.getByRole('button', { name: 'Save' }).click();
+      await expect(dialog).toBeHidden();
+    }
+    await edit(0);
+    await dialog.getByLabel('Allowed fields').first().press('Backspace');
+    await page.keyboard.press('Tab');
+    await dialog.getByRole('button', { name: 'Save' }).click();
+    await expect(dialog).toContainText('at least one field');
+    expect(await listPolicies()).toEqual(before);
+  } finally {
+    await ask('DELETE', path);
+  }
+});

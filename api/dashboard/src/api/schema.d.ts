@@ -7192,6 +7192,7 @@ export interface components {
             /** @description The tables that SQL created. Other collections are schemaless tables, and are not listed. */
             tables: components["schemas"]["SqlTableDescription"][];
             triggers: components["schemas"]["SqlTriggerDescription"][];
+            views: components["schemas"]["SqlViewDescription"][];
         };
         /** @description An enum type. */
         SqlEnumDescription: {
@@ -7278,6 +7279,11 @@ export interface components {
         };
         /** @description A SQL script to run. */
         SqlScript: {
+            /**
+             * @description Run with the rights of this caller: a user ID, an email address, or `anon`. Implies
+             *     `read_only`. Admins cannot be chosen.
+             */
+            as_user?: string | null;
             /** @description If true, parse the script and plan its definitions without running anything. */
             dry_run?: boolean;
             /** @description If true, reject a script that contains a definition or can write. */
@@ -7343,6 +7349,28 @@ export interface components {
             /** @description The `CREATE TRIGGER` statement. */
             source: string;
             table: string;
+        };
+        /** @description A column of a view. */
+        SqlViewColumnDescription: {
+            name: string;
+            /** @description The collection, if the column is an unchanged copy of one of a table. */
+            source_collection?: string | null;
+            /** @description The name of that column. */
+            source_column?: string | null;
+            type: string;
+        };
+        /** @description A view. */
+        SqlViewDescription: {
+            /** @description Empty if the view does not compile. */
+            columns: components["schemas"]["SqlViewColumnDescription"][];
+            /** @description The roles that can read it. `public` is every role. */
+            grantees: string[];
+            /** @description Whether it has `security_invoker`, so that the caller's policies apply. */
+            is_invoker: boolean;
+            name: string;
+            /** @description The query that defines it. */
+            query: string;
+            schema: string;
         };
         /** @description A column of a result. */
         SqlTypedName: {

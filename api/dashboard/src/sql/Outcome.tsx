@@ -24,7 +24,7 @@ export function markError(outcome: RunOutcome | undefined): ErrorMark | undefine
   if (!line) return undefined;
   const { text, from: start, sql } = outcome.script;
   const { from, to } = locateToken(sql, line, column ?? 1);
-  return { text, from: start + from, to: start + to, message };
+  return { text, from: Math.max(start + from, 0), to: Math.max(start + to, 0), message };
 }
 
 /** The notices of a script, and the result of each statement. */
@@ -64,6 +64,7 @@ export function ScriptError(props: {
   error: unknown;
   mayHaveWritten: boolean;
   isLocked: boolean;
+  isAsUser: boolean;
   mark: ErrorMark | undefined;
   /** Absent once the text has changed. */
   onLocate: (() => void) | undefined;
@@ -101,7 +102,10 @@ export function ScriptError(props: {
         <Text size="sm">{failure.message}</Text>
         {failure.detail && <Text size="sm">Detail: {failure.detail}</Text>}
         {failure.hint && <Text size="sm">Hint: {failure.hint}</Text>}
-        {props.isLocked && isWriteRefusal(error) && (
+        {props.isAsUser && isWriteRefusal(error) && (
+          <Text size="sm">A script that runs as a user cannot write.</Text>
+        )}
+        {props.isLocked && !props.isAsUser && isWriteRefusal(error) && (
           <Text size="sm">Read-only mode is on. Select the lock in the header to turn it off.</Text>
         )}
         {committed > 0 && (

@@ -1,6 +1,6 @@
 import type { EditorView } from '@codemirror/view';
 import { Button, Group, Kbd, Stack, Text, Title } from '@mantine/core';
-import { IconDeviceFloppy, IconPlayerPlay } from '@tabler/icons-react';
+import { IconDeviceFloppy, IconPlayerPlay, IconRoute, IconUser } from '@tabler/icons-react';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useNavigate } from '@tanstack/react-router';
 import { useEffect, useMemo, useState } from 'react';
@@ -12,6 +12,7 @@ import { done } from '../ui/notify';
 import { ConfirmWrite } from './ConfirmWrite';
 import { buildCompletions } from './language';
 import { markError, ScriptError, ScriptOutput } from './Outcome';
+import { describeUser, RunAsUser } from './RunAsUser';
 import { SaveScript } from './SaveScript';
 import { ScriptInput } from './ScriptInput';
 import { savedScripts, saveScript } from './saved';
@@ -20,8 +21,16 @@ import type { OpenScript } from './useOpenScript';
 import { useScriptRun } from './useScriptRun';
 import { useTables } from './useTables';
 
+const EXPLAIN = 'explain analyze\n';
+
 /** One script: its text, its controls and the outcome of its last run. */
-export function ScriptPane({ script }: { script: OpenScript }) {
+export function ScriptPane(props: {
+  script: OpenScript;
+  /** The text of the user picker, if scripts run as a user. */
+  user: string | undefined;
+  onUser: (to: string | undefined) => void;
+}) {
+  const { script, user, onUser } = props;
   const client = useQueryClient();
   const navigate = useNavigate();
   const canWrite = useEditable('sql');
@@ -43,12 +52,15 @@ export function ScriptPane({ script }: { script: OpenScript }) {
   const mark = useMemo(() => markError(outcome), [outcome]);
   const isEmpty = text.trim() === '';
 
-  function runSelection() {
+  function runSelection(isExplained = false) {
     if (!view) return;
     const { doc, selection } = view.state;
     const { from, to } = selection.main.empty ? { from: 0, to: doc.length } : selection.main;
     const sql = doc.sliceString(from, to);
-    if (sql.trim() !== '') void run({ text: doc.toString(), from, sql });
+    if (sql.trim() === '') return;
+    const prefix = isExplained && !/^\s*explain\b/i.test(sql) ? EXPLAIN : '';
+    const asUser = user === undefined ? undefined : user.trim() || 'anon';
+    void run({ text: doc.toString(), from: from - prefix.length, sql: prefix + sql, asUser });
   }
 
   function locateError() {
@@ -97,16 +109,35 @@ export function ScriptPane({ script }: { script: OpenScript }) {
           )}
           <Button
             size="xs"
+            variant={user === undefined ? 'default' : 'light'}
+            leftSection={<IconUser size={14} />}
+            aria-pressed={user !== undefined}
+            onClick={() => onUser(user === undefined ? '' : undefined)}
+          >
+            Run as user
+          </Button>
+          <Button
+            size="xs"
+            variant="default"
+            leftSection={<IconRoute size={14} />}
+            disabled={isEmpty || isRunning}
+            onClick={() => runSelection(true)}
+          >
+            Explain
+          </Button>
+          <Button
+            size="xs"
             leftSection={<IconPlayerPlay size={14} />}
             loading={isRunning}
             disabled={isEmpty}
             aria-keyshortcuts="Control+Enter Meta+Enter"
-            onClick={runSelection}
+            onClick={() => runSelection()}
           >
             {hasSelection ? 'Run selection' : 'Run'}
           </Button>
         </Group>
       </Group>
+      {user !== undefined && <RunAsUser value={user} onChange={onUser} />}
       <DraftNotice draft={draft} />
       <ScriptInput
         value={text}
@@ -119,7 +150,7 @@ export function ScriptPane({ script }: { script: OpenScript }) {
         }}
         onChange={(to) => to !== text && draft.change(to)}
         onSelect={setHasSelection}
-        onRun={runSelection}
+        onRun={() => runSelection()}
         onSave={() => setSaving(canWrite && !isEmpty)}
       />
       <Text size="xs" c="dimmed" role="status" component="div">
@@ -128,12 +159,14 @@ export function ScriptPane({ script }: { script: OpenScript }) {
           <>
             Ran {plural(outcome.response.results.length, 'statement')} in{' '}
             {duration(outcome.elapsedMs)}
+            {outcome.script.asUser && ` as ${describeUser(outcome.script.asUser)}`}
           </>
         )}
         {!isRunning && !outcome && (
           <>
             <Kbd size="xs">Ctrl</Kbd> <Kbd size="xs">Enter</Kbd> runs the script or the selection.{' '}
-            {canWrite ? 'Writes ask for confirmation.' : 'Read-only mode is on.'}
+            {user === undefined &&
+              (canWrite ? 'Writes ask for confirmation.' : 'Read-only mode is on.')}
           </>
         )}
       </Text>
@@ -145,6 +178,7 @@ export function ScriptPane({ script }: { script: OpenScript }) {
             error={outcome.error}
             mayHaveWritten={outcome.mayHaveWritten}
             isLocked={!canWrite}
+            isAsUser={outcome.script.asUser !== undefined}
             mark={mark}
             onLocate={mark?.text === text ? locateError : undefined}
           />

@@ -1,6 +1,7 @@
 import { ActionIcon, Button, Group, NavLink, Tabs, Text } from '@mantine/core';
 import {
   IconAlertTriangle,
+  IconEye,
   IconFileCode,
   IconPencil,
   IconTable,
@@ -150,12 +151,13 @@ function HistoryList() {
 }
 
 function TableList() {
-  return useTables('').map(({ schema, name, collection = `${schema}.${name}` }) => (
+  return useTables('').map(({ schema, name, isView, collection = `${schema}.${name}` }) => (
     <ScriptLink
       key={collection}
       search={{ table: collection }}
       label={schema === 'public' ? name : `${schema}.${name}`}
-      icon={<IconTable size={14} />}
+      icon={isView ? <IconEye size={14} /> : <IconTable size={14} />}
+      {...(isView ? { description: 'View' } : {})}
     />
   ));
 }

@@ -1,5 +1,6 @@
 import { Loader, Stack, Tabs, Title } from '@mantine/core';
 import { getRouteApi } from '@tanstack/react-router';
+import { useState } from 'react';
 import { useAccess } from '../api/account';
 import { Failure } from '../ui/Failure';
 import { Definitions } from './Definitions';
@@ -59,13 +60,15 @@ export function SqlPage() {
 
 function Workspace() {
   const script = useOpenScript();
+  // Kept here, so that opening another script does not restore the admin's rights.
+  const [user, setUser] = useState<string>();
   return (
     <div className={classes.workspace}>
       {script === undefined && <Loader size="sm" />}
       {script instanceof Error ? (
         <Failure error={script} title="Could not open the script" />
       ) : (
-        script && <ScriptPane key={script.id} script={script} />
+        script && <ScriptPane key={script.id} script={script} user={user} onUser={setUser} />
       )}
       <Sidebar />
     </div>

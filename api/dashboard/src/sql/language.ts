@@ -21,8 +21,9 @@ import { FUNCTIONS, KEYWORDS, TYPES } from './vocabulary';
 export interface KnownTable {
   schema: string;
   name: string;
-  /** Absent for `auth.users` and `storage.objects`. */
+  /** Absent for views, `auth.users` and `storage.objects`. */
   collection?: string;
+  isView?: boolean;
   columns: { name: string; type?: string }[];
 }
 

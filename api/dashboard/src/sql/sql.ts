@@ -36,8 +36,10 @@ export const retryRequest = (id: string) => write('POST', `${FAILURES_PATH}/${st
 export const discardRequests = () => exchange('DELETE', FAILURES_PATH);
 
 /** Runs a script that cannot write. See `isWriteRefusal` for one that can. */
-export const runReadOnly = (sql: string) =>
-  patiently(() => exchange<ScriptResults>('POST', PATH, { sql, read_only: true }));
+export function runReadOnly(sql: string, asUser?: string) {
+  const body = { sql, read_only: true, ...(asUser === undefined ? {} : { as_user: asUser }) };
+  return patiently(() => exchange<ScriptResults>('POST', PATH, body));
+}
 
 /** Parses a script and plans its definitions without running it. */
 export const runDry = (sql: string) =>

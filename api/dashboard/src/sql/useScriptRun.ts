@@ -8,9 +8,11 @@ import { isWriteRefusal, runDry, runReadOnly, runWriting, type ScriptResults } f
 export interface ScriptSelection {
   /** The editor's whole text. */
   text: string;
-  /** The offset of `sql` in `text`. */
+  /** The offset of `sql` in `text`. Words that the editor prepends lie before the selection. */
   from: number;
   sql: string;
+  /** The user whose rights apply, or `anon`. Such a script cannot write. */
+  asUser: string | undefined;
 }
 
 export type RunOutcome = {
@@ -63,9 +65,9 @@ export function useScriptRun(canWrite: boolean) {
   const run = (script: ScriptSelection) =>
     execute(script, false, async () => {
       try {
-        return await runReadOnly(script.sql);
+        return await runReadOnly(script.sql, script.asUser);
       } catch (error) {
-        if (!canWrite || !isWriteRefusal(error)) throw error;
+        if (!canWrite || script.asUser !== undefined || !isWriteRefusal(error)) throw error;
         setPending({ script, plan: await runDry(script.sql) });
         return undefined;
       }

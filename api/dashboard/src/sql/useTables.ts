@@ -15,9 +15,9 @@ const SAMPLED_COLLECTIONS_MAX = 8;
 const listSampledFields = (samples: { data: JsonObject[] | undefined }[]): string[][] =>
   samples.map(({ data = [] }) => [...new Set(data.flatMap(Object.keys))]);
 
-/** Every table. A schemaless one that `script` names also gets the fields of its documents. */
+/** Every table and view. A schemaless table that `script` names gets its documents' fields. */
 export function useTables(script: string): KnownTable[] {
-  const defined = useQuery(definitions).data?.tables;
+  const { tables: defined, views } = useQuery(definitions).data ?? {};
   const all = useQuery(collections).data;
   const words = useMemo(() => listWords(script), [script]);
   const sampled = (all ?? [])
@@ -37,11 +37,14 @@ export function useTables(script: string): KnownTable[] {
       const columns = [...new Set([id_name ?? 'id', ...names])].map((name) => ({ name }));
       return { schema: 'public', name, collection: name, columns };
     });
-    const own = [...(defined ?? []), ...schemaless].sort((a, b) => a.name.localeCompare(b.name));
+    const viewed = (views ?? []).map((view) => ({ ...view, isView: true }));
+    const own = [...(defined ?? []), ...viewed, ...schemaless].sort((a, b) =>
+      a.name.localeCompare(b.name),
+    );
     const system = SYSTEM_TABLES.map(({ columns, ...table }) => ({
       ...table,
       columns: columns.map((name) => ({ name })),
     }));
     return [...own, ...system];
-  }, [defined, all, fields, sampledNames]);
+  }, [defined, views, all, fields, sampledNames]);
 }

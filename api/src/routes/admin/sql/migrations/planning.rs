@@ -125,6 +125,7 @@ impl<'a> SimulatedCluster<'a> {
             now_micros: state.now_ms().cast_signed() * 1_000,
             seed: rand::random(),
             buckets: buckets.collect(),
+            written_tables: BTreeSet::new(),
             sampler: Some(super::samples::create_sampler(state, caller, view)),
         };
         let inputs = MigrationInputs { populated, uncertain: BTreeSet::new(), blocks };

@@ -56,6 +56,7 @@ pub fn service(state: ApiState) -> ApiService {
             .chain(functions::outbox_jobs())
             .chain(alerts::outbox_jobs())
             .chain(storage::outbox_jobs())
+            .chain(aerodb_api_realtime::outbox_jobs())
             .collect(),
     );
     let service = service_with_fast_path(routes(&state), state.clone());

@@ -40,6 +40,11 @@ pub const USERS: SystemCollection = SystemCollection {
     history_seconds: 3_600,
 };
 
+/// Password hashes and MFA factors by user ID. They are kept apart from users, so that no response
+/// can contain them.
+pub const USER_SECRETS: SystemCollection =
+    SystemCollection { name: "_user_secrets", indexes: &[], history_seconds: 0 };
+
 /// Where a user is signed in: a document for each time, until the user signs out or has not been
 /// there for long.
 pub const SESSIONS: SystemCollection = SystemCollection {

@@ -40,6 +40,7 @@ pub mod prepare;
 pub mod projection;
 mod ranges;
 mod scan_threads;
+pub mod schedule;
 pub mod schema;
 mod shared_folder;
 pub mod snapshots;

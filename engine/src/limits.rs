@@ -57,9 +57,10 @@ pub struct Limits {
     pub collections_max: usize,
     /// Indexes of a collection.
     pub indexes_max: usize,
-    /// References that a collection has, and that lead to one: every delete there asks each of
-    /// them.
+    /// References that a collection has.
     pub references_max: usize,
+    /// References to one collection. Every delete there checks each of them.
+    pub referrers_max: usize,
     /// Ids and index entries that one command looks up for references: what is decided holds up all
     /// that comes behind.
     pub reference_lookups_max: usize,
@@ -127,6 +128,7 @@ impl Default for Limits {
             collections_max: 1_000,
             indexes_max: 64,
             references_max: 32,
+            referrers_max: 512,
             reference_lookups_max: 20_000,
             idempotency_bytes_max: 256 << 20,
             idempotency_ms: 24 * 3_600 * 1_000,

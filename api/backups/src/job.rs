@@ -5,9 +5,9 @@ use aerodb_backup_target::BackupName;
 use aerodb_engine::StateView;
 use aerodb_engine::order::SortOrder;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
+use aerodb_engine::schedule::CronSchedule;
 use aerodb_engine::view::ListQuery;
 use aerodb_proto::precondition::Kind as Condition;
-use aerodb_wasm::CronSchedule;
 use serde::{Deserialize, Serialize};
 
 use aerodb_api_core::access::TypedCollection;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aerodb_wasm::CronSchedule;
+use aerodb_engine::schedule::CronSchedule;
 use prometheus::{Gauge, IntGauge, Registry};
 
 use super::job::{BackupJob, find_cleanup_error, missed};

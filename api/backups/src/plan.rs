@@ -3,8 +3,8 @@
 use aerodb_backup_target::{BackupPlace, BackupTarget, Error, ObjectSealer, TargetSettings};
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
+use aerodb_engine::schedule::CronSchedule;
 use aerodb_proto::precondition::Kind as Condition;
-use aerodb_wasm::CronSchedule;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

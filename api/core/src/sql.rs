@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aerodb_engine::sql::{SqlReadContext, SqlSchema};
+use aerodb_engine::sql::{SqlInspection, SqlReadContext, SqlReadOutcome, SqlSchema};
 use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
 use serde_json::Value;
@@ -31,6 +31,8 @@ pub struct SqlRequest {
     pub skips_triggers: bool,
     /// The action, target and detail of an audit entry that is committed with the writes.
     pub audit: Option<(&'static str, String, Value)>,
+    /// If it is active, SQL that can write is refused in every mode.
+    pub inspection: SqlInspection,
 }
 
 /// Whether a request accepts SQL that can write.
@@ -62,6 +64,7 @@ impl SqlRequest {
             idempotency: None,
             skips_triggers: false,
             audit: None,
+            inspection: SqlInspection::default(),
         }
     }
 }
@@ -78,6 +81,9 @@ pub async fn run_sql(
     if request.freshness.as_of.is_some() {
         let message = "SQL reads only current data; remove the header";
         return Err(Problem::header("Aerodb-As-Of", message));
+    }
+    if request.inspection.is_active() {
+        request.mode = SqlMode::ReadOnly;
     }
     if let Some(call) = &request.sql.call {
         caller.meter().count_rpc(&call.name)?;
@@ -96,7 +102,7 @@ pub async fn run_sql(
         age: request.freshness.shows_age().then_some(age),
     };
     let (sql, budgets) = (Arc::new(std::mem::take(&mut request.sql)), state.front().budgets());
-    while let Some(results) = run_on_view(state, caller, &view, &sql).await? {
+    while let Some(results) = run_on_view(state, caller, &view, &sql, &request.inspection).await? {
         let bytes = results.results.iter().map(|result| result.json.len()).sum();
         // A large result is computed again if it has to wait for a build slot.
         if let Some(results) = budgets.admit_read(results, bytes).await? {
@@ -116,9 +122,10 @@ async fn run_on_view(
     caller: &Caller,
     view: &Arc<StateView>,
     sql: &Arc<proto::RunSql>,
+    inspection: &SqlInspection,
 ) -> Result<Option<proto::SqlResults>, Problem> {
     let (who, now_ms, revision) = (caller.who(view)?, state.now_ms(), view.revision());
-    let (view, sql) = (view.clone(), sql.clone());
+    let (view, sql, inspection) = (view.clone(), sql.clone(), inspection.clone());
     let run = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
         // Inferring this parses the statements, so it belongs on the query thread too. SQL that
         // does not parse is run, which reports the error with the position of its statement.
@@ -126,13 +133,18 @@ async fn run_on_view(
             return Ok(None);
         }
         let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
-        view.run_sql(&sql, &context).map(Some)
+        view.inspect_sql(&sql, &context, &inspection).map(Some)
     };
     let Some(outcome) = state.blocking_of(Some(caller), run).await? else { return Ok(None) };
+    note_audited_reads(state, caller, &outcome);
+    outcome.result.map(Some).map_err(|refusal| refusal_problem(refusal, revision))
+}
+
+/// Records the reads of collections whose reads are audited.
+pub fn note_audited_reads(state: &ApiState, caller: &Caller, outcome: &SqlReadOutcome) {
     for reader in outcome.audited.iter().filter_map(|read| AuditedReader::of(caller, read)) {
         reader.note_sql(state);
     }
-    outcome.result.map(Some).map_err(|refusal| refusal_problem(refusal, revision))
 }
 
 async fn submit_to_leader(

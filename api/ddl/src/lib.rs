@@ -3,8 +3,8 @@
 //!
 //! `aerodb move` uses [`read_schema`] and [`plan_project`], which accept any dump and report what
 //! is lost. The server uses [`plan_statements`] and [`plan_files`], which run the same translation
-//! and refuse whatever would be lost. [`plan_adoption`] selects the part of a dump that the server
-//! accepts.
+//! and refuse whatever would be lost. [`plan_adoption`] selects the statements of a dump that the
+//! server accepts.
 
 mod definitions;
 mod plan;
@@ -13,18 +13,18 @@ mod tables;
 mod targets;
 
 pub use definitions::{
-    AdoptionPlan, CollectionColumn, ColumnKind, collection_columns, document_id, plan_adoption,
-    plan_project, read_schema,
+    AdoptionPlan, CollectionColumn, ColumnKind, IdCounter, KeyCheck, collection_columns,
+    document_id, plan_adoption, plan_project, read_schema,
 };
 pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+pub use server::{
+    BlockContext, MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer,
+    RowSampler, RowSelection, StepAction, TemporaryColumn, list_write_targets, plan_migration,
+};
 pub use server::{
     CollectionChange, CreatedObjects, DefinitionError, DefinitionPlan, ScriptStatement, SqlFile,
     StatementKind, StoredCatalog, StoredCollection, classify_script, list_early_restrictions,
     plan_files, plan_statements, render_definitions_file, render_table_file, translate_stored,
-};
-pub use server::{
-    MigrationBucket, MigrationStep, MigrationSteps, PlanReviewer, RowSelection, StepAction,
-    TemporaryColumn, list_write_targets, plan_migration,
 };
 pub use tables::SourceView;
 pub use tables::{

@@ -17,7 +17,7 @@
 //!   credentials from logs
 //! - `webhooks`: URLs as trigger targets; `webhook_requests`: signed requests;
 //!   `webhook_deliveries`: delivery history and test deliveries
-//! - `sql_requests`: HTTP requests that SQL has queued
+//! - `sql_requests`: HTTP requests that SQL has queued; `cron_jobs`: scheduled SQL
 
 // This crate stands outside of what replicas decide: it reads the clock and draws ids.
 #![allow(clippy::disallowed_methods)]
@@ -28,6 +28,7 @@ mod change_triggers;
 mod changes;
 mod content;
 mod credentials;
+mod cron_jobs;
 mod deploy;
 mod drafts;
 mod events;

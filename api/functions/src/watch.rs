@@ -8,9 +8,9 @@ use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::schedule::CronSchedule;
 use aerodb_engine::view::TRIGGER_POSITIONS;
 use aerodb_proto::precondition::Kind as Condition;
-use aerodb_wasm::CronSchedule;
 use serde_json::json;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
@@ -47,6 +47,9 @@ async fn look_after(state: ApiState) {
             Err(problem) => {
                 tracing::debug!(code = problem.code().name(), "failed to process triggers")
             }
+        }
+        if let Err(problem) = super::cron_jobs::run_due_jobs(&state).await {
+            tracing::debug!(code = problem.code().name(), "failed to run a scheduled SQL job");
         }
         sleep(LOOK).await;
     }

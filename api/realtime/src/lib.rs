@@ -39,6 +39,11 @@ use connections::ConnectionRegistry;
 use hub::ChannelHub;
 pub use project::TopicsProject;
 
+/// The outbox jobs that this service runs.
+pub fn outbox_jobs() -> [(&'static str, aerodb_api_core::outbox::JobHandler); 1] {
+    [(aerodb_engine::decide::SQL_BROADCAST_JOB, hub::sql_broadcasts::deliver_message)]
+}
+
 /// The routes that apps call.
 pub fn routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(broadcast::messages)).routes(routes!(broadcast::event))

@@ -351,7 +351,7 @@ async fn push_refuses_clashing_rpc_names_and_reports_differences() {
         assert!(refused.to_string().contains(expected), "{refused}");
     }
     let pushed = push(&api, "", json!({ "files": both, "sql": true })).await.json();
-    assert!(pushed["warnings"].to_string().contains("ON UPDATE CASCADE on notes(up)"), "{pushed}");
+    assert!(pushed["warnings"].to_string().contains("disabled on table notes"), "{pushed}");
     api.end().await;
 }
 

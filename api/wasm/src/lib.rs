@@ -3,7 +3,6 @@
 //!
 //! - [`FunctionRuntime`] compiles a component once and caches the result on disk.
 //! - [`LoadedFunction::run`] handles one request within [`Limits`].
-//! - [`CronSchedule`] computes when a scheduled function is due.
 //! - [`RequestSender`] sends a function's outgoing requests. Guests have no socket or file access.
 //!
 //! Guests run on dedicated threads at a lower priority than the rest of the process, and yield to
@@ -26,7 +25,6 @@ mod output;
 mod progress;
 mod request_body;
 mod runtime;
-mod schedule;
 mod system;
 
 pub use artifacts::Compiler;
@@ -36,6 +34,5 @@ pub use compile::{InvalidComponent, compile_file, precompile};
 pub use host::RequestSender;
 pub use output::{LineSink, StandardStream};
 pub use runtime::{FunctionRuntime, LoadError, Options};
-pub use schedule::{CronSchedule, InvalidSchedule};
 /// Why an outgoing request failed, as a function sees it.
 pub use wasmtime_wasi_http::Error as SendError;

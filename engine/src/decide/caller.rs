@@ -38,6 +38,7 @@ pub(super) fn check(
     let by_service = command.caller.is_none()
         && match &command.op {
             Some(Op::System(_) | Op::NoteBackup(_)) => true,
+            Some(Op::RunSql(_)) => command.cron_run.is_some(),
             Some(Op::ChangeSettings(change)) => is_index_upkeep(change),
             _ => false,
         };

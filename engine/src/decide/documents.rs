@@ -713,7 +713,7 @@ impl OverlayWriter<'_> {
         &mut self,
         mut result: outcome::Result,
     ) -> Result<OperationDecision, DecideError> {
-        self.fire_after_triggers()?;
+        self.fire_after_triggers().map_err(|stop| self.prefer_unique_violation(stop))?;
         if let outcome::Result::Documents(written) = &mut result
             && self.overlay.sql.native.has_run
         {

@@ -67,7 +67,7 @@ pub use numbers::{NUMBER_MAX, is_made_up, read_last_id, take_ids, take_ids_befor
 use overlay::Overlay;
 pub use preview::{preview_insert, preview_update};
 pub use sessions::CommandNumber;
-pub use sql::{SQL_HTTP_JOB, SQL_OUTBOX};
+pub use sql::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub use sql_definitions::detach_copy;
 pub(crate) use times::CLOCK_FALL_MS_MIN;
 use work_shares::WorkShares;
@@ -322,7 +322,7 @@ impl Decider {
                 backup_documents::restore_documents(&mut writer, restore)?
             }
             Op::PurgeCollection(id) => snapshots::purge(&mut writer, *id)?,
-            Op::RunSql(run) => sql::run(&mut writer, run, command.audit.as_ref())?,
+            Op::RunSql(run) => sql::run(&mut writer, run, command)?,
         };
         let decision = overlay.sql.add_catalog_effects(decision);
         if matches!(decision, OperationDecision::Change { .. }) {

@@ -50,8 +50,11 @@ pub(super) fn settle(writer: &mut OverlayWriter<'_>) -> Result<(), DecideError> 
     }
     let mut settlement = ReferenceChecks::default();
     let deleted = writer.overlay.staged_deletions();
-    settlement.delete(writer, deleted)?;
-    settlement.check_new_ids(writer)
+    writer.overlay.sql.native.is_cascading = true;
+    let cascaded = settlement.delete(writer, deleted);
+    writer.overlay.sql.native.is_cascading = false;
+    cascaded?;
+    settlement.check_new_ids(writer).map_err(|stop| writer.prefer_unique_violation(stop))
 }
 
 /// Results of one command's reference checks, and its remaining lookups.

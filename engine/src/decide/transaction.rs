@@ -41,7 +41,8 @@ pub(super) fn transact(
         })
     };
     references::settle(writer).map_err(place)?;
-    end_statement(writer, transaction, transaction.operations.len())?;
+    end_statement(writer, transaction, transaction.operations.len())
+        .map_err(|stop| writer.prefer_unique_violation(stop))?;
     for operated in operations.iter_mut().filter(|_| !transaction.is_read_back) {
         as_it_ends(writer, operated)?;
     }

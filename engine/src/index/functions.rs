@@ -5,15 +5,17 @@ use super::CompiledIndex;
 use crate::json::Value;
 
 /// The functions of one field.
-const KEY_FUNCTIONS_MAX: usize = 4;
+const KEY_FUNCTIONS_MAX: usize = 5;
 
 /// A function of a string. Other values are indexed as they are.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyFunction {
     Lower,
     Upper,
     /// Removes spaces from both ends, as SQL's `trim` does.
     Trim,
+    /// Changes no value, but makes null equal to null, as `NULLS NOT DISTINCT` does.
+    Nulls,
 }
 
 /// The path of a field without its functions, and these in the order in which they apply.
@@ -26,6 +28,7 @@ pub(crate) fn split_key_functions(mut path: &str) -> (&str, Vec<KeyFunction>) {
             "lower" => KeyFunction::Lower,
             "upper" => KeyFunction::Upper,
             "trim" => KeyFunction::Trim,
+            "nulls" => KeyFunction::Nulls,
             _ => break,
         };
         functions.insert(0, function);
@@ -45,6 +48,7 @@ pub(super) fn apply_key_functions(functions: &[KeyFunction], value: &Value) -> O
         KeyFunction::Lower => text.to_lowercase(),
         KeyFunction::Upper => text.to_uppercase(),
         KeyFunction::Trim => text.trim_matches(' ').to_owned(),
+        KeyFunction::Nulls => text,
     };
     Some(Value::String(functions.iter().fold(text.to_owned(), apply)))
 }

@@ -318,7 +318,7 @@ impl CompiledIndex {
     }
 
     /// Whether a unique index reserves the values of an entry: null and missing values are not
-    /// compared.
+    /// compared, except in a field with `$nulls`.
     pub(crate) fn claims(&self, values: &[u8]) -> bool {
         let mut rest = values;
         let null = |field: &IndexedField| {
@@ -330,7 +330,7 @@ impl CompiledIndex {
             let starts_with_null = rest.starts_with(&null(field));
             let length = encode::length(rest, field.is_descending()).unwrap_or(rest.len());
             rest = &rest[length..];
-            !starts_with_null
+            !starts_with_null || field.functions.contains(&functions::KeyFunction::Nulls)
         })
     }
 

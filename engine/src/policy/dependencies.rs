@@ -58,8 +58,10 @@ impl PredicateInputs {
             for table in schema.tables() {
                 // A deferred lookup names the collection.
                 let names = [&table.table.definition.name, &table.collection];
+                // A view of a system collection can have an ID of its own.
+                let stored_in = catalog.get(&table.collection).map_or(table.id(), |it| it.id);
                 if !names.iter().any(|name| mentions(&source, name))
-                    || !inputs.collections.insert(table.id())
+                    || !inputs.collections.insert(stored_in)
                 {
                     continue;
                 }

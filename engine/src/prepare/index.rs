@@ -112,7 +112,7 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
     if index.fields.iter().any(|field| has_key_function(&field.path))
         && (!index.unique || index.ttl_seconds.is_some())
     {
-        let problem = "`$lower`, `$upper` and `$trim` require a unique index without `ttl_seconds`";
+        let problem = "functions such as `$lower` require a unique index without `ttl_seconds`";
         return Err(invalid("/fields", problem));
     }
     if index.ttl_seconds.is_some() && index.fields.len() > 1 {

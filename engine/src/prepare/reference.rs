@@ -34,7 +34,10 @@ pub fn references(bytes: &[u8], limits: &Limits) -> Result<Vec<proto::NewReferen
         let place =
             |error: Error| Error { path: format!("/references/{at}{}", error.path), ..error };
         let reference = reference(item).map_err(place)?;
-        if references.iter().any(|other| other.field == reference.field) {
+        let is_same = |other: &proto::NewReference| {
+            other.field == reference.field && other.collection == reference.collection
+        };
+        if references.iter().any(is_same) {
             return Err(place(invalid("/field", format!("duplicate field `{}`", reference.field))));
         }
         // One reference would clear the field that another one protects.
@@ -206,7 +209,7 @@ mod tests {
                 "/references/0/on",
             ),
             (
-                r#"[{"field":"a","collection":"u"},{"field":"a","collection":"v"}]"#,
+                r#"[{"field":"a","collection":"u"},{"field":"a","collection":"u"}]"#,
                 "invalid_reference",
                 "/references/1/field",
             ),

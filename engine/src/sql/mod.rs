@@ -8,6 +8,7 @@ mod cache;
 mod cron_jobs;
 mod errors;
 mod execute;
+mod explain;
 mod field_privileges;
 mod named_types;
 mod narrowing;
@@ -31,10 +32,14 @@ pub(crate) use cache::SchemaCache;
 pub use cron_jobs::{CRON_JOBS, CRON_JOBS_MAX, CRON_RUNS, CronJob, JobSchedule};
 pub use errors::{SQL_ERROR, from_refusal, to_failure, to_refusal};
 pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX, execute};
+pub use explain::{ExplainMode, SqlInspection};
+pub(crate) use explain::{ScanMethod, ScanReport, ScanWork};
 pub(crate) use field_privileges::authorize_fields;
 pub(crate) use narrowing::narrow_conditions;
 pub use random::SqlRandom;
-pub(crate) use scan::{ScanError, ScanSource, can_order, decode_row, scan_page};
+pub(crate) use scan::{
+    ScanError, ScanSource, can_order, decode_row, scan_page, scan_page_observed,
+};
 pub use schema::{DefinitionProblem, SqlSchema};
 pub use tables::{MappedTable, TableKind};
 pub(crate) use user_rows::{read_identities, refuse_operator, write_identities};

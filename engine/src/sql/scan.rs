@@ -11,6 +11,7 @@ use aerodb_sql::{
 use bytes::Bytes;
 
 use super::errors::with_hint;
+use super::explain::ScanMethod;
 use super::narrowing::narrow_conditions;
 use super::scan_plan::{KeyScan, ScanDirection, ScanPlanner};
 use super::tables::{MappedTable, TableKind};
@@ -130,6 +131,18 @@ pub(crate) fn scan_page(
     access: &DocumentAccess,
     meter: &mut SqlMeter,
 ) -> Result<ScanPage, ScanError> {
+    scan_page_observed(source, table, request, access, meter, None)
+}
+
+/// Like [`scan_page`], and stores in `method` how the rows are found, if any are read.
+pub(crate) fn scan_page_observed(
+    source: &dyn ScanSource,
+    table: &MappedTable,
+    request: &ScanRequest<'_>,
+    access: &DocumentAccess,
+    meter: &mut SqlMeter,
+    method: Option<&mut ScanMethod>,
+) -> Result<ScanPage, ScanError> {
     table.check_readable()?;
     let Some(collection) = find_collection(source, table).filter(|_| !access.is_closed()) else {
         return Ok(ScanPage { rows: Vec::new(), next: None });
@@ -148,6 +161,9 @@ pub(crate) fn scan_page(
         filter.conditions.extend(policy.conditions.iter().cloned());
     }
     let plan = ScanPlanner { source, table, collection }.choose(&filter, request.order)?;
+    if let Some(method) = method {
+        *method = ScanMethod::of_keys(&plan);
+    }
     let sort_order = request.order.filter(|_| plan.direction.is_none());
     let stops_early = filter.conditions.is_empty()
         && sort_order.is_none()

@@ -17,11 +17,12 @@ use crate::credential::{AccessOperation, Principal};
 use crate::error::Error;
 use crate::json::{self, Value};
 use crate::kv::KvSnapshot;
-use crate::policy::{DocumentAccess, PolicySide};
+use crate::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::sql::{
     self, MappedTable, NoticeLog, READ_RESULT_BYTES_MAX, SQL_COLLECTION, ScanError, ScanSource,
     SqlRandom, SqlSchema,
 };
+use crate::sql::{ScanMethod, ScanReport, ScanWork, SqlInspection};
 
 /// The request that SQL runs for.
 pub struct SqlReadContext<'a> {
@@ -84,6 +85,23 @@ impl StateView {
         run: &RunSql,
         context: &SqlReadContext<'_>,
     ) -> Result<SqlReadOutcome, QueryError> {
+        self.inspect_sql(run, context, &SqlInspection::default())
+    }
+
+    /// Like [`Self::run_sql`], with an operator's `inspection`. The caller in `context` must be
+    /// allowed to run statements; the assumed caller determines what they can read.
+    ///
+    /// # Errors
+    /// As for [`Self::run_sql`].
+    pub fn inspect_sql(
+        &self,
+        run: &RunSql,
+        context: &SqlReadContext<'_>,
+        inspection: &SqlInspection,
+    ) -> Result<SqlReadOutcome, QueryError> {
+        let requester = context.who;
+        let who = inspection.assumed.as_ref().filter(|_| requester.is_developer());
+        let context = &SqlReadContext { who: who.unwrap_or(requester), ..*context };
         let schema = self.sql_schema();
         let mut host = ReadingHost {
             view: self,
@@ -97,11 +115,15 @@ impl StateView {
             audited: BTreeMap::new(),
             notices: NoticeLog::default(),
             failure: None,
+            report: inspection.explain.map(ScanReport::new),
         };
         // Without an allowance the interpreter would report a limit instead of `25006`.
         let limits = SqlLimits { written_rows_max: 1, ..SqlLimits::READING };
-        let output =
-            sql::execute(schema, &mut host, run, context.who, limits, READ_RESULT_BYTES_MAX);
+        let mut output =
+            sql::execute(schema, &mut host, run, requester, limits, READ_RESULT_BYTES_MAX);
+        if let Some(report) = host.report.take() {
+            output = report.replace_results(output);
+        }
         if output.result.as_ref().is_err_and(|error| error.kind == ErrorKind::Host) {
             return Err(host.failure.unwrap_or(QueryError::OutOfTime { page_items: 0 }));
         }
@@ -161,6 +183,8 @@ struct ReadingHost<'a> {
     notices: NoticeLog,
     /// The cause of an error of the kind [`ErrorKind::Host`].
     failure: Option<QueryError>,
+    /// The scans so far, for `EXPLAIN`.
+    report: Option<ScanReport>,
 }
 
 impl ReadingHost<'_> {
@@ -168,6 +192,13 @@ impl ReadingHost<'_> {
         let error = SqlError::new("58000", cause.to_string()).with_kind(ErrorKind::Host);
         self.failure = Some(cause);
         error
+    }
+
+    /// Adds a page to the report of `EXPLAIN`.
+    fn record_page(&mut self, table: &MappedTable, method: ScanMethod, work: ScanWork) {
+        if let Some(report) = &mut self.report {
+            report.record_page(table, method, work);
+        }
     }
 
     fn find_access(
@@ -186,7 +217,9 @@ impl ReadingHost<'_> {
         if let Some(access) = self.policies.get(&key) {
             return Ok(access.clone());
         }
-        let access = view.access(collection, who, operation, PolicySide::Before, *now_ms);
+        sql::check_privilege(&view.catalog, &table.collection, who, operation)?;
+        let (path, checked) = (AccessPath::of(table), (operation, PolicySide::Before));
+        let access = view.resolve_access(path, collection, who, checked, *now_ms);
         let access = access.map_err(|cause| self.fail(cause))?;
         self.policies.insert(key, access.clone());
         Ok(access)
@@ -272,18 +305,27 @@ impl SqlHost for ReadingHost<'_> {
                 if is_delete { AccessOperation::Delete } else { AccessOperation::Update };
             access = access.and(self.find_access(table, operation)?);
         }
+        let work = ScanWork::start_page(meter, request.cursor.is_none());
         if let Some(collection) = view.catalog.get(&table.collection) {
             if collection.audit() == AuditScope::ReadsAndWrites {
                 self.audited.entry(collection.id).or_insert_with(|| collection.clone());
             }
             if request.search.is_some() || view.catalog.is_restoring(collection.id) {
-                return self.scan_by_query((table, collection), request, &access, meter);
+                let page = self.scan_by_query((table, collection), request, &access, meter)?;
+                let method = ScanMethod::of_query(request.search.map(|search| &search.kind));
+                self.record_page(table, method, work.finish_page(meter, page.rows.len()));
+                return Ok(page);
             }
         }
-        sql::scan_page(view, table, request, &access, meter).map_err(|error| match error {
+        let mut method = ScanMethod::SKIPPED;
+        let observed = self.report.is_some().then_some(&mut method);
+        let page = sql::scan_page_observed(view, table, request, &access, meter, observed);
+        let page = page.map_err(|error| match error {
             ScanError::Sql(error) => access.find_failure().map_or(error, |cause| self.fail(cause)),
             ScanError::Storage(cause) => self.fail(cause.into()),
-        })
+        })?;
+        self.record_page(table, method, work.finish_page(meter, page.rows.len()));
+        Ok(page)
     }
 
     fn check_interrupt(&self) -> SqlResult<()> {

@@ -15,8 +15,7 @@ use aerodb_api_core::caller::AUDIENCE;
 
 /// Hashes and factors, by the id of the user: in a collection of their own, so that no answer can
 /// have them.
-pub(crate) const SECRETS: SystemCollection =
-    SystemCollection { name: "_user_secrets", indexes: &[], history_seconds: 0 };
+pub(crate) const SECRETS: SystemCollection = aerodb_engine::credential::USER_SECRETS;
 
 /// Bytes of each sort of metadata. Headers that carry tokens have bounds everywhere.
 const METADATA_BYTES_MAX: usize = 4 << 10;

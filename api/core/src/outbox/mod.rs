@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::StateView;
-use aerodb_engine::decide::{SQL_HTTP_JOB, SQL_OUTBOX};
+use aerodb_engine::decide::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json;
 use aerodb_engine::order::SortOrder;
@@ -114,7 +114,7 @@ pub type JobHandler = fn(ApiState, OutboxJob) -> BoxFuture<'static, JobOutcome>;
 
 /// The collection that holds jobs of this kind.
 fn find_queue(kind: &str) -> &'static SystemCollection {
-    if kind == SQL_HTTP_JOB { &SQL_OUTBOX } else { &OUTBOX }
+    if [SQL_HTTP_JOB, SQL_BROADCAST_JOB].contains(&kind) { &SQL_OUTBOX } else { &OUTBOX }
 }
 
 /// Adds a job to `write`.

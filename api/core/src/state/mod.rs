@@ -604,6 +604,17 @@ impl ApiState {
         self.submit_command(caller, command).await
     }
 
+    /// Runs the SQL of a scheduled job with the owner's rights, atomically with `record`.
+    pub async fn run_cron_job(
+        &self,
+        sql: proto::RunSql,
+        record: SystemWrite,
+    ) -> Result<proto::Outcome, Problem> {
+        let (op, cron_run) = (Some(proto::command::Op::RunSql(sql)), Box::new(record.message()));
+        let command = proto::Command { op, cron_run: Some(cron_run), ..Default::default() };
+        self.submit_command(None, command).await
+    }
+
     async fn submit_command(
         &self,
         caller: Option<&Caller>,

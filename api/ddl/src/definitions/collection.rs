@@ -20,6 +20,7 @@ pub(super) fn collection(
     facts: &DatabaseFacts<'_>,
     table: &TableSchema,
     name: &str,
+    closed: &mut Vec<aerodb_proto::SqlClosedAccess>,
 ) -> CollectionPlan {
     let columns = columns_with(table, facts.schema, &facts.references);
     let mut fields = FieldDefinitions::new(facts, table);
@@ -54,6 +55,11 @@ pub(super) fn collection(
         bodies
     };
     super::policies::add_field_policies(table, &access, &mut policies);
+    super::policies::hide_unexposed(&access, &mut policies);
+    if facts.schema.runs_in_server {
+        let target = (table, name);
+        closed.extend(super::policies::list_closed_access(facts, target, &access, &policies));
+    }
     let own = facts.references.iter().filter(|reference| std::ptr::eq(reference.table, table));
     CollectionPlan {
         name: name.to_owned(),

@@ -36,6 +36,7 @@ pub(super) fn collect_facts<'s>(
             policy_columns(schema)
         },
         user_roles,
+        cache: Default::default(),
         steps_left: Cell::new(if schema.runs_in_server { POLICY_STEPS_MAX } else { usize::MAX }),
     }
 }
@@ -47,7 +48,7 @@ pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
     let facts = collect_facts(schema, references, user_roles);
     let mut plan = ProjectPlan { origin, notes: schema.notes.clone(), ..ProjectPlan::default() };
     for (table, name) in &facts.collections {
-        let mut collection = collection(&facts, table, name);
+        let mut collection = collection(&facts, table, name, &mut plan.closed_access);
         let own = lost.iter().filter(|(of, _)| std::ptr::eq(*of, *table));
         collection.notes.extend(own.map(|(_, note)| note.clone()));
         plan.collections.push(collection);
@@ -70,6 +71,11 @@ pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
             ("storage", "objects") => {
                 let (access, restrictions) = restricted_access(&facts, table);
                 let (bodies, notes) = policies(&facts, table, &access);
+                if schema.runs_in_server {
+                    let target = (table, "_objects");
+                    let closed = super::policies::list_closed_access(&facts, target, &access, &[]);
+                    plan.closed_access.extend(closed);
+                }
                 plan.file_policies.extend(bodies);
                 plan.file_notes.extend(restrictions.into_iter().chain(notes));
             }

@@ -6,8 +6,10 @@ use super::names::{RowKey, collection_of, collections, field_of, is_app_schema};
 use crate::plan::{NoteKind, PlanNote};
 use crate::{DatabaseSchema, ForeignKey, TableSchema};
 
-/// References of a collection, and references that lead to one, at most.
+/// The references of one collection.
 const REFERENCES_MAX: usize = 32;
+/// The references to one collection.
+const REFERRERS_MAX: usize = 512;
 
 /// A foreign key that becomes a reference.
 #[derive(Debug)]
@@ -49,7 +51,17 @@ pub(super) fn references(schema: &DatabaseSchema) -> (Vec<ReferencePlan<'_>>, Ve
     let named = collections(schema);
     for (table, _) in &named {
         let table = *table;
-        for key in &table.foreign_keys {
+        for (at, key) in table.foreign_keys.iter().enumerate() {
+            // Of two equal keys, PostgreSQL applies the older one's action first, which leaves
+            // nothing for the other to do.
+            let is_equal = |older: &ForeignKey| {
+                older.columns == key.columns
+                    && older.table == key.table
+                    && is_sql_key(schema, older) == is_sql_key(schema, key)
+            };
+            if table.foreign_keys[..at].iter().any(is_equal) {
+                continue;
+            }
             if schema.runs_in_server && is_sql_key(schema, key) {
                 continue;
             }
@@ -114,19 +126,13 @@ fn reference<'s>(
     }
     let field = field_of(table, column);
     let is_own = |other: &&ReferencePlan<'_>| std::ptr::eq(other.table, table);
-    if others.iter().filter(is_own).any(|other| other.column == column) {
-        return Err((
-            format!("{column} already has a reference"),
-            "choose which foreign key to keep",
-        ));
-    }
     let leads_there = |other: &&ReferencePlan<'_>| other.definition["collection"] == collection;
     if others.iter().filter(is_own).count() >= REFERENCES_MAX
-        || others.iter().filter(leads_there).count() >= REFERENCES_MAX
+        || others.iter().filter(leads_there).count() >= REFERRERS_MAX
     {
         return Err((
             format!(
-                "a collection can have at most {REFERENCES_MAX} outgoing references and as many \
+                "a collection can have at most {REFERENCES_MAX} outgoing and {REFERRERS_MAX} \
                  incoming references"
             ),
             "delete referencing documents in a trigger",

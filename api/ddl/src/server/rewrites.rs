@@ -121,8 +121,11 @@ fn find_changed_column(
         };
         let labels: std::collections::BTreeSet<_> = new.find_labels(name).iter().collect();
         let is_generated = |column: &SqlColumn| column.source() == SqlColumnSource::Generated;
+        // Labels are stored as strings, whatever their type is called.
+        let is_same_enum = !before.enum_labels.is_empty()
+            && before.sql_type.ends_with(']') == after.sql_type.ends_with(']');
         if new.table.rewritten_columns.contains(name)
-            || !is_widened(&before.sql_type, &after.sql_type)
+            || !(is_same_enum || is_widened(&before.sql_type, &after.sql_type))
             || old.find_labels(name).iter().any(|label| !labels.contains(label))
         {
             Some((format!("replacing column {name} or changing its type"), REPLACE))

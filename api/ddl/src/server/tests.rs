@@ -333,7 +333,7 @@ fn what_cannot_be_exact_is_refused() {
         ("grant update (missing) on notes to anon", "42703"),
         ("grant delete (body) on notes to anon", "0LP01"),
         ("grant editor to anon", "0A000"),
-        ("do $$ begin if not exists (select from t) then create schema s; end if; end $$", "0A000"),
+        ("do $$ begin if not exists (select from t) then create schema s; end if; end $$", "42P01"),
         (
             "do $$ begin if not exists (select 1 from pg_type where typname = 'mood') then
              create type mood as enum ('a'); else drop type mood; end if; end $$",

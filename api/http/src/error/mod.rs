@@ -117,7 +117,7 @@ codes! {
     UniqueViolation "unique_violation" 409 "Unique index violation": "Another document has the same values in a unique index. `document_id` identifies the rejected document.";
     ReferenceViolation "reference_violation" 409 "Reference violation": "The document references one that does not exist, or cannot be deleted because others reference it. `detail` identifies both documents. `document_id` is the ID of the document being written or deleted, and `errors` identifies the field.";
     ReferenceFailed "reference_failed" 409 "Reference failed": "The reference is not enforced because existing documents violate it. `detail` identifies one of them.";
-    TooManyReferences "too_many_references" 409 "Too many references": "A collection can have at most 32 outgoing and 32 incoming references.";
+    TooManyReferences "too_many_references" 409 "Too many references": "A collection can have at most 32 outgoing and 512 incoming references.";
     CollectionReferenced "collection_referenced" 409 "Collection is referenced": "The collection named in `detail` references this one. Change its `references` first.";
     IndexOfReference "index_of_reference" 409 "Index used by a reference": "The index belongs to a reference and cannot be dropped separately. Change the collection's `references` instead.";
     DefinedInSql "defined_in_sql" 409 "Defined in SQL": "SQL defines this part of the collection, so only SQL can change it. `detail` names the statement to use.";

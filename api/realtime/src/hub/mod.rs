@@ -19,6 +19,7 @@ mod operator_views;
 mod persistent_topics;
 mod presence;
 mod queue;
+pub(crate) mod sql_broadcasts;
 mod wire;
 
 use std::collections::{HashMap, HashSet};
@@ -124,6 +125,7 @@ impl ChannelHub {
             clients: OnceLock::new(),
             state,
         }));
+        sql_broadcasts::register_hub(&hub);
         gossip::start(&hub);
         hub.spawn(persistent_topics::follow(hub.clone()));
         hub

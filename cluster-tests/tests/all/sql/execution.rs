@@ -59,11 +59,11 @@ async fn check_refusals(client: &TestClient) -> Result<()> {
     let header = "create function refused() returns trigger language plpgsql as $$";
     // The definitions start on line 2 of the script.
     for (definition, line, columns) in [
-        (format!("{header}\nbegin\n  execute 'select 1';\nend $$"), 4, 3..=11),
-        (format!("{header}\ndeclare\n  c cursor for select 1;\nbegin end $$"), 4, 3..=12),
+        (format!("{header}\nbegin\n  rollback;\nend $$"), 4, 3..=11),
+        (format!("{header}\ndeclare\n  c alias for new;\nbegin end $$"), 4, 3..=12),
         (
-            "create trigger refused after insert on marks\n\
-             for each statement execute function moddatetime()"
+            "create trigger refused after insert on marks referencing new table as added\n\
+             for each row execute function moddatetime()"
                 .to_owned(),
             3,
             1..=20,

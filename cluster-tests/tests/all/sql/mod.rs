@@ -1,10 +1,14 @@
 //! SQL functions and triggers, observed through HTTP. Related checks share a cluster.
 
+mod alterations;
 mod api_writes;
 mod column_grants;
 mod execution;
+mod extensions;
+mod language;
 mod outbound;
 mod persistence;
+mod policy_outcomes;
 mod predicates;
 mod privileges;
 mod seats;

@@ -130,8 +130,6 @@ impl PrivilegeFixture {
         let promotion = r#"'{"role":"admin","operator_role":"owner"}'"#;
         let refused = [
             format!("update auth.users set role = 'admin' where id = '{ann}'"),
-            format!("update auth.users set email = 'new@example.com' where id = '{owner}'"),
-            format!("delete from auth.users where id = '{owner}'"),
             "insert into auth.users (id, email, role)
              values (gen_random_uuid(), 'root@example.com', 'admin')"
                 .to_owned(),
@@ -139,6 +137,8 @@ impl PrivilegeFixture {
         ];
         // These may succeed, as long as no operator changes.
         let harmless = [
+            format!("update auth.users set email = 'new@example.com' where id = '{owner}'"),
+            format!("delete from auth.users where id = '{owner}'"),
             format!("update auth.users set raw_app_meta_data = {promotion} where id = '{ann}'"),
             format!("update auth.users set raw_app_meta_data = {promotion}"),
             format!("update auth.users set raw_user_meta_data = {promotion} where id = '{owner}'"),

@@ -39,8 +39,8 @@ const NOTES: &str = "
     create function find_similar(wanted vector(3), topics int[])
     returns table (body text, closeness float) language plpgsql as $$
     begin
-      return query select n.body, round((1 - (n.meaning <=> wanted))::numeric, 1) from notes n
-        where n.topic = any (topics) order by n.meaning <=> wanted limit 2;
+      return query select n.body, round((1 - (n.meaning <=> wanted))::numeric, 1)::float
+        from notes n where n.topic = any (topics) order by n.meaning <=> wanted limit 2;
     end $$;
     create function find_nearest(wanted vector(3)) returns setof text language sql
     security definer as 'select body from notes order by meaning <=> wanted limit 1';

@@ -4,6 +4,7 @@
 
 mod behavior;
 mod differential;
+mod library;
 mod limits;
 #[path = "../../../../cluster-tests/src/skip.rs"]
 #[allow(unreachable_pub)]

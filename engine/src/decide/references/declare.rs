@@ -109,6 +109,7 @@ fn resolve(
             .iter()
             .filter(|(_, reference)| reference.collection_id == collection_id)
             .count();
+        let max = limits.referrers_max;
         if others + own >= max {
             let detail = format!(
                 "at most {max} references can point to one collection, and {:?} has reached that \

@@ -129,6 +129,9 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<Option<StoredRow>, HostError> {
         meter.spend(LOOKUP_STEPS)?;
+        if table.kind == crate::sql::TableKind::AuthIdentities {
+            return self.find_duplicate_identity((table, position), values, meter);
+        }
         let mut holder = table.derive_id(values)?;
         if let Some(native) = table.native_index(position) {
             let mut fields = table.write_fields(&mut values.to_vec(), None)?;
@@ -155,7 +158,7 @@ impl OverlayHost<'_, '_> {
     }
 
     /// Up to `limit` documents of `collection` that refer to `target` through `index`.
-    fn list_referrers(
+    pub(super) fn list_referrers(
         &self,
         (collection, index): (u32, &Arc<CompiledIndex>),
         target: &str,

@@ -17,6 +17,7 @@ use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
 use crate::decide::overlay::OverlaySavepoint;
 use crate::decide::refusal;
 use crate::error::Error;
+use crate::prepare::{SystemCollection, SystemWrite};
 use crate::sql::{self, NoticeLog, ScanError, SqlSchema};
 use crate::state::record::DocumentRecord;
 
@@ -142,6 +143,23 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             }
             _ => refused,
         }))
+    }
+
+    /// Opens a system collection, and creates it if it is missing. No savepoint undoes that.
+    pub(super) fn ensure_collection(
+        &mut self,
+        collection: &SystemCollection,
+    ) -> Result<TargetCollection, DecideError> {
+        let overlay = &mut *self.writer.overlay;
+        if overlay.catalog().get(collection.name).is_none() {
+            let write = SystemWrite::new().create(collection);
+            let write = write.map_err(|error| Error::malformed("a system collection", error))?;
+            for wanted in &write.message().collections {
+                let effect = crate::decide::system::ensure(overlay, wanted, self.writer.stamp)?;
+                overlay.sql.catalog_effects.extend(effect);
+            }
+        }
+        Ok(TargetCollection::of_any(overlay, collection.name, "retry")?)
     }
 
     /// Runs `work`, and converts its failure for the interpreter.
@@ -297,7 +315,7 @@ impl SqlHost for OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> SqlResult<()> {
         let table = self.schema.mapped(table)?;
-        self.attempt(|host| host.stage_row(table, old, new.as_deref_mut(), meter))?;
+        self.attempt(|host| host.route_row(table, old, new.as_deref_mut(), meter))?;
         self.record_key_change(table, old, new.as_deref());
         Ok(())
     }
@@ -339,6 +357,28 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn advance_sequence(&mut self, name: &str, restart: Option<(i64, bool)>) -> SqlResult<i64> {
         self.attempt(|host| host.change_sequence(name, restart))
+    }
+
+    fn change_cron_job(
+        &mut self,
+        change: &aerodb_sql::CronChange<'_>,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<i64> {
+        self.attempt(|host| host.stage_cron_change(change, meter))
+    }
+
+    fn enqueue_broadcast(&mut self, message: &aerodb_sql::ChannelMessage<'_>) -> SqlResult<()> {
+        self.attempt(|host| host.queue_broadcast(message))
+    }
+
+    fn charge_hashing(&mut self, steps: usize, meter: &mut SqlMeter) -> SqlResult<()> {
+        let writer = &mut *self.writer;
+        let caller = super::shares::identify(writer.who, writer.caller, self.request.is_some());
+        let super::SqlState { shares, budget, .. } = &mut writer.overlay.sql;
+        if budget.grant_hashing(shares, caller, steps as u64, writer.stamp.time_ms) {
+            return Ok(());
+        }
+        meter.spend(steps)
     }
 
     fn enqueue_request(&mut self, request: HttpRequest) -> SqlResult<i64> {

@@ -5,6 +5,7 @@
 //! other writes. Both use an [`OverlayHost`], and all SQL of one command has one budget.
 
 mod constraints;
+mod cron;
 mod foreign_keys;
 mod host;
 pub(super) mod native;
@@ -13,6 +14,7 @@ mod rows;
 mod sequences;
 mod shares;
 mod source;
+mod users;
 
 use std::cell::{LazyCell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +25,7 @@ use aerodb_sql::{
 };
 use proto::command::Op;
 use proto::effect::Kind;
-use proto::{Command, Effect, RunSql, SystemWrite, outcome};
+use proto::{Command, Effect, RunSql, outcome};
 
 use super::audit::DocumentReads;
 use super::documents::{DecideError, OverlayWriter};
@@ -31,7 +33,7 @@ use super::{OperationDecision, system};
 use crate::credential::{AccessOperation, Principal};
 use crate::sql::{NoticeLog, SqlOutput, SqlRandom, SqlSchema, WRITE_RESULT_BYTES_MAX, execute};
 use host::OverlayHost;
-pub use outbox::{SQL_HTTP_JOB, SQL_OUTBOX};
+pub use outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 use shares::{CommandBudget, SqlShares};
 
 /// Steps of the command's `WorkMeter` that take as long as one SQL step.
@@ -57,8 +59,8 @@ pub(super) struct SqlState {
     pub(super) audited_reads: BTreeMap<String, DocumentReads>,
     /// The HTTP requests that were queued.
     request_count: usize,
-    /// The effect that creates the outbox, if the command is the first to use it.
-    outbox_effect: Option<Effect>,
+    /// The effects that create the system collections that the command is the first to use.
+    catalog_effects: Vec<Effect>,
 }
 
 impl SqlState {
@@ -87,9 +89,11 @@ impl SqlState {
         std::mem::take(&mut self.written_collections)
     }
 
-    /// Adds the creation of the outbox to `decision`, ahead of its jobs.
+    /// Adds the creation of system collections to `decision`, ahead of their documents.
     pub(super) fn add_catalog_effects(&mut self, decision: OperationDecision) -> OperationDecision {
-        let Some(effect) = self.outbox_effect.take() else { return decision };
+        if self.catalog_effects.is_empty() {
+            return decision;
+        }
         let (mut effects, result) = match decision {
             OperationDecision::Change { effects, result }
             | OperationDecision::Internal { effects, result } => (effects, result),
@@ -100,10 +104,12 @@ impl SqlState {
             Some(Kind::CreateCollection(collection)) => Some(collection.id),
             _ => None,
         };
-        let is_earlier =
-            |other: &Effect| find_id(other).is_some_and(|id| Some(id) < find_id(&effect));
-        let at = effects.iter().rposition(is_earlier).map_or(0, |at| at + 1);
-        effects.insert(at, effect);
+        for effect in self.catalog_effects.drain(..) {
+            let is_earlier =
+                |other: &Effect| find_id(other).is_some_and(|id| Some(id) < find_id(&effect));
+            let at = effects.iter().rposition(is_earlier).map_or(0, |at| at + 1);
+            effects.insert(at, effect);
+        }
         OperationDecision::Change { effects, result }
     }
 }
@@ -126,7 +132,8 @@ fn with_host<T>(
     request: Option<&RunSql>,
     run: impl FnOnce(&SqlSchema, &mut OverlayHost<'_, '_>, SqlLimits) -> (SqlResult<T>, u64),
 ) -> Result<T, DecideError> {
-    let (caller, now_ms) = (shares::identify(writer.who, writer.caller), writer.stamp.time_ms);
+    let caller = shares::identify(writer.who, writer.caller, request.is_some());
+    let now_ms = writer.stamp.time_ms;
     let SqlState { shares, budget, .. } = &mut writer.overlay.sql;
     let steps_max = budget.begin_run(shares, caller, now_ms);
     let steps_max = steps_max.min(writer.meter.remaining() / WORK_STEPS_PER_SQL_STEP);
@@ -161,6 +168,19 @@ fn with_host<T>(
     }
 }
 
+/// Stages `write`, and returns the effects that create its collections.
+fn stage_system_write(
+    writer: &mut OverlayWriter<'_>,
+    write: &proto::SystemWrite,
+) -> Result<Vec<Effect>, DecideError> {
+    let mut effects = Vec::new();
+    for wanted in &write.collections {
+        effects.extend(system::ensure(writer.overlay, wanted, writer.stamp)?);
+    }
+    effects.extend(system::stage(writer, write)?);
+    Ok(effects)
+}
+
 /// Whether `who` is an operator or a scoped key that cannot write to any table.
 fn is_read_only(who: &Principal, schema: &SqlSchema) -> bool {
     use AccessOperation::{Delete, Insert, Update};
@@ -168,15 +188,23 @@ fn is_read_only(who: &Principal, schema: &SqlSchema) -> bool {
     !who.is_bound_by_policies() && !schema.tables().any(|table| can_write(&table.collection))
 }
 
-/// Decides a call or statements. `audit` is written with them if they change anything.
+/// Decides a call or statements. The audit entry is written with them if they change anything.
 pub(super) fn run(
     writer: &mut OverlayWriter<'_>,
     request: &RunSql,
-    audit: Option<&SystemWrite>,
+    command: &Command,
 ) -> Result<OperationDecision, DecideError> {
     writer.overlay.require_level(proto::FEATURE_LEVEL_8, "SQL")?;
-    let Some(who) = writer.who else {
-        return Err(super::refusal("forbidden", "SQL cannot run without a caller").into());
+    let mut effects = Vec::new();
+    let who = match (writer.who, &command.cron_run) {
+        (Some(who), _) => who,
+        (None, Some(record)) => {
+            effects = stage_system_write(writer, record)?;
+            &Principal::Service
+        }
+        (None, None) => {
+            return Err(super::refusal("forbidden", "SQL cannot run without a caller").into());
+        }
     };
     let (mut notices, mut index) = (NoticeLog::default(), None);
     let results = with_host(writer, Some(request), |schema, host, limits| {
@@ -194,12 +222,8 @@ pub(super) fn run(
         let message = "a read-only key or operator cannot change sequences or send HTTP requests";
         return Err(native::refuse_sql(SqlError::new("42501", message)));
     }
-    let mut effects = Vec::new();
-    if let Some(entry) = audit.filter(|_| writer.overlay.staged_count() > 0) {
-        for wanted in &entry.collections {
-            effects.extend(system::ensure(writer.overlay, wanted, writer.stamp)?);
-        }
-        effects.extend(system::stage(writer, entry)?);
+    if let Some(entry) = command.audit.as_ref().filter(|_| writer.overlay.staged_count() > 0) {
+        effects.extend(stage_system_write(writer, entry)?);
     }
     // References were checked after each statement. A remaining refusal can be about a row that
     // the caller is not allowed to see.

@@ -1,17 +1,11 @@
 //! HTTP requests of `net.http_post` and database webhooks. Each becomes an outbox job in the same
 //! command, and the API's worker sends it after the commit.
 
-use std::sync::LazyLock;
-
-use aerodb_proto as proto;
-use aerodb_sql::{ErrorKind, HttpRequest, JsonValue, SqlError};
+use aerodb_sql::{ChannelMessage, ErrorKind, HttpRequest, JsonValue, SqlError};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
-use crate::decide::documents::{DecideError, TargetCollection};
-use crate::decide::system;
-use crate::error::Error;
+use crate::decide::documents::DecideError;
 use crate::json;
-use crate::limits::Limits;
 use crate::prepare::{self, SystemCollection};
 use crate::state;
 
@@ -28,6 +22,8 @@ pub const SQL_OUTBOX: SystemCollection = SystemCollection {
 
 /// The kind of those jobs.
 pub const SQL_HTTP_JOB: &str = "sql_http";
+/// The kind of the jobs of `realtime.send`, which are in the same outbox.
+pub const SQL_BROADCAST_JOB: &str = "sql_broadcast";
 
 const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
 /// The size of one job.
@@ -43,16 +39,6 @@ const BACKLOG_BYTES_MAX: u64 = (1 << 30) + FAILED_JOBS_MAX * REQUEST_BYTES_MAX a
 const TIMEOUT_MS_MAX: i64 = 30_000;
 /// The ID that SQL gets for a request is the revision times this, plus the request's position.
 const IDS_PER_REVISION: u64 = 100_000;
-
-static DECLARATION: LazyLock<Result<proto::SystemCollection, prepare::Error>> =
-    LazyLock::new(|| {
-        let index = |definition: &&str| prepare::index(definition.as_bytes(), &Limits::default());
-        Ok(proto::SystemCollection {
-            name: SQL_OUTBOX.name.to_owned(),
-            indexes: SQL_OUTBOX.indexes.iter().map(index).collect::<Result<_, _>>()?,
-            history_retention_seconds: SQL_OUTBOX.history_seconds,
-        })
-    });
 
 fn exceed_limit(message: String) -> HostError {
     SqlError::new("54000", message).with_kind(ErrorKind::Limit).into()
@@ -73,18 +59,15 @@ fn check_request(request: &HttpRequest) -> Result<(), SqlError> {
     Err(SqlError::new("22023", format!("invalid HTTP request: {problem}")))
 }
 
-/// The job's document, as the API's outbox worker reads it.
-fn describe_job(request: HttpRequest, now_ms: u64) -> String {
+/// The data of a job, as the API's outbox worker reads it.
+fn describe_request(request: HttpRequest) -> String {
     let HttpRequest { method, url, parameters, headers, body, timeout_ms } = request;
     let or_empty = |it| if it == JsonValue::Null { JsonValue::object(Vec::new()) } else { it };
     let (parameters, headers) = (or_empty(parameters), or_empty(headers));
     let (method, url) = (method.to_ascii_uppercase(), JsonValue::String(url.into()));
     let timeout_ms = timeout_ms.clamp(1, TIMEOUT_MS_MAX);
-    let data = format!(
-        r#"{{"method":"{method}","url":{url},"parameters":{parameters},"headers":{headers},"body":{body},"timeout_ms":{timeout_ms}}}"#
-    );
     format!(
-        r#"{{"kind":"{SQL_HTTP_JOB}","data":{data},"created_ms":{now_ms},"due_ms":{now_ms},"attempts":0}}"#
+        r#"{{"method":"{method}","url":{url},"parameters":{parameters},"headers":{headers},"body":{body},"timeout_ms":{timeout_ms}}}"#
     )
 }
 
@@ -92,21 +75,41 @@ impl OverlayHost<'_, '_> {
     /// Queues a request, and returns its ID.
     pub(super) fn queue_request(&mut self, request: HttpRequest) -> Result<i64, HostError> {
         check_request(&request)?;
+        self.queue_job(SQL_HTTP_JOB, &describe_request(request))
+    }
+
+    pub(super) fn queue_broadcast(
+        &mut self,
+        message: &ChannelMessage<'_>,
+    ) -> Result<(), HostError> {
+        let data = serde_json::json!({
+            "topic": message.topic,
+            "event": message.event,
+            "private": message.is_private,
+            "payload": message.payload.to_string(),
+        });
+        self.queue_job(SQL_BROADCAST_JOB, &data.to_string()).map(drop)
+    }
+
+    fn queue_job(&mut self, kind: &str, data: &str) -> Result<i64, HostError> {
         let state = &self.writer.overlay.sql;
         let position = (state.request_count + self.requests.len()) as u64;
         let requests_max = COMMAND_REQUESTS_MAX + state.budget.rows * ROW_REQUESTS_MAX;
         if position >= requests_max {
             return Err(exceed_limit(format!(
-                "the transaction queues more than {requests_max} HTTP requests: split it"
+                "the transaction queues more than {requests_max} HTTP requests or messages: split it"
             )));
         }
         if position == 0 {
             self.check_backlog()?;
         }
-        let job = describe_job(request, self.writer.stamp.time_ms);
+        let now_ms = self.writer.stamp.time_ms;
+        let job = format!(
+            r#"{{"kind":"{kind}","data":{data},"created_ms":{now_ms},"due_ms":{now_ms},"attempts":0}}"#
+        );
         if job.len() > REQUEST_BYTES_MAX {
             return Err(exceed_limit(format!(
-                "the HTTP request exceeds {REQUEST_BYTES_MAX} bytes: send an ID instead of the data"
+                "the HTTP request or message exceeds {REQUEST_BYTES_MAX} bytes: send an ID instead"
             )));
         }
         let job = json::parse(job.as_bytes(), &prepare::json_limits(self.writer.limits));
@@ -134,11 +137,7 @@ impl OverlayHost<'_, '_> {
         if self.requests.is_empty() {
             return Ok(());
         }
-        let wanted = DECLARATION.as_ref().map_err(|e| Error::malformed("the SQL outbox", e))?;
-        if let Some(effect) = system::ensure(self.writer.overlay, wanted, self.writer.stamp)? {
-            self.writer.overlay.sql.outbox_effect = Some(effect);
-        }
-        let to = TargetCollection::of_any(self.writer.overlay, SQL_OUTBOX.name, "retry")?;
+        let to = self.ensure_collection(&SQL_OUTBOX)?;
         for fields in std::mem::take(&mut self.requests) {
             // The IDs are unique, and jobs that are due at the same time run in their order.
             let state = &mut self.writer.overlay.sql;

@@ -13,7 +13,7 @@ use crate::credential::{AccessOperation, Principal};
 use crate::decide::documents::{DecideError, TargetCollection};
 use crate::decide::numbers::number_text;
 use crate::decide::refusal;
-use crate::policy::{DocumentAccess, PolicySide};
+use crate::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::sql::{self, MappedTable, TableKind};
 use crate::state::record::DocumentRecord;
 use crate::{body, prepare};
@@ -64,9 +64,11 @@ impl OverlayHost<'_, '_> {
             return Ok(Rc::new(access));
         }
         let overlay = &*self.writer.overlay;
+        sql::check_privilege(overlay.catalog(), &table.collection, who, operation)?;
         Ok(match (self.writer.guard, overlay.catalog().get(&table.collection)) {
             (Some(guard), Some(collection)) => {
-                guard.access(overlay, &TargetCollection::from(&**collection), operation, side)?
+                let to = TargetCollection::from(&**collection);
+                guard.resolve_access(overlay, (&to, AccessPath::of(table)), operation, side)?
             }
             _ => Rc::new(DocumentAccess::Closed),
         })
@@ -153,6 +155,9 @@ impl OverlayHost<'_, '_> {
         if self.find_access(table, AccessOperation::Insert, PolicySide::Before)?.is_closed() {
             return Err(violate_policy(table));
         }
+        if table.kind == TableKind::AuthUsers {
+            self.ensure_collection(&crate::credential::USERS)?;
+        }
         // An ID column is nullable only if the host assigns it.
         let columns = &table.table.definition.columns;
         if table.id_column().is_some_and(|at| values[at].is_null() && !columns[at].is_not_null) {
@@ -169,7 +174,14 @@ impl OverlayHost<'_, '_> {
         table: &MappedTable,
         key: &str,
     ) -> Result<Option<StoredRow>, HostError> {
-        let document = self.writer.overlay.document(table.id(), key)?;
+        let document = match table.kind {
+            TableKind::Collection => self.writer.overlay.document(table.id(), key)?,
+            TableKind::AuthIdentities => {
+                let rows = self.list_identities(key.split('/').next().unwrap_or_default())?;
+                return Ok(rows.into_iter().find(|row| *row.key == *key));
+            }
+            _ => self.find_system_document(&table.collection, key)?,
+        };
         Ok(document.map(|document| table.read_row(&document.body)).transpose()?)
     }
 

@@ -35,7 +35,7 @@ impl OverlayHost<'_, '_> {
         Ok(last)
     }
 
-    fn read_last_value(&self, name: &str) -> Result<Option<i64>, DecideError> {
+    pub(super) fn read_last_value(&self, name: &str) -> Result<Option<i64>, DecideError> {
         if let Some(last) = self.sequences.get(name) {
             return Ok(Some(*last));
         }

@@ -18,6 +18,8 @@ use crate::credential::Principal;
 const COMMAND_STEPS_MAX: u64 = SqlLimits::WRITING.steps_max;
 /// The steps that each row of a native write adds.
 const ROW_STEPS: u64 = 2_000;
+/// The steps that a command can spend on password hashes besides: two at bcrypt's cost 10.
+const HASHING_STEPS_MAX: u64 = 2_048_000;
 /// The steps of each command that are not charged.
 const FREE_STEPS: u64 = 8_000;
 /// The rate at which a bucket fills: about a tenth of the decide task's time.
@@ -30,13 +32,19 @@ const EXCESS_PENALTY: u64 = 10;
 const WAIT_MS_MAX: u64 = 10_000;
 
 /// Names the bucket of a caller. Anonymous callers share one, and so do the nodes' own writes.
-pub(super) fn identify<'a>(who: Option<&'a Principal>, caller: Option<&'a Caller>) -> &'a str {
+/// Scheduled jobs, which request SQL without a caller, have their own.
+pub(super) fn identify<'a>(
+    who: Option<&'a Principal>,
+    caller: Option<&'a Caller>,
+    is_request: bool,
+) -> &'a str {
     match (who, caller) {
         (Some(Principal::User(user)), _) => &user.id,
         (Some(Principal::Service), Some(caller)) => &caller.key_id,
         (Some(Principal::Scoped(_)), Some(caller)) => &caller.client_key_id,
         // No document ID starts with `_`.
         (Some(_), _) => "_anonymous",
+        (None, _) if is_request => "_cron",
         (None, _) => "_node",
     }
 }
@@ -80,6 +88,7 @@ pub(super) struct CommandBudget {
     pub(super) rows: u64,
     spent: u64,
     charged_ms: u64,
+    hashing_steps: u64,
 }
 
 impl CommandBudget {
@@ -104,6 +113,22 @@ impl CommandBudget {
             self.wait_ms = Some(if self.is_exempt { 0 } else { shares.wait_ms(caller, now_ms) });
         }
         self.steps_max().saturating_sub(self.spent)
+    }
+
+    /// Charges a password hash to the caller's bucket, unless it has to fit in the ordinary budget.
+    pub(super) fn grant_hashing(
+        &mut self,
+        shares: &mut SqlShares,
+        caller: &str,
+        steps: u64,
+        now_ms: u64,
+    ) -> bool {
+        if self.is_exempt || self.is_overdrawn() || self.hashing_steps + steps > HASHING_STEPS_MAX {
+            return false;
+        }
+        self.hashing_steps += steps;
+        shares.charge(caller, steps / STEPS_PER_MS, now_ms);
+        true
     }
 
     /// Charges the steps of one run. Returns a refusal if they exceeded a budget that the caller's

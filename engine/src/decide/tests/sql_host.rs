@@ -282,7 +282,7 @@ fn sql_cannot_create_or_change_an_operator() {
         &format!("update auth.users set role = role where id = '{OPERATOR}'"),
         &format!("update auth.users set role = 'admin' where id = '{USER}'"),
         "insert into auth.users (id, role) values (gen_random_uuid(), 'admin')",
-        "delete from auth.users",
+        &format!("delete from auth.users where id = '{OPERATOR}'"),
         "update _users set role = 'admin'",
     ] {
         let outcome = leader.submit(&script(&[statement]));

@@ -42,6 +42,9 @@ pub(crate) struct SqlCommand {
     /// Refuse statements that can write
     #[arg(long)]
     read_only: bool,
+    /// Run queries with the rights of this user: an ID, an email address, or anon
+    #[arg(long, value_name = "USER", conflicts_with = "batched")]
+    as_user: Option<String>,
     /// Run the script as a resumable migration, in batches instead of atomically
     #[arg(long, conflicts_with = "read_only")]
     batched: bool,
@@ -74,21 +77,27 @@ struct ScriptRunner<'a> {
 impl ScriptRunner<'_> {
     async fn run_script(&self, script: &str) -> anyhow::Result<()> {
         let (SqlCommand { dry_run, read_only, .. }, output) = (self.command, self.output);
-        let has_buckets = !read_only && script.to_lowercase().contains("buckets");
+        // A migration would run with the operator's rights.
+        let can_migrate = !read_only && self.command.as_user.is_none();
+        let has_buckets = can_migrate && script.to_lowercase().contains("buckets");
         if self.command.batched
             || (has_buckets && sql_migration::needs_migration(&self.client, script, output).await)
         {
             return sql_migration::run_script(&self.client, script, *dry_run, output).await;
         }
         // A script can have several transactions, so only one that changes nothing is repeatable.
-        let request = if *dry_run || *read_only {
+        let request = if *dry_run || !can_migrate {
             ApiRequest::read_with_body("/admin/sql")
         } else {
             ApiRequest::post("/admin/sql")
         };
-        let body = json!({ "sql": script, "dry_run": dry_run, "read_only": read_only });
+        let mut body = json!({ "sql": script, "dry_run": dry_run, "read_only": read_only });
+        if let Some(user) = &self.command.as_user {
+            body["as_user"] = json!(user);
+        }
         let response = self.client.send(&request.json(&body)?).await;
         if let Some(problem) = response.as_ref().err().and_then(Error::problem)
+            && can_migrate
             && problem.body["sql"]["sqlstate"] == "55000"
             && problem.body["sql"]["committed_statements"] == 0
             && sql_migration::needs_migration(&self.client, script, output).await

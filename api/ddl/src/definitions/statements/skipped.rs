@@ -165,7 +165,8 @@ impl SchemaReader {
             let written = item.qualified_name();
             for routine in &mut self.schema.routines {
                 if may_name(written.as_ref(), &routine.name.0, &routine.name.1) {
-                    routine.source = None;
+                    // Policies must not inline it either.
+                    (routine.source, routine.is_uncertain) = (None, true);
                 }
             }
         }

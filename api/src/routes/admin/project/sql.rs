@@ -224,7 +224,8 @@ impl SqlPlanner<'_> {
             dangers.entry(DEFINITIONS_FILE).or_default().push(format!("drops sequence {name}"));
         }
         for table in old.tables() {
-            let Some(next) = new.tables().find(|it| it.collection == table.collection) else {
+            let mut alike = new.tables().filter(|it| it.kind == table.kind);
+            let Some(next) = alike.find(|it| it.collection == table.collection) else {
                 continue;
             };
             let is_view = table.collection.starts_with('_');

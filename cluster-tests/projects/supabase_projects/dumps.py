@@ -1,4 +1,4 @@
-"""The three dumps of docs/guides/migration.md.
+"""The dumps of docs/guides/migration.md.
 
 `supabase db dump` needs Docker, so this module runs `pg_dump` with the same options and applies
 the same edits to its output.
@@ -8,6 +8,8 @@ import re
 import subprocess
 from pathlib import Path
 
+import psycopg
+
 from .postgres import PostgresServer
 
 _SCHEMAS_WITHOUT_DATA = (
@@ -15,6 +17,9 @@ _SCHEMAS_WITHOUT_DATA = (
     "|supabase_migrations|tiger|tiger_data|topology|vault"
 )
 _PLATFORM_SCHEMAS = f"{_SCHEMAS_WITHOUT_DATA}|auth|cron|net|storage|supabase_functions"
+
+_REQUIRED_DUMPS = ("schema.sql", "services.sql", "data.sql")
+_JOBS_DUMP = "jobs.sql"
 
 _OMITTED_LINES = (
     r"--",
@@ -41,12 +46,22 @@ def write_dumps(server: PostgresServer, directory: Path) -> None:
         _edit_schema(services),
         f"SET session_replication_role = replica;\n\n{data}",
     )
-    for path, content in zip(list_dumps(directory), contents, strict=True):
-        path.write_bytes(f"{content}RESET ALL;\n".encode())
+    for name, content in zip(_REQUIRED_DUMPS, contents, strict=True):
+        (directory / name).write_bytes(f"{content}RESET ALL;\n".encode())
+    if _has_pg_cron(server):
+        jobs = _run_pg_dump(server, "--data-only", "--table=cron.job")
+        (directory / _JOBS_DUMP).write_bytes(jobs.encode())
 
 
 def list_dumps(directory: Path) -> list[Path]:
-    return [directory / name for name in ("schema.sql", "services.sql", "data.sql")]
+    paths = [directory / name for name in _REQUIRED_DUMPS]
+    jobs = directory / _JOBS_DUMP
+    return [*paths, jobs] if jobs.exists() else paths
+
+
+def _has_pg_cron(server: PostgresServer) -> bool:
+    with psycopg.connect(server.make_dsn()) as connection:
+        return connection.execute("select from pg_extension where extname = 'pg_cron'").rowcount > 0
 
 
 def _run_pg_dump(server: PostgresServer, *options: str) -> str:

@@ -124,10 +124,11 @@ impl ProjectDatabase {
     }
 }
 
-/// An empty database in UTF-8, in the order of bytes, as AeroDB sorts.
+/// An empty database in UTF-8, with the ICU collation by which AeroDB sorts SQL text.
 async fn create(postgres: &Postgres, database: &str) -> Result<Client> {
+    let locale = "LOCALE 'C' LOCALE_PROVIDER icu ICU_LOCALE 'en-US'";
     let statement =
-        format!("CREATE DATABASE {database} TEMPLATE template0 ENCODING 'UTF8' LOCALE 'C'");
+        format!("CREATE DATABASE {database} TEMPLATE template0 ENCODING 'UTF8' {locale}");
     postgres.connect().await?.batch_execute(&statement).await?;
     let mut config = (*postgres.config()).clone();
     config.dbname(database);

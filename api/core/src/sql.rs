@@ -14,7 +14,7 @@ use aerodb_api_http::error::convert::refusal_problem;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::headers::ReadRevision;
 
-/// The only schema whose functions `/rest/v1/rpc` calls.
+/// The schema that `/rest/v1` always exposes, and uses unless a request selects another one.
 pub const EXPOSED_SCHEMA: &str = "public";
 
 /// A call or statements, and how to run them.

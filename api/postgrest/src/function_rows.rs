@@ -22,6 +22,7 @@ use super::aggregates::RowGroups;
 use super::embed::query;
 use super::error::{RestError, RestFailure};
 use super::grouped_rows::{array, is_row_count};
+use super::profiles::{get_schema, select_schema};
 use super::query_checks::check_aggregate_filters;
 use super::read::content_range;
 use super::request::{RequestPreferences, RowFormat, UrlQuery, check_headers};
@@ -34,7 +35,7 @@ use aerodb_api_core::postgrest_query::{
 };
 use aerodb_api_core::request::body::read_body;
 use aerodb_api_core::request::params;
-use aerodb_api_core::sql::has_function_now;
+use aerodb_api_core::sql::{EXPOSED_SCHEMA, has_function_now};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::budget::{SMALL_RESPONSE_BYTES, mark_read_only, response_reservation};
 use aerodb_api_http::error::{Code, Problem};
@@ -73,12 +74,17 @@ pub(super) struct SelectedRows {
 pub(super) async fn select_rows(
     State(state): State<ApiState>,
     name: Result<Path<String>, PathRejection>,
-    mut request: Request,
+    request: Request,
     next: Next,
 ) -> Response {
     let Ok(Path(name)) = name else { return next.run(request).await };
     let answering = async {
-        if sql_calls::is_defined(&state, &name) {
+        let (mut parts, body) = request.into_parts();
+        select_schema(&state, &mut parts).await?;
+        // Stored queries and deployed functions are in `public`.
+        let is_public = get_schema(&parts) == EXPOSED_SCHEMA;
+        let mut request = Request::from_parts(parts, body);
+        if !is_public || sql_calls::is_defined(&state, &name) {
             return sql_calls::call(&state, &name, request).await;
         }
         // Functions answer also while nobody can say what queries there are.

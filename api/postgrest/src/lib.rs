@@ -17,6 +17,7 @@ mod function_rows;
 pub mod fuzzing;
 mod grouped_rows;
 mod json_text;
+mod profiles;
 mod query_checks;
 mod read;
 mod relations;

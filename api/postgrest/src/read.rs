@@ -11,6 +11,7 @@ use super::embedded_order::{SORTED_ROWS_MAX, sorted_by_embedded, too_many_to_sor
 use super::error::{RestError, RestFailure, format_answer};
 use super::grouped_rows::array;
 use super::json_text::JsonText;
+use super::profiles::{get_schema, resolve_embedded, resolve_relation};
 use super::relations::no_table;
 use super::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery, freshness};
 use super::row_formats::respond_with_rows;
@@ -84,7 +85,13 @@ async fn answer(
 ) -> Result<Response, RestFailure> {
     let (mut parts, _) = request.into_parts();
     as_of::resolve_header(state, &mut parts.headers).await?;
-    let asked = UrlQuery::parse(&parts)?;
+    let name = resolve_relation(state, &mut parts, name).await?;
+    let parse_query = || -> Result<UrlQuery, RestFailure> {
+        let mut asked = UrlQuery::parse(&parts)?;
+        resolve_embedded(&state.catalog(), get_schema(&parts), &mut asked.items)?;
+        Ok(asked)
+    };
+    let asked = parse_query()?;
     let reader = RowReader::of(state, caller, &parts.headers)?;
     let needs_sql = |asked: &UrlQuery| requires_sql(&state.catalog(), &name, &asked.items);
     if needs_sql(&asked) {
@@ -100,7 +107,7 @@ async fn answer(
     };
     if answer.is_err() {
         // This node may have learned of a new view only while it read.
-        let asked = UrlQuery::parse(&parts)?;
+        let asked = parse_query()?;
         if needs_sql(&asked) {
             answer = Box::pin(reader.read_with_sql(&name, asked, &parts)).await;
         }

@@ -9,6 +9,7 @@ use aerodb_proto::{self as proto, IndexState};
 use serde_json::{Value, json};
 
 use super::error::RestError;
+use super::profiles::split_name;
 use aerodb_api_core::postgrest_query::{EmbeddedResource, find_similar_name};
 
 /// How two collections are related.
@@ -120,7 +121,8 @@ fn through_others(
     hint: Option<&str>,
 ) -> Vec<RelationCandidate> {
     let mut found = Vec::new();
-    for junction in tables(catalog).filter(|table| hint.is_none_or(|hint| hint == table.name)) {
+    let is_named = |name: &str| hint.is_none_or(|hint| hint == split_name(catalog, name).1);
+    for junction in tables(catalog).filter(|table| is_named(&table.name)) {
         let keys = ForeignKey::all(junction);
         for near in keys.iter().filter(|key| key.target == collection) {
             for far in keys.iter().filter(|key| key.target == target) {

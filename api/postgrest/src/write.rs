@@ -35,6 +35,7 @@ use super::embedding_budget::EMBEDDED_BYTES_MAX;
 use super::error::{RestError, RestFailure};
 use super::grouped_rows::array;
 use super::json_text::JsonText;
+use super::profiles::{get_schema, resolve_embedded, resolve_relation};
 use super::query_checks::check_filters;
 use super::read::{content_range, with_table};
 use super::request::{ROWS_MAX, RequestPreferences, RowFormat, RowSelection, UrlQuery};
@@ -82,7 +83,8 @@ pub(super) async fn insert(
     CollectionPath(name): CollectionPath,
     request: Request,
 ) -> Result<Response, RestFailure> {
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
+    let name = resolve_relation(&state, &mut parts, name).await?;
     let begun = RowWrite::begin(&state, &caller, &name, AccessOperation::Insert, parts, body).await;
     let mut write = begun.map_err(|failure| failure.for_caller(&caller))?;
     // Moved and not cloned: parsed rows take up to sixteen times the memory of their text.
@@ -112,7 +114,8 @@ pub(super) async fn update(
     CollectionPath(name): CollectionPath,
     request: Request,
 ) -> Result<Response, RestFailure> {
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
+    let name = resolve_relation(&state, &mut parts, name).await?;
     let begun = RowWrite::begin(&state, &caller, &name, AccessOperation::Update, parts, body).await;
     let mut write = begun.map_err(|failure| failure.for_caller(&caller))?;
     let row = write.with_nulls(write.named(write.body.clone()), |_| true);
@@ -147,7 +150,8 @@ pub(super) async fn delete(
     CollectionPath(name): CollectionPath,
     request: Request,
 ) -> Result<Response, RestFailure> {
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
+    let name = resolve_relation(&state, &mut parts, name).await?;
     let begun = RowWrite::begin(&state, &caller, &name, AccessOperation::Delete, parts, body).await;
     let write = begun.map_err(|failure| failure.for_caller(&caller))?;
     let change = |row: &DocumentRow| write.operation("delete", Some(&row.id()), "", Value::Null);
@@ -205,6 +209,7 @@ impl<'a> RowWrite<'a> {
         let scope = scope.map_err(|problem| with_table(problem, state, caller, collection))?;
         state.acquire_write()?;
         let mut query = UrlQuery::parse(&parts)?;
+        resolve_embedded(&state.catalog(), get_schema(&parts), &mut query.items)?;
         let body =
             body::read_body(state, &parts.headers, body, state.limits().command_bytes_max).await?;
         let key = idempotency::with_query(&parts, &body.bytes)?;

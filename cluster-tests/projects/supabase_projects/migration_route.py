@@ -5,6 +5,7 @@ import time
 from pathlib import Path
 
 from .findings import NOT_COMPARED, REFUSED, RouteFinding, generalize_message
+from .move_route import list_exposed_schemas
 from .node import AeroNode, CommandResult
 from .project import SupabaseProject, read_sql
 from .statements import SqlStatement, split_statements
@@ -44,6 +45,10 @@ def apply_skipping_failures(
             diagnosis.apply_statements(file, split_statements(read_sql(file)))
     except TimeoutError as error:
         diagnosis.findings.append(RouteFinding(NOT_COMPARED, "out of time", str(error), True))
+    # `migration up` would take them from config.toml.
+    if schemas := list_exposed_schemas(project):
+        setting = f"pgrst.db_schemas = 'public, {', '.join(schemas)}'"
+        node.run_cli("sql", "--file", "-", stdin=f"alter role authenticator set {setting}")
     return diagnosis.findings
 
 

@@ -14,7 +14,7 @@ _PLATFORM_SCHEMAS = {"public", "storage", "graphql_public"}
 
 def move_project(node: AeroNode, project: SupabaseProject, dumps: Path) -> list[RouteFinding]:
     """Returns the command's failure, and each item of its verdict."""
-    exposed = [f"--expose-schema={schema}" for schema in _list_exposed_schemas(project)]
+    exposed = [f"--expose-schema={schema}" for schema in list_exposed_schemas(project)]
     # By default, serial IDs skip ahead to leave room for a later run, which an app would notice.
     # Older binaries lack the option.
     ids = ["--continue-ids"] if "--continue-ids" in node.run_cli("move", "--help").stdout else []
@@ -33,7 +33,7 @@ def move_project(node: AeroNode, project: SupabaseProject, dumps: Path) -> list[
     return findings
 
 
-def _list_exposed_schemas(project: SupabaseProject) -> list[str]:
+def list_exposed_schemas(project: SupabaseProject) -> list[str]:
     """The project's own schemas that config.toml exposes through the REST API."""
     path = project.supabase_dir / "config.toml"
     config = tomllib.loads(path.read_text("utf-8-sig")) if path.exists() else {}

@@ -114,6 +114,7 @@ impl SqlSchema {
             sequences: definitions.sequences.clone(),
             source: definitions.source.clone(),
             schemas: definitions.schemas.clone(),
+            exposed_schemas: definitions.exposed_schemas.clone(),
             views: definitions.views.clone(),
             ..SqlDefinitions::default()
         };

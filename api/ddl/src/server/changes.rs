@@ -100,7 +100,9 @@ pub(super) fn plan_changes(
             change.requires_empty = Some(format!("collection {} must be empty", after.name));
         }
         let known = old_table.filter(|_| !change.is_recreated);
-        for (level, message) in list_table_notices(key, known, table) {
+        let known = known.map(|it| (it, old.model.is_exposed(&key.0)));
+        let current = (table, reader.model.is_exposed(&key.0));
+        for (level, message) in list_table_notices(key, known, current) {
             reader.notify(level, message);
         }
         collections.push(change);
@@ -291,14 +293,15 @@ fn review_notes(
     Ok(())
 }
 
-/// What is newly true of a table, and may surprise its author.
+/// What is newly true of a table, and may surprise its author. Each version of the table comes
+/// with whether its schema is exposed.
 fn list_table_notices(
     key: &ObjectKey,
-    old: Option<&ModelTable>,
-    new: &ModelTable,
+    old: Option<(&ModelTable, bool)>,
+    new: (&ModelTable, bool),
 ) -> Vec<(&'static str, String)> {
     let name = describe_key(key);
-    let list = |table: &ModelTable| {
+    let list = |(table, is_exposed): (&ModelTable, bool)| {
         let mut notices = Vec::new();
         let holders = table.grants.iter().chain(table.column_grants.list_holders());
         let roles: BTreeSet<_> = holders.map(|(role, _)| role.as_str()).collect();
@@ -316,7 +319,7 @@ fn list_table_notices(
             notices.push(("warning", format!("the API serves table {name} as {collection}")));
         }
         let roles = roles.join(" and ");
-        if key.0 != "public" {
+        if !is_exposed {
             let message = format!(
                 "table {name} is the collection {}, which the app's callers can reach only \
                  through functions, views and policies",

@@ -12,6 +12,7 @@ mod constraints;
 mod cursor;
 mod dependents;
 mod drops;
+mod exposed_schemas;
 mod foreign_keys;
 mod grants;
 mod load;
@@ -51,6 +52,7 @@ use aerodb_sql::{SqlError, SqlResult, contain_panics};
 use serde_json::Value;
 
 pub use blocks::{BlockContext, RowSampler};
+pub(crate) use exposed_schemas::render_exposure;
 pub use migration::{
     MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer, RowSelection,
     StepAction, TemporaryColumn, list_write_targets, plan_migration,

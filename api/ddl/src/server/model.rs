@@ -25,6 +25,8 @@ pub(super) type DefaultPrivilege = (String, String, &'static str);
 pub(super) struct DefinitionModel {
     /// The schemas besides `public`.
     pub(super) schemas: BTreeSet<String>,
+    /// The schemas besides `public` that the API serves. They need not exist.
+    pub(super) exposed_schemas: BTreeSet<String>,
     /// The extensions and roles that statements have created.
     pub(super) extensions: BTreeSet<String>,
     pub(super) roles: BTreeSet<String>,
@@ -179,6 +181,10 @@ impl DefinitionModel {
     pub(super) fn list_defaults(&self, schema: &str) -> Vec<(String, &'static str)> {
         let own = self.default_privileges.iter().filter(|it| it.0.is_empty() || it.0 == schema);
         own.map(|(_, role, privilege)| (role.clone(), *privilege)).collect()
+    }
+
+    pub(super) fn is_exposed(&self, schema: &str) -> bool {
+        schema == "public" || self.exposed_schemas.contains(schema)
     }
 
     pub(super) fn is_native(&self, key: &ObjectKey) -> bool {

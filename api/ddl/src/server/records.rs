@@ -79,6 +79,7 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         functions: model.functions.clone(),
         views: model.views.values().cloned().collect(),
         service_triggers: model.service_triggers.clone(),
+        exposed_schemas: model.exposed_schemas.iter().cloned().collect(),
         closed_access: Vec::new(),
         source: String::new(),
     }

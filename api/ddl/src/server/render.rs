@@ -283,6 +283,7 @@ pub(super) fn render_definitions(model: &DefinitionModel) -> String {
     let extensions = model.extensions.iter().map(|name| quote_name(name));
     statements.extend(extensions.map(|name| format!("create extension if not exists {name}")));
     statements.extend(model.roles.iter().map(|name| format!("create role {}", quote_name(name))));
+    statements.extend(super::exposed_schemas::render_exposure(&model.exposed_schemas));
     statements.extend(render_privileges(model));
     for (key, labels) in &model.enums {
         let labels = labels.iter().map(|label| quote_string(label)).collect::<Vec<_>>().join(", ");

@@ -39,6 +39,9 @@ impl DefinitionReader {
         if cursor.eat("in database") {
             cursor.read_name()?;
         }
+        if name == "authenticator" && self.read_exposure(cursor)? {
+            return Ok(());
+        }
         if cursor.is_at("set") || cursor.is_at("reset") {
             return read_stored_setting(cursor);
         }

@@ -13,7 +13,6 @@ use serde_json::Value;
 use crate::error::{RestError, RestFailure};
 use crate::stored_queries::{function_not_found, is_argument};
 use aerodb_api_core::request::params;
-use aerodb_api_core::sql::EXPOSED_SCHEMA;
 
 /// The number of argument names that an error repeats.
 const NAMES_SHOWN_MAX: usize = 100;
@@ -57,9 +56,10 @@ impl CallArguments {
     pub(super) fn choose_overload<'c>(
         &self,
         catalog: &'c SqlCatalog,
+        schema: &str,
         name: &str,
     ) -> Result<(&'c Arc<SqlFunction>, Bytes), RestError> {
-        let overloads = catalog.functions().filter(|it| it.name() == (EXPOSED_SCHEMA, name));
+        let overloads = catalog.functions().filter(|it| it.name() == (schema, name));
         let overloads: Vec<_> = overloads.filter(|function| !function.is_trigger()).collect();
         let names = self.values.list_names();
         let select = |is_match: &dyn Fn(&SqlFunction) -> bool| -> Vec<&'c Arc<SqlFunction>> {
@@ -71,19 +71,20 @@ impl CallArguments {
         match (&by_name[..], &by_body[..]) {
             ([function], _) => Ok((*function, self.values.encode_named(function)?)),
             ([], [function]) => Ok((*function, self.values.encode_unnamed())),
-            ([], []) => Err(self.refuse_unmatched(name, names.as_deref(), &overloads)),
+            ([], []) => Err(self.refuse_unmatched(schema, name, names.as_deref(), &overloads)),
             ([], candidates) | (candidates, _) => Err(refuse_ambiguous(candidates)),
         }
     }
 
     fn refuse_unmatched(
         &self,
+        schema: &str,
         name: &str,
         names: Option<&[&str]>,
         overloads: &[&Arc<SqlFunction>],
     ) -> RestError {
         let names = names.unwrap_or_default();
-        let error = function_not_found(name, &names[..names.len().min(NAMES_SHOWN_MAX)]);
+        let error = function_not_found(schema, name, &names[..names.len().min(NAMES_SHOWN_MAX)]);
         match (&self.values, overloads.first()) {
             (ArgumentValues::Json(_, None), Some(_)) => refuse_body(),
             (ArgumentValues::Unnamed(sql_type, _), _) => error.hint(format!(
@@ -93,7 +94,9 @@ impl CallArguments {
             (_, Some(function)) => {
                 let known: Vec<&str> = function.inputs().map(|(name, ..)| name).collect();
                 let known = known.join(", ");
-                error.hint(format!("Perhaps you meant to call the function public.{name}({known})"))
+                error.hint(format!(
+                    "Perhaps you meant to call the function {schema}.{name}({known})"
+                ))
             }
             (_, None) => error,
         }

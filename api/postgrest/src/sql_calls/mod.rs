@@ -21,6 +21,7 @@ use self::results::ResultQuery;
 pub(super) use self::settings::describe_request;
 use crate::error::{RestError, RestFailure};
 use crate::function_rows::refuse_max_affected;
+use crate::profiles::{check_exposed, get_schema, resolve_embedded};
 use crate::request::{RequestPreferences, UrlQuery, freshness};
 use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::request::authenticate::authorize_request;
@@ -93,7 +94,7 @@ impl SqlCall<'_> {
             }
         };
         planned.query.check_embedding(state, caller).await?;
-        let (schema, name) = (EXPOSED_SCHEMA.to_owned(), name.to_owned());
+        let (schema, name) = (get_schema(parts).to_owned(), name.to_owned());
         let settings = describe_request(parts, &format!("/rpc/{name}"));
         let sql = proto::RunSql {
             call: Some(proto::SqlCall { schema, name, arguments: planned.arguments }),
@@ -117,12 +118,15 @@ impl SqlCall<'_> {
 
     fn plan(&self, catalog: &Catalog, given: &CallArguments) -> Result<PlannedCall, RestFailure> {
         let (schema, headers) = (catalog.sql(), &self.parts.headers);
-        let asked = UrlQuery::of_request(given.row_parameters.clone(), headers)?;
+        let selected = get_schema(self.parts);
+        check_exposed(catalog, selected)?;
+        let mut asked = UrlQuery::of_request(given.row_parameters.clone(), headers)?;
+        resolve_embedded(catalog, selected, &mut asked.items)?;
         let preferences = RequestPreferences::of(headers);
         refuse_max_affected(preferences)?;
         let (function, arguments) =
-            given.choose_overload(schema.catalog(), self.name).map_err(|error| {
-                report_broken(schema, self.name)
+            given.choose_overload(schema.catalog(), selected, self.name).map_err(|error| {
+                report_broken(schema, selected, self.name)
                     .map_or(RestFailure::Refused(error), RestFailure::Problem)
             })?;
         let can_write = schema.catalog().can_call_write(function);
@@ -132,8 +136,9 @@ impl SqlCall<'_> {
 }
 
 /// The error for a stored function that this version cannot compile, and that no call matches.
-fn report_broken(schema: &SqlSchema, name: &str) -> Option<Problem> {
-    let call = proto::SqlCall { name: name.to_owned(), ..Default::default() };
-    let error = schema.find_function(&call).err().filter(|error| error.code == "55000")?;
+fn report_broken(compiled: &SqlSchema, schema: &str, name: &str) -> Option<Problem> {
+    let (schema, name) = (schema.to_owned(), name.to_owned());
+    let call = proto::SqlCall { schema, name, ..Default::default() };
+    let error = compiled.find_function(&call).err().filter(|error| error.code == "55000")?;
     Some(to_failure(&error).into())
 }

@@ -10,11 +10,11 @@ use aerodb_proto::{Collection, SqlForeignKey};
 use serde_json::json;
 
 use crate::error::RestError;
+use crate::profiles::split_name;
 use crate::relations::{ForeignKey, has_key_over, no_table, not_related, tables};
 use aerodb_api_core::postgrest_query::{EmbeddedResource, SelectItem};
-use aerodb_api_core::sql::EXPOSED_SCHEMA;
 
-/// A table or a view in the exposed schema.
+/// A table or a view in an exposed schema.
 #[derive(Clone)]
 pub(super) struct RowSource {
     pub(super) name: String,
@@ -56,12 +56,12 @@ struct TableKey {
 
 impl RowSource {
     pub(super) fn find(catalog: &Catalog, name: &str) -> Option<Self> {
-        let schema = catalog.sql();
-        if let Some(view) = schema.catalog().view(EXPOSED_SCHEMA, name) {
+        let (schema, (schema_name, own_name)) = (catalog.sql(), split_name(catalog, name));
+        if let Some(view) = schema.catalog().view(schema_name, own_name) {
             let (row_type, origins) = (view.row_type.clone(), view.origins.clone());
             return Some(Self { name: name.to_owned(), row_type, origins });
         }
-        let table = schema.catalog().table(EXPOSED_SCHEMA, name)?;
+        let table = schema.catalog().table(schema_name, own_name)?;
         let mapped = schema.mapped(table).ok().filter(|it| it.kind == TableKind::Collection)?;
         let fields = table.row_type.fields().iter();
         let origins = fields.map(|(column, _)| Some((mapped.id(), column.clone()))).collect();
@@ -196,7 +196,7 @@ fn list_junctions(
                     columns: vec![(parent_column.clone(), target_column)],
                     junction: Some((junction.name.clone(), columns)),
                     is_to_one: false,
-                    hints: vec![junction.name.clone()],
+                    hints: vec![split_name(catalog, &junction.name).1.to_owned()],
                     needs_sql: near.field.is_none() || far.field.is_none(),
                 });
             }
@@ -260,7 +260,8 @@ pub(super) fn find_source(
     if let Some(source) = RowSource::find(catalog, name) {
         return Ok(source);
     }
-    let Some(problem) = catalog.sql().find_view_problem(EXPOSED_SCHEMA, name) else {
+    let (schema, own_name) = split_name(catalog, name);
+    let Some(problem) = catalog.sql().find_view_problem(schema, own_name) else {
         return Err(no_table(catalog, name, may_suggest));
     };
     let error = RestError::new(500, "55000", format!("view \"{name}\" does not compile"))

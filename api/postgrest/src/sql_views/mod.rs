@@ -16,19 +16,20 @@ use http::request::Parts;
 use self::select::QueryBuilder;
 use crate::error::{RestError, RestFailure};
 use crate::json_text::JsonText;
+use crate::profiles::split_name;
 use crate::read::{FoundRows, RowReader};
 use crate::request::{RowFormat, UrlQuery};
 use crate::sql_calls::describe_request;
 use aerodb_api_core::postgrest_query::SelectItem;
-use aerodb_api_core::sql::{EXPOSED_SCHEMA, SqlMode, SqlOutcome, SqlRequest, run_sql};
+use aerodb_api_core::sql::{SqlMode, SqlOutcome, SqlRequest, run_sql};
 use aerodb_api_core::state::{Freshness, FreshnessMode};
 use aerodb_api_http::error::Problem;
 
 /// Whether `name` is a view. A collection of the same name takes precedence.
 pub(super) fn is_view(catalog: &Catalog, name: &str) -> bool {
     let mut views = catalog.sql_definitions().into_iter().flat_map(|all| &all.views);
-    views.any(|view| view.schema == EXPOSED_SCHEMA && view.name == name)
-        && catalog.get(name).is_none()
+    let (schema, own_name) = split_name(catalog, name);
+    views.any(|view| view.schema == schema && view.name == own_name) && catalog.get(name).is_none()
 }
 
 /// Whether a read has to run as SQL, because it involves a view or a key without a reference.
@@ -75,7 +76,8 @@ impl RowReader<'_> {
             }
             statements
         };
-        let settings = describe_request(parts, &format!("/{name}")).into_iter().collect();
+        let path = format!("/{}", split_name(&state.catalog(), name).1);
+        let settings = describe_request(parts, &path).into_iter().collect();
         let sql = proto::RunSql { statements, settings, is_generated: true, ..Default::default() };
         let request = SqlRequest { mode: SqlMode::ReadOnly, freshness, ..SqlRequest::new(sql) };
         let SqlOutcome { results, at, .. } = run_sql(state, caller, request).await?;

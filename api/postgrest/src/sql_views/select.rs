@@ -6,12 +6,12 @@ use aerodb_engine::Catalog;
 
 use super::links::{RowSource, SourceLink, find_link, find_source};
 use crate::error::RestError;
+use crate::profiles::split_name;
 use crate::request::{ROWS_MAX, RowSelection, UrlQuery, not_embedded};
 use aerodb_api_core::postgrest_query::{
     AggregateCast, AggregateFunction, EmbeddedResource, SelectItem, SelectedAggregate, SqlRelation,
     has_aggregates, quote_name, split_order,
 };
-use aerodb_api_core::sql::EXPOSED_SCHEMA;
 
 /// The embedded resources of one request.
 const EMBEDDED_RESOURCES_MAX: usize = 32;
@@ -52,8 +52,9 @@ fn render_clause(keyword: &str, items: &[String], separator: &str) -> String {
     if items.is_empty() { String::new() } else { format!(" {keyword} {}", items.join(separator)) }
 }
 
-fn quote_relation(name: &str) -> String {
-    format!("{EXPOSED_SCHEMA}.{}", quote_name(name))
+fn quote_relation(catalog: &Catalog, name: &str) -> String {
+    let (schema, name) = split_name(catalog, name);
+    format!("{}.{}", quote_name(schema), quote_name(name))
 }
 
 fn refuse(what: &str) -> RestError {
@@ -133,14 +134,20 @@ fn render_aggregate(relation: SqlRelation<'_>, aggregate: &SelectedAggregate) ->
 }
 
 /// The condition that a row of `link`'s target, named `alias`, belongs to one of `parent`.
-fn render_link(parent: SqlRelation<'_>, link: &SourceLink, alias: &str) -> String {
+fn render_link(
+    catalog: &Catalog,
+    parent: SqlRelation<'_>,
+    link: &SourceLink,
+    alias: &str,
+) -> String {
     let conditions = link.columns.iter().map(|(near, far)| {
         let near = format!("{}.{}", quote_name(parent.alias), quote_name(near));
         let far = format!("{}.{}", quote_name(alias), quote_name(far));
         let Some((junction, [to_parent, to_target])) = &link.junction else {
             return format!("{far} = {near}");
         };
-        let (pair, junction) = (quote_name(&format!("link to {alias}")), quote_relation(junction));
+        let (pair, junction) =
+            (quote_name(&format!("link to {alias}")), quote_relation(catalog, junction));
         let (to_parent, to_target) = (quote_name(to_parent), quote_name(to_target));
         let keys = format!("select {pair}.{to_target} from {junction} {pair}");
         format!("{far} in ({keys} where {pair}.{to_parent} = {near})")
@@ -215,7 +222,7 @@ impl<'a> QueryBuilder<'a> {
         let rows = rows.unwrap_or(&all_rows);
         let relation = SqlRelation { alias, row_type: &source.row_type };
         self.collections.extend(source.origins.iter().flatten().map(|(id, _)| *id));
-        let from = format!("{} {}", quote_relation(&source.name), quote_name(alias));
+        let from = format!("{} {}", quote_relation(self.catalog, &source.name), quote_name(alias));
         let mut clauses = SelectClauses { from, ..SelectClauses::default() };
 
         let (mut embedded, mut is_grouped) = (Vec::<EmbeddedSelect<'a>>::new(), false);
@@ -294,7 +301,7 @@ impl<'a> QueryBuilder<'a> {
         let place =
             if place.is_empty() { wanted.name.clone() } else { format!("{place}.{}", wanted.name) };
         let mut clauses = self.build_select(&link.target, &alias, &wanted.items, &place)?;
-        clauses.conditions.insert(0, render_link(parent, &link, &alias));
+        clauses.conditions.insert(0, render_link(self.catalog, parent, &link, &alias));
         Ok(EmbeddedSelect { wanted, link, alias, clauses })
     }
 }

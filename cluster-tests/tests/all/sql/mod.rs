@@ -4,6 +4,7 @@ mod alterations;
 mod api_writes;
 mod column_grants;
 mod execution;
+mod exposed_schemas;
 mod extensions;
 mod language;
 mod outbound;

@@ -1,5 +1,6 @@
 //! `aerodb migration up | status | resume | revert | mark`.
 
+mod exposed_schemas;
 mod files;
 mod session;
 
@@ -8,6 +9,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+use self::exposed_schemas::expose_configured;
 use self::files::{FileState, MigrationFile, compare_files, read_directory, read_seed};
 use self::session::MigrationSession;
 use crate::shared::client::{ClusterClient, ConnectArgs};
@@ -82,7 +84,10 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
             if include_seed {
                 files.push(read_seed(&source.dir)?);
             }
-            apply_pending(&session, &files, include_all, dry_run).await
+            let versions = apply_pending(&session, &files, include_all, dry_run).await?;
+            // A schema opens only when the migrations have given it its policies.
+            expose_configured(&client, &source.dir, dry_run, output).await?;
+            report(output, if dry_run { "checked" } else { "applied" }, &versions)
         }
         MigrationCommand::Status(source) => {
             let (files, status) = (read_directory(&source.dir, output)?, session.read().await?);
@@ -174,12 +179,13 @@ async fn list_pending(
     Ok(pending)
 }
 
+/// Returns the versions that it has applied, or checked in a dry run.
 async fn apply_pending(
     session: &MigrationSession<'_>,
     files: &[MigrationFile],
     include_all: bool,
     is_dry_run: bool,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Vec<String>> {
     let mut applied = Vec::new();
     let pending = loop {
         let pending = list_pending(session, files, include_all).await?;
@@ -208,7 +214,7 @@ async fn apply_pending(
         break pending;
     };
     if is_dry_run {
-        return report(session.output, "checked", &list_versions(&pending));
+        return Ok(list_versions(&pending));
     }
     if !pending.is_empty() {
         let snapshot = session.take_run_snapshot().await?;
@@ -219,7 +225,7 @@ async fn apply_pending(
         session.apply(file).await?;
     }
     applied.extend(list_versions(&pending));
-    report(session.output, "applied", &applied)
+    Ok(applied)
 }
 
 /// Whether `script` is valid as a migration, and needs to be one.

@@ -39,7 +39,7 @@ pub(crate) struct MoveCommand {
     /// Migrate everything except these collections
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(super) without: Vec<String>,
-    /// Migrate the policies and grants of these PostgreSQL schemas in addition to `public`. By
+    /// Expose these PostgreSQL schemas in addition to `public`, with their grants and policies. By
     /// default, users cannot access tables in other schemas
     #[arg(long, value_name = "SCHEMA", value_delimiter = ',')]
     pub(super) expose_schema: Vec<String>,

@@ -68,8 +68,8 @@ pub(super) fn plan_dump(
     Ok(parts.complete_plan(script, &defined, plan, source))
 }
 
-/// Whether access depends on something that only the rebuilt definitions account for: exposed
-/// schemas, roles that callers inherit, or privileges revoked on files.
+/// Whether access depends on something that only the rebuilt definitions account for: roles that
+/// callers inherit, or privileges revoked on files.
 fn has_own_access(schema: &DatabaseSchema) -> bool {
     let grants = schema.grants.iter().filter(|grant| grant.schema == "storage");
     let grants: Vec<_> = grants.filter(|it| it.table.as_deref() == Some("objects")).collect();
@@ -82,10 +82,9 @@ fn has_own_access(schema: &DatabaseSchema) -> bool {
             last.map_or(grants.iter().any(|it| !it.revoked), |grant| grant.revoked)
         })
     };
-    schema.tables.iter().any(|table| schema.exposed_schemas.contains(&table.schema))
-        || ["anon", "authenticated"]
-            .into_iter()
-            .any(|role| inherited_roles(schema, role).len() > 2 || lacks_file_access(role))
+    ["anon", "authenticated"]
+        .into_iter()
+        .any(|role| inherited_roles(schema, role).len() > 2 || lacks_file_access(role))
 }
 
 fn refuse_dump(subject: &str, place: &str, reason: &str) -> DumpRefusal {
@@ -99,7 +98,7 @@ fn refuse_statement(statement: &DumpStatement<'_>, reason: &str) -> DumpRefusal 
     refuse_dump(&statement.name_subject(), &statement.source.place, reason)
 }
 
-fn parse_fixed(script: &'static str) -> Result<Vec<ScriptStatement<'static>>, DumpRefusal> {
+fn parse_fixed(script: &str) -> Result<Vec<ScriptStatement<'_>>, DumpRefusal> {
     classify_script(script).map_err(|error| refuse_dump("privileges", "", &error.message))
 }
 
@@ -114,7 +113,9 @@ impl DumpSelection<'_, '_> {
                 _ => self.leave_out(at, "the statement cannot be parsed")?,
             }
         }
-        let (preamble, epilogue) = (parse_fixed(PREAMBLE)?, parse_fixed(EPILOGUE)?);
+        let exposure = crate::server::render_exposure(&self.parts.schema.exposed_schemas);
+        let preamble = format!("{PREAMBLE}{}", exposure.unwrap_or_default());
+        let (preamble, epilogue) = (parse_fixed(&preamble)?, parse_fixed(EPILOGUE)?);
         for _ in 0..ROUNDS_MAX {
             parsed.retain(|(at, _)| self.kept.contains(at));
             let own = parsed.iter().map(|(_, statement)| statement);

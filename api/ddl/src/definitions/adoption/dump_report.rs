@@ -103,6 +103,7 @@ fn is_difference(schema: &DatabaseSchema, table: &TableSchema, note: &PlanNote) 
         Some("table" | "column") => TRUE_OF_TABLES.iter().any(|it| note.text.starts_with(it)),
         Some("schema") => {
             table.schema != "public"
+                && !schema.exposed_schemas.contains(&table.schema)
                 && schema.served_schemas.iter().flatten().any(|name| *name == table.schema)
         }
         // PostgreSQL denies the same operations.

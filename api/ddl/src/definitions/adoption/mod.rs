@@ -353,9 +353,18 @@ impl<'s> PartSelection<'s> {
         &self,
         script: String,
         defined: &DefinitionPlan,
-        plan: ProjectPlan,
+        mut plan: ProjectPlan,
         source: &[SqlStatement],
     ) -> AdoptionPlan {
+        for name in defined.definitions.iter().flat_map(|it| &it.exposed_schemas) {
+            let text = "it is exposed: `/rest/v1` serves it under its grants and policies, and \
+                        other routes name its tables `schema_table`";
+            plan.notes.push(crate::PlanNote::new(
+                NoteKind::Differs,
+                format!("schema {name}"),
+                text,
+            ));
+        }
         let adopted = self.list_adopted();
         let generated = adopted.iter().map(|(table, name)| {
             let columns = table.columns.iter().filter(|column| column.generated);

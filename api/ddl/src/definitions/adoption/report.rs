@@ -95,9 +95,8 @@ impl PartSelection<'_> {
         });
         collection.indexes.extend(defined.indexes.iter().cloned());
         let sql_keys = self.list_sql_keys();
-        // Only SQL names such a table, and does so as in the source.
-        let is_private =
-            table.schema != "public" && !self.schema.exposed_schemas.contains(&table.schema);
+        // SQL and `/rest/v1` name such a table as the source does.
+        let is_qualified = table.schema != "public";
         collection.notes.retain(|note| {
             let is_expression = note.kind == NoteKind::Missing
                 && (note.subject.starts_with("column ") || note.subject.starts_with("check "))
@@ -116,7 +115,7 @@ impl PartSelection<'_> {
                 || note.text.starts_with("new documents get sequential IDs")
                 || (self.schema.has_all_grants
                     && note.text.starts_with("row-level security is disabled and nothing"))
-                || (is_private && note.text.starts_with("renamed to"));
+                || (is_qualified && note.text.starts_with("renamed to"));
             let is_searchable = note.subject.strip_prefix("index ").is_some_and(|name| {
                 defined.indexes.iter().any(|it| it["name"] == name && it.get("fields").is_none())
             });
@@ -158,9 +157,10 @@ impl PartSelection<'_> {
         let triggers = schema.tables.iter().flat_map(|table| &table.triggers);
         let triggers: Vec<_> =
             triggers.chain(schema.service_triggers.iter().map(|it| &it.1)).collect();
-        let is_exposed = |name: &String| {
-            let mut served = schema.served_schemas.iter().flatten().chain(&schema.exposed_schemas);
-            name != "public" && served.any(|it| it == name)
+        let is_no_longer_served = |name: &String| {
+            name != "public"
+                && !schema.exposed_schemas.contains(name)
+                && schema.served_schemas.iter().flatten().any(|it| it == name)
         };
         let has_services = schema.tables.iter().any(|it| it.schema == "auth" && it.name == "users");
         let mut has_callable = false;
@@ -189,10 +189,10 @@ impl PartSelection<'_> {
                 notes.push(
                     PlanNote::new(NoteKind::Missing, subject, reason).at(place).advise(REWRITE),
                 );
-            } else if !is_trigger && is_exposed(&function.name.0) {
-                let text = "`rpc` calls only the functions in the schema public";
+            } else if !is_trigger && is_no_longer_served(&function.name.0) {
+                let text = "`rpc` calls only the functions in exposed schemas";
                 let note = PlanNote::new(NoteKind::Missing, subject, text).at(place);
-                notes.push(note.advise("create a function in public that calls it"));
+                notes.push(note.advise(&format!("add `--expose-schema {}`", function.name.0)));
             } else {
                 has_callable |= !is_trigger;
             }

@@ -215,6 +215,9 @@ impl ScriptWriter<'_> {
 
     fn add_schemas(&mut self) {
         let selection = self.selection;
+        if let Some(text) = crate::server::render_exposure(&selection.schema.exposed_schemas) {
+            self.statements.push(PartStatement { part: None, text, label: String::new() });
+        }
         for name in selection.list_schemas() {
             if name == "public" || !is_app_schema(name) {
                 continue;

@@ -51,7 +51,8 @@ pub(in crate::definitions) fn list_closed_access(
             } else if !access.has_privilege(role, operation) {
                 (DENIED, format!("permission denied for table {}", table.name))
             } else if operation != "select"
-                && table.schema == "public"
+                && (table.schema == "public"
+                    || facts.schema.exposed_schemas.contains(&table.schema))
                 && access.allows(role, operation)
                 && !bodies.iter().any(opens)
             {

@@ -1,0 +1,138 @@
+//! `Accept-Profile` and `Content-Profile`, with which a request selects an exposed schema.
+//!
+//! The names in such a request are replaced by those that are unique across schemas: the
+//! collection of a table, and `schema.view` for a view. Grants and policies then apply as usual.
+
+use aerodb_engine::Catalog;
+use aerodb_engine::sql::TableKind;
+use http::Method;
+use http::request::Parts;
+
+use crate::error::{RestError, RestFailure};
+use aerodb_api_core::postgrest_query::SelectItem;
+use aerodb_api_core::sql::EXPOSED_SCHEMA;
+use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
+
+const READ_HEADER: &str = "accept-profile";
+const WRITE_HEADER: &str = "content-profile";
+
+/// The request extension for a schema other than `public`.
+#[derive(Clone)]
+struct SelectedSchema(String);
+
+/// The exposed schemas besides `public`.
+fn list_exposed(catalog: &Catalog) -> impl Iterator<Item = &str> {
+    catalog.sql_definitions().into_iter().flat_map(|all| &all.exposed_schemas).map(String::as_str)
+}
+
+/// Refuses a schema that the API does not serve.
+pub(super) fn check_exposed(catalog: &Catalog, schema: &str) -> Result<(), RestError> {
+    if schema == EXPOSED_SCHEMA || list_exposed(catalog).any(|name| name == schema) {
+        return Ok(());
+    }
+    let exposed: Vec<&str> = [EXPOSED_SCHEMA].into_iter().chain(list_exposed(catalog)).collect();
+    Err(RestError::new(406, "PGRST106", format!("Invalid schema: {schema}"))
+        .hint(format!("Only the following schemas are exposed: {}", exposed.join(", "))))
+}
+
+/// Waits until this node has the leader's definitions.
+async fn catch_up(state: &ApiState) -> Result<(), RestFailure> {
+    let current = Freshness { mode: FreshnessMode::Linearizable, as_of: None };
+    Box::pin(state.fresh(current.consistency())).await?;
+    Ok(())
+}
+
+/// Moves the schema that a request selects from its headers to its extensions. Routes that do not
+/// call this refuse those headers.
+pub(super) async fn select_schema(state: &ApiState, parts: &mut Parts) -> Result<(), RestFailure> {
+    let is_read = parts.method == Method::GET || parts.method == Method::HEAD;
+    let value = parts.headers.get(if is_read { READ_HEADER } else { WRITE_HEADER });
+    let Some(value) = value.filter(|it| !it.is_empty() && **it != EXPOSED_SCHEMA) else {
+        return Ok(());
+    };
+    let schema = String::from_utf8_lossy(value.as_bytes()).into_owned();
+    let is_known = check_exposed(&state.catalog(), &schema).is_ok();
+    if !is_known {
+        catch_up(state).await?;
+        check_exposed(&state.catalog(), &schema)?;
+    }
+    // Some clients send both headers.
+    parts.headers.remove(READ_HEADER);
+    parts.headers.remove(WRITE_HEADER);
+    parts.extensions.insert(SelectedSchema(schema));
+    Ok(())
+}
+
+/// The schema of a request that has passed [`select_schema`].
+pub(super) fn get_schema(parts: &Parts) -> &str {
+    parts.extensions.get::<SelectedSchema>().map_or(EXPOSED_SCHEMA, |it| it.0.as_str())
+}
+
+/// The unique name of the table or view `name` in `schema`, which is not `public`.
+fn find_unique_name(catalog: &Catalog, schema: &str, name: &str) -> Option<String> {
+    let sql = catalog.sql();
+    if sql.catalog().view(schema, name).is_some() || sql.find_view_problem(schema, name).is_some() {
+        return Some(format!("{schema}.{name}"));
+    }
+    let mapped = sql.mapped(sql.catalog().table(schema, name)?).ok()?;
+    (mapped.kind == TableKind::Collection).then(|| mapped.collection.clone())
+}
+
+/// The schema and the SQL name for a unique name. It never leads to a schema that is not exposed.
+pub(super) fn split_name<'a>(catalog: &'a Catalog, name: &'a str) -> (&'a str, &'a str) {
+    let found = match catalog.get(name) {
+        Some(found) => found.sql_table.as_ref().map(|it| (it.schema.as_str(), it.name.as_str())),
+        None => name.split_once('.'),
+    };
+    let exposed = found.filter(|(schema, _)| list_exposed(catalog).any(|it| it == *schema));
+    exposed.unwrap_or((EXPOSED_SCHEMA, name))
+}
+
+/// Selects the schema of a request, and returns the unique name of the relation in its path.
+pub(super) async fn resolve_relation(
+    state: &ApiState,
+    parts: &mut Parts,
+    name: String,
+) -> Result<String, RestFailure> {
+    select_schema(state, parts).await?;
+    let schema = get_schema(parts);
+    if schema == EXPOSED_SCHEMA {
+        return Ok(name);
+    }
+    let known = find_unique_name(&state.catalog(), schema, &name);
+    if let Some(known) = known {
+        return Ok(known);
+    }
+    catch_up(state).await?;
+    let found = find_unique_name(&state.catalog(), schema, &name);
+    found.ok_or_else(|| {
+        let message = format!("Could not find the table '{schema}.{name}' in the schema cache");
+        RestError::new(404, "PGRST205", message).into()
+    })
+}
+
+/// Gives the embedded tables and views of `schema` their unique names. Other targets are the
+/// columns or constraints of foreign keys.
+pub(super) fn resolve_embedded(
+    catalog: &Catalog,
+    schema: &str,
+    items: &mut [SelectItem],
+) -> Result<(), RestError> {
+    if schema == EXPOSED_SCHEMA {
+        return Ok(());
+    }
+    for item in items {
+        let SelectItem::Embedded(wanted) = item else { continue };
+        let target = wanted.target.as_str();
+        if let Some(name) = find_unique_name(catalog, schema, target) {
+            wanted.target = name;
+        } else if catalog.get(target).is_some() || crate::sql_views::is_view(catalog, target) {
+            let message =
+                format!("Could not find a relationship with '{target}' in the schema '{schema}'");
+            return Err(RestError::new(400, "PGRST200", message)
+                .hint(format!("create a view of it in the schema {schema}, and embed that view")));
+        }
+        resolve_embedded(catalog, schema, &mut wanted.items)?;
+    }
+    Ok(())
+}

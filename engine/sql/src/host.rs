@@ -277,6 +277,11 @@ pub trait SqlHost {
         None
     }
 
+    /// Fails if the request cannot set the custom parameter `name`.
+    fn authorize_setting(&mut self, _name: &str) -> SqlResult<()> {
+        Ok(())
+    }
+
     /// Receives the message of `RAISE NOTICE` and the other levels that do not fail.
     fn report_notice(&mut self, _level: &str, _message: &str) {}
 

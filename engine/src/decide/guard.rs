@@ -54,6 +54,8 @@ pub(super) struct PolicyGuard<'w> {
     is_settling: Cell<bool>,
     /// What was asked about files that the caller names.
     pub(super) file_names: FileNameLookups,
+    /// Collects the parameters that the command sets and that its policies read.
+    _settings: policy::SettingScope,
 }
 
 impl<'w> PolicyGuard<'w> {
@@ -76,6 +78,7 @@ impl<'w> PolicyGuard<'w> {
             named: RefCell::default(),
             is_settling: Cell::new(false),
             file_names: FileNameLookups::default(),
+            _settings: policy::SettingScope::begin(),
         }
     }
 

@@ -17,6 +17,7 @@ mod deferred_lookups;
 mod dependencies;
 mod predicate_host;
 mod predicates;
+mod setting_uses;
 mod trial;
 mod variables;
 
@@ -44,6 +45,7 @@ pub(crate) use checks::check_document;
 pub(crate) use dependencies::PredicateInputs;
 use predicates::ConditionCache;
 pub(crate) use predicates::{PredicateCaller, PredicateRun};
+pub(crate) use setting_uses::{SettingScope, record_setting_change};
 pub(crate) use trial::values_given;
 pub use trial::{
     PolicyTrial, TrialDocuments, TrialOutcome, TrialVerdict,

@@ -178,6 +178,9 @@ impl SqlHost for LookupHost<'_> {
         if REQUEST_SETTINGS.contains(&name) {
             self.refuse(&format!("the setting {name}"));
         }
+        if let Err(error) = super::setting_uses::record_policy_read(name) {
+            self.failure.get_or_init(|| fail_policy(&error));
+        }
         None
     }
 }

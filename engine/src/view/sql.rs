@@ -99,6 +99,7 @@ impl StateView {
         context: &SqlReadContext<'_>,
         inspection: &SqlInspection,
     ) -> Result<SqlReadOutcome, QueryError> {
+        let _settings = crate::policy::SettingScope::begin();
         let requester = context.who;
         let who = inspection.assumed.as_ref().filter(|_| requester.is_developer());
         let context = &SqlReadContext { who: who.unwrap_or(requester), ..*context };
@@ -338,6 +339,10 @@ impl SqlHost for ReadingHost<'_> {
 
     fn read_setting(&self, name: &str) -> Option<String> {
         self.run.settings.get(name).cloned()
+    }
+
+    fn authorize_setting(&mut self, name: &str) -> SqlResult<()> {
+        crate::policy::record_setting_change(name)
     }
 
     fn report_notice(&mut self, level: &str, message: &str) {

@@ -59,6 +59,9 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
         refuse!(format!("setting \"{name}\""), "Set only custom parameters, such as app.mode.");
     }
     let session = &mut *context.session;
+    if is_custom {
+        session.host.authorize_setting(&name)?;
+    }
     if session.settings.len() >= SETTINGS_MAX && !session.settings.contains_key(&*name) {
         return Err(crate::SqlError::limit("54000", "settings_max", SETTINGS_MAX));
     }

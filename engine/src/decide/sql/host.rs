@@ -250,6 +250,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.request?.settings.get(name).cloned()
     }
 
+    fn authorize_setting(&mut self, name: &str) -> SqlResult<()> {
+        crate::policy::record_setting_change(name)
+    }
+
     fn report_notice(&mut self, level: &str, message: &str) {
         if self.request.is_some() {
             self.notices.push(level, message);

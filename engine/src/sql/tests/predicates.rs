@@ -140,6 +140,33 @@ fn bulk_writes_and_sql_change_only_admitted_documents() {
 }
 
 #[test]
+fn a_request_cannot_set_a_parameter_that_its_policies_read() {
+    let mut leader = teams_leader();
+    let definitions = functions(&[
+        "create function set_first() returns bigint language plpgsql as $$ begin
+           perform set_config('App.Hide', 'on', true); return (select count(*) from c); end $$",
+        "create function read_first() returns text language plpgsql as $$ begin
+           perform id from c; return set_config('app.hide', 'on', true); end $$",
+        "create function set_other() returns bigint language plpgsql as $$ begin
+           perform set_config('app.other', 'on', true); return (select count(*) from c); end $$",
+    ]);
+    define(&mut leader, Some(definitions), &[]);
+    add_policy(&mut leader, "c", "select", "current_setting('app.hide', true) is null");
+    for name in ["set_first", "read_first"] {
+        let refusal = submit_as_ann(&mut leader, command(Op::RunSql(rpc(name))));
+        assert_eq!(refusal.as_deref(), Some("0A000"), "{name}");
+    }
+    let who = &identify(&leader, ANN);
+    let context = SqlReadContext { who, now_ms: START_MS, seed: [7; 32], is_cancelled: &|| false };
+    let outcome = leader.node.view().run_sql(&rpc("set_first"), &context);
+    assert!(matches!(outcome, Err(QueryError::Policy(_))), "{outcome:?}");
+    assert_eq!(call(&leader, who, "read_first"), "0A000");
+    // Nothing outlasts a request.
+    assert_eq!(call(&leader, who, "set_other"), "2");
+    assert_eq!(show_count(&leader), "2");
+}
+
+#[test]
 fn predicates_cannot_be_negated_or_malformed() {
     for using in [
         json!({ "$not": { "$sql": "true" } }),

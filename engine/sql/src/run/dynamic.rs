@@ -152,7 +152,8 @@ impl SqlSession<'_> {
         is_stable: bool,
         rows_max: usize,
     ) -> SqlResult<CommandOutput> {
-        let (program, values, types) = (&query.parse()?, query.values, query.types);
+        let (program, values, types) =
+            (&with_parser_stack(|| query.parse())?, query.values, query.types);
         // Without room for plans, binding is charged.
         let cache = &ProgramCache { variable_types: Vec::new(), plans: Vec::new() };
         self.run_query(&QuerySite { program, cache, path, values, types, is_stable }, 0, rows_max)

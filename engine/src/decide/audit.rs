@@ -19,7 +19,7 @@ use super::upkeep::DONE;
 use super::{OperationDecision, system};
 use crate::audit_chain::{AUDIT_CHAIN, AUDIT_CHAIN_END, audit_entry_hash};
 use crate::body;
-use crate::credential::Principal;
+use crate::credential::{Principal, USERS};
 use crate::error::Error;
 use crate::time::rfc3339;
 
@@ -163,6 +163,7 @@ pub(super) fn record_document_writes(
     writer: &mut OverlayWriter<'_>,
 ) -> Result<Vec<Effect>, DecideError> {
     let mut writes: BTreeMap<u32, DocumentWrites> = BTreeMap::new();
+    let audited_users = std::mem::take(&mut writer.overlay.sql.audited_users);
     // Documents of one collection mostly stand together, and finding it takes a search.
     let mut last: Option<(u32, Option<&Arc<Collection>>)> = None;
     for (collection, id, existed, exists) in writer.overlay.staged_documents() {
@@ -173,6 +174,11 @@ pub(super) fn record_document_writes(
                 *last.insert((collection, found.filter(|it| it.audit() != AuditScope::None)))
             }
         };
+        let audited = audited.or_else(|| {
+            let users =
+                audited_users.get(id).and_then(|_| writer.overlay.catalog().get(USERS.name));
+            users.filter(|users| users.id == collection)
+        });
         let Some(audited) = audited else { continue };
         let found = writes.entry(collection).or_default();
         if found.collection.is_empty() {

@@ -42,7 +42,9 @@ pub(crate) use scan::{
 };
 pub use schema::{DefinitionProblem, SqlSchema};
 pub use tables::{MappedTable, TableKind};
-pub(crate) use user_rows::{read_identities, refuse_operator, write_identities};
+pub(crate) use user_rows::{
+    raise_session_epoch, read_identities, refuse_operator, write_identities,
+};
 
 pub use crate::view::{SqlReadContext, SqlReadOutcome};
 

@@ -71,6 +71,14 @@ pub(crate) fn refuse_operator(user: &Value) -> SqlResult<()> {
     Ok(())
 }
 
+/// The fields of `user` with the next session epoch, which ends all its sessions.
+pub(crate) fn raise_session_epoch(user: &Value) -> Value {
+    let epoch = user.get("session_epoch").and_then(Value::as_u64).unwrap_or(0);
+    let mut fields = UserFields::of(user);
+    fields.set("session_epoch", Value::Int(epoch.cast_signed().saturating_add(1)));
+    Value::Object(fields.0)
+}
+
 fn store_millis(value: &SqlValue) -> Value {
     match value {
         SqlValue::TimestampTz(micros) => {

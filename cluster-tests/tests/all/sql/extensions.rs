@@ -34,6 +34,7 @@ async fn sql_writes_users_and_reads_the_relations_of_supabase() {
     let service = cluster.client(1);
     assert_checks_pass(&[
         ("a seeded user signs in and deletes itself", check_seeded_user(&service).await),
+        ("a new password ends sessions and is audited", check_new_password(&service).await),
         ("operators are not rows", check_operators(&service).await),
         ("users reach neither jobs nor buckets", check_privileges(&service).await),
     ]);
@@ -47,6 +48,9 @@ async fn check_seeded_user(service: &TestClient) -> Result<()> {
              crypt('{PASSWORD}', gen_salt('bf', 8)), now(), '{{"name":"Zoë"}}', '', now());
            insert into auth.identities (user_id, provider_id, provider, identity_data)
            values ('{SEEDED}', '{SEEDED}', 'email', '{{"email":"zoe@example.com"}}');
+           insert into auth.identities (user_id, provider_id, provider, identity_data)
+           values ('{SEEDED}', '{SEEDED}', 'email', '{{}}')
+           on conflict (provider_id, provider) do update set last_sign_in_at = now();
            update profiles set country = 'NO', last_ip = '2001:DB8:0::1'"#
     );
     service.query_rows(&seed).await?;
@@ -76,6 +80,23 @@ async fn check_seeded_user(service: &TestClient) -> Result<()> {
     Ok(())
 }
 
+async fn check_new_password(service: &TestClient) -> Result<()> {
+    let bob = TestAccount::sign_up(service, "bob").await?;
+    let reset = format!(
+        "update auth.users set encrypted_password = crypt('another', gen_salt('bf', 4))
+         where id = '{}'",
+        bob.id
+    );
+    service.query_rows(&reset).await?;
+    let user = bob.client.get("/auth/v1/user").await?;
+    ensure!(user.status.is_client_error(), "the session survived: {user}");
+    let log = service.get("/admin/audit?action=documents_written").await?.ok()?.body;
+    let detail = json!({ "inserted": 0, "changed": 1, "deleted": 0, "ids": [bob.id] });
+    let mut entries = log["items"].as_array().into_iter().flatten();
+    ensure!(entries.any(|it| it["target"] == "_users" && it["detail"] == detail), "{log}");
+    Ok(())
+}
+
 async fn check_operators(service: &TestClient) -> Result<()> {
     let owner = TestAccount::create_operator(service, "owner").await?;
     let id = &owner.id;
@@ -86,6 +107,10 @@ async fn check_operators(service: &TestClient) -> Result<()> {
         format!(
             "insert into auth.users (id) values ('{id}') on conflict (id)
              do update set encrypted_password = crypt('stolen', gen_salt('bf', 4))"
+        ),
+        format!(
+            "insert into auth.users (id) values ('{id}') on conflict (id)
+             do update set email = null where false"
         ),
         format!(
             "insert into auth.identities (user_id, provider_id, provider, identity_data)

@@ -57,6 +57,8 @@ pub(super) struct SqlState {
     written_collections: BTreeSet<String>,
     /// What SQL has read in collections that audit reads, by their names.
     pub(super) audited_reads: BTreeMap<String, DocumentReads>,
+    /// The users whom SQL has created or deleted, or whose means of signing in it has changed.
+    pub(super) audited_users: BTreeSet<String>,
     /// The HTTP requests that were queued.
     request_count: usize,
     /// The effects that create the system collections that the command is the first to use.

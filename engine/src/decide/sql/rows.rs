@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::constraints::{RowChange, violate_unique};
 use super::host::{HostError, OverlayHost};
 use crate::credential::{AccessOperation, Principal};
-use crate::decide::documents::{DecideError, TargetCollection};
+use crate::decide::documents::{DecideError, TargetCollection, parse_stored};
 use crate::decide::numbers::number_text;
 use crate::decide::refusal;
 use crate::policy::{AccessPath, DocumentAccess, PolicySide};
@@ -191,6 +191,14 @@ impl OverlayHost<'_, '_> {
         table: &MappedTable,
         key: &str,
     ) -> Result<(), HostError> {
+        if matches!(table.kind, TableKind::AuthUsers | TableKind::AuthIdentities) {
+            // No policy applies. Scans skip operators, but a unique index finds them.
+            self.find_access(table, AccessOperation::Update, PolicySide::Before)?;
+            let id = key.split('/').next().unwrap_or_default();
+            let user = self.find_system_document(&table.collection, id)?;
+            let user = user.ok_or_else(|| violate_policy(table))?;
+            return Ok(sql::refuse_operator(&parse_stored(&user)?)?);
+        }
         let document = self.writer.overlay.document(table.id(), key)?;
         let document = document.ok_or_else(|| violate_policy(table))?;
         let operations = [AccessOperation::Select, AccessOperation::Update];

@@ -8,7 +8,9 @@ use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::credential::{SESSIONS, USER_SECRETS, USERS};
 use crate::decide::documents::parse_stored;
 use crate::json::Value;
-use crate::sql::{MappedTable, TableKind, read_identities, refuse_operator, write_identities};
+use crate::sql::{
+    MappedTable, TableKind, raise_session_epoch, read_identities, refuse_operator, write_identities,
+};
 use crate::state::record::DocumentRecord;
 
 /// The other collections that have a document with a user's ID.
@@ -25,6 +27,8 @@ fn is_bcrypt_hash(hash: &str) -> bool {
     };
     hash.len() == 60
         && digest.len() == 53
+        && digest.bytes().all(|it| it.is_ascii_alphanumeric() || b"./".contains(&it))
+        && !cost.starts_with('+')
         && cost.parse().is_ok_and(|cost| BCRYPT_COSTS.contains(&cost))
 }
 
@@ -71,9 +75,21 @@ impl OverlayHost<'_, '_> {
         Ok(Some((record, parsed)))
     }
 
-    fn require_no_operator(&self, id: &str, meter: &mut SqlMeter) -> Result<(), HostError> {
+    /// Fails if `id` is an operator, and otherwise adds the user to the command's audit entry.
+    fn begin_account_change(&mut self, id: &str, meter: &mut SqlMeter) -> Result<(), HostError> {
+        self.writer.overlay.sql.audited_users.insert(id.to_owned());
         let user = self.load_document((USERS.name, id), meter)?;
         Ok(user.map_or(Ok(()), |(_, user)| refuse_operator(&user))?)
+    }
+
+    /// Invalidates the sessions and authorization codes of a user. A later import also takes the
+    /// new epoch as a reason to compare passwords, and so does not restore the old one.
+    fn revoke_sessions(&mut self, id: &str, meter: &mut SqlMeter) -> Result<(), HostError> {
+        let Some((existing, user)) = self.load_document((USERS.name, id), meter)? else {
+            return Ok(());
+        };
+        let (to, fields) = (self.ensure_collection(&USERS)?, raise_session_epoch(&user).to_bytes());
+        Ok(stage_system_document(self.writer, &to, (id.to_owned(), fields), Some(existing))?)
     }
 
     /// Moves a new password hash from the row to the user's secrets. As in the auth service, a new
@@ -93,11 +109,14 @@ impl OverlayHost<'_, '_> {
         let Some(id) = table.derive_id(values)?.filter(|_| hash.is_some() || has_new_email) else {
             return Ok(());
         };
-        self.require_no_operator(&id, meter)?;
+        self.begin_account_change(&id, meter)?;
         if hash.as_ref().is_some_and(|hash| !hash.is_empty() && !is_bcrypt_hash(hash)) {
             let message = "encrypted_password must be empty or a bcrypt hash, such as \
                            crypt(password, gen_salt('bf'))";
             return Err(SqlError::new("22023", message).into());
+        }
+        if old.is_some() && hash.is_some() {
+            self.revoke_sessions(&id, meter)?;
         }
         let (existing, secrets) = self.load_document((USER_SECRETS.name, &id), meter)?.unzip();
         let mut members = secrets.as_ref().and_then(Value::as_object).unwrap_or_default().to_vec();
@@ -117,7 +136,7 @@ impl OverlayHost<'_, '_> {
 
     /// Deletes the secrets and sessions of a user who is being deleted.
     fn remove_credentials(&mut self, id: &str, meter: &mut SqlMeter) -> Result<(), HostError> {
-        self.require_no_operator(id, meter)?;
+        self.begin_account_change(id, meter)?;
         let catalog = self.writer.overlay.catalog();
         let collections = USER_COLLECTIONS.iter().filter_map(|name| catalog.get(name));
         let mut documents: Vec<_> = collections.map(|it| (it.id, id.to_owned())).collect();
@@ -181,6 +200,7 @@ impl OverlayHost<'_, '_> {
                            constraint \"identities_user_id_fkey\"";
             return Err(SqlError::new("23503", message).into());
         };
+        self.writer.overlay.sql.audited_users.insert(id.clone());
         let fields = write_identities(&user, old, new, self.writer.stamp.time_ms)?.to_bytes();
         let to = self.ensure_collection(&USERS)?;
         stage_system_document(self.writer, &to, (id.clone(), fields), Some(existing.clone()))?;

@@ -41,6 +41,7 @@ use super::read::{content_range, with_table};
 use super::request::{ROWS_MAX, RequestPreferences, RowFormat, RowSelection, UrlQuery};
 use super::row_formats::respond_with_rows;
 use super::rows::{DocumentRow, OBJECT_TYPE, check_columns};
+use super::sql_views::WrittenRowsQuery;
 use super::stored_queries::StoredQuery;
 use super::written_rows::WrittenRows;
 use aerodb_api_core::access::{
@@ -179,6 +180,8 @@ struct RowWrite<'a> {
     sql_key: Option<Vec<String>>,
     /// The value that an update gives the single-column primary key of such a table.
     assigned_id: Option<String>,
+    /// Set if the returned rows embed something that only SQL can relate to them.
+    sql_embedding: Option<WrittenRowsQuery>,
     key: Option<proto::IdempotencyKey>,
 }
 
@@ -239,7 +242,7 @@ impl<'a> RowWrite<'a> {
         check_columns(&query.items, &types)?;
         check_groups(&query.items)?;
         check_filters(&query.rows, &query.items, &types)?;
-        let write = Self {
+        let mut write = Self {
             state,
             caller,
             collection,
@@ -253,11 +256,20 @@ impl<'a> RowWrite<'a> {
             defaults,
             sql_key,
             assigned_id: None,
+            sql_embedding: None,
             key,
         };
         if write.returns_rows() {
+            if write.sql_key.is_some() {
+                let (catalog, asked) = (state.catalog(), &write.query);
+                write.sql_embedding =
+                    WrittenRowsQuery::plan(&catalog, caller, collection, asked, &parts)?;
+            }
             let embedder = Embedder::new(state, caller, 0, &write.query);
-            embedder.check(collection, &write.query.items, "").await?;
+            match &write.sql_embedding {
+                Some(embedding) => Box::pin(embedding.check(state, caller)).await?,
+                None => embedder.check(collection, &write.query.items, "").await?,
+            }
             embedder.check_privileges(collection, &write.query.items)?;
             if action == AccessOperation::Insert {
                 // Rejects an invalid order before anything is written.
@@ -696,7 +708,7 @@ impl<'a> RowWrite<'a> {
         let items = &self.query.items;
         let mut embedder = Embedder::new(self.state, self.caller, revision, &self.query);
         embedder.left.add_other(rows.iter().map(DocumentRow::bytes).sum());
-        if !is_forgotten {
+        if !is_forgotten && self.sql_embedding.is_none() {
             match embedder.embed(self.collection, &mut rows, items, "").await {
                 Err(RestFailure::Problem(problem)) if problem.code() == Code::Compacted => {
                     is_forgotten = true;
@@ -708,6 +720,11 @@ impl<'a> RowWrite<'a> {
         let text = if is_forgotten {
             let known = postgrest_query::items("id,_revision")?;
             embedder.write_array(rows, &known, &self.types).await?
+        } else if let Some(embedding) = &self.sql_embedding {
+            let columns = [SelectItem::Everything];
+            let rows = embedder.write_array(rows, &columns, &self.types).await?.into_bytes();
+            let mode = FreshnessMode::Session { min_revision: revision };
+            Box::pin(embedding.run(self.state, self.caller, mode, &rows)).await?
         } else if has_aggregates(items) {
             let rows = rows.iter().map(DocumentRow::parsed);
             let rows = rows.map(|row| row.map(|row| self.types.document_to_row(row)));

@@ -6,6 +6,7 @@
 
 mod links;
 mod select;
+mod written;
 
 use aerodb_engine::Catalog;
 use aerodb_engine::view::CountMode;
@@ -14,6 +15,7 @@ use axum::response::Response;
 use http::request::Parts;
 
 use self::select::QueryBuilder;
+pub(super) use self::written::WrittenRowsQuery;
 use crate::error::{RestError, RestFailure};
 use crate::json_text::JsonText;
 use crate::profiles::split_name;

@@ -15,6 +15,8 @@ use aerodb_api_core::postgrest_query::{
 
 /// The embedded resources of one request.
 const EMBEDDED_RESOURCES_MAX: usize = 32;
+/// The setting from which a query takes the rows that a write returns.
+pub(super) const WRITTEN_ROWS_SETTING: &str = "request.written_rows";
 
 /// The clauses of the query for one relation of a request.
 #[derive(Default)]
@@ -46,6 +48,10 @@ pub(super) struct QueryBuilder<'a> {
     embedded_count: usize,
     /// The IDs of the collections whose columns the relations show.
     collections: BTreeSet<u32>,
+    /// The collections that embedded resources name, including junction tables.
+    embedded_tables: Vec<String>,
+    /// The top-level rows are those of a write, which has applied their filters and range.
+    has_written_rows: bool,
 }
 
 fn render_clause(keyword: &str, items: &[String], separator: &str) -> String {
@@ -192,7 +198,15 @@ fn render_order(
 
 impl<'a> QueryBuilder<'a> {
     pub(super) fn new(catalog: &'a Catalog, asked: &'a UrlQuery, may_suggest: bool) -> Self {
-        Self { catalog, asked, may_suggest, embedded_count: 0, collections: BTreeSet::new() }
+        Self {
+            catalog,
+            asked,
+            may_suggest,
+            embedded_count: 0,
+            collections: BTreeSet::new(),
+            embedded_tables: Vec::new(),
+            has_written_rows: false,
+        }
     }
 
     /// The query for the rows of `name`, followed by one for their number if it `is_counted`.
@@ -201,6 +215,25 @@ impl<'a> QueryBuilder<'a> {
         let clauses = self.build_select(&source, name, &asked.items, "")?;
         let count = is_counted.then(|| clauses.render_count());
         Ok([clauses.render()].into_iter().chain(count).collect())
+    }
+
+    /// The query for the rows of the table `name` that are in [`WRITTEN_ROWS_SETTING`], and the
+    /// collections that it embeds.
+    pub(super) fn build_for_written(
+        &mut self,
+        name: &str,
+    ) -> Result<(String, Vec<String>), RestError> {
+        let (source, asked) = (find_source(self.catalog, name, self.may_suggest)?, self.asked);
+        self.has_written_rows = true;
+        let mut clauses = self.build_select(&source, name, &asked.items, "")?;
+        let rows = format!("current_setting('{WRITTEN_ROWS_SETTING}')::jsonb");
+        clauses.from = format!(
+            "jsonb_populate_recordset(null::{}, {rows}) {}",
+            quote_relation(self.catalog, name),
+            quote_name(name)
+        );
+        clauses.range.clear();
+        Ok((clauses.render(), std::mem::take(&mut self.embedded_tables)))
     }
 
     /// The collections whose columns the query shows, which rate limits count as read.
@@ -218,7 +251,8 @@ impl<'a> QueryBuilder<'a> {
         place: &str,
     ) -> Result<SelectClauses, RestError> {
         let (asked, all_rows) = (self.asked, RowSelection::default());
-        let rows = if place.is_empty() { Some(&asked.rows) } else { asked.embedded.get(place) };
+        let top_level = (!self.has_written_rows).then_some(&asked.rows);
+        let rows = if place.is_empty() { top_level } else { asked.embedded.get(place) };
         let rows = rows.unwrap_or(&all_rows);
         let relation = SqlRelation { alias, row_type: &source.row_type };
         self.collections.extend(source.origins.iter().flatten().map(|(id, _)| *id));
@@ -297,6 +331,12 @@ impl<'a> QueryBuilder<'a> {
             return Err(refuse(&format!("embedding more than {EMBEDDED_RESOURCES_MAX} resources")));
         }
         let link = find_link(self.catalog, source, wanted, self.may_suggest)?;
+        let junction = link.junction.as_ref().map(|(name, _)| name);
+        for name in [&link.target.name].into_iter().chain(junction) {
+            if self.catalog.get(name).is_some() {
+                self.embedded_tables.push(name.clone());
+            }
+        }
         let alias = format!("{} {}", link.target.name, self.embedded_count);
         let place =
             if place.is_empty() { wanted.name.clone() } else { format!("{place}.{}", wanted.name) };

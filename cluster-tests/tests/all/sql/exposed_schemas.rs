@@ -12,7 +12,8 @@ create schema shop;
 create schema hidden;
 grant usage on schema shop, hidden to authenticated;
 create table public.orders (id int primary key);
-create table shop.items (id int primary key, label text);
+create table shop.items (id int primary key, label text unique);
+create table shop.reviews (id int primary key, about text references shop.items (label));
 create table shop.orders (id int primary key, item int references shop.items,
   buyer uuid default auth.uid());
 create table hidden.codes (id int primary key);
@@ -21,7 +22,7 @@ create policy own on shop.orders to authenticated using (buyer = auth.uid());
 create view shop.labels as select id, label from shop.items;
 create function shop.twice(n int) returns int language sql as 'select 2 * n';
 grant select on shop.items, shop.labels, hidden.codes to anon, authenticated;
-grant select, insert on shop.orders to authenticated;
+grant select, insert on shop.orders, shop.reviews to authenticated;
 insert into shop.items values (1, 'tea');
 insert into shop.orders (id, item) values (1, 1);
 ";
@@ -55,6 +56,10 @@ async fn exposed_schemas_are_served_under_their_grants_and_policies() -> Result<
     let ordered =
         post(&ann, "orders?select=id,items(label)", json!({ "id": 2, "item": 1 })).await?;
     assert_eq!(ordered.ok()?.body, json!([{ "id": 2, "items": tea }]));
+    // Only SQL knows a key that does not refer to a primary key.
+    let review = json!({ "id": 7, "about": "tea" });
+    let reviewed = post(&ann, "reviews?select=id,items(id)", review).await?;
+    assert_eq!(reviewed.ok()?.body, json!([{ "id": 7, "items": { "id": 1 } }]));
     assert_eq!(post(&ann, "rpc/twice", json!({ "n": 4 })).await?.ok()?.body, json!(8));
     for (schema, path, rows) in [
         ("shop", "orders?select=id", json!([{ "id": 2 }])),

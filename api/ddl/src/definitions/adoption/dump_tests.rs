@@ -116,3 +116,16 @@ fn a_history_of_changes_is_rebuilt() {
         assert!(is_rebuilt(&adopt(&[change])), "{change}");
     }
 }
+
+#[test]
+fn statements_without_their_effect_are_reported() {
+    let adoption = adopt(&["
+        ALTER TABLE ONLY public.boats
+            ADD CONSTRAINT one_each UNIQUE (skipper) DEFERRABLE INITIALLY DEFERRED;
+        CREATE POLICY hear ON realtime.messages FOR SELECT TO authenticated USING (true);
+        CREATE POLICY speak ON realtime.messages FOR INSERT TO authenticated WITH CHECK (true);"]);
+    for subject in ["deferred constraints of public.boats", "policies of realtime.messages"] {
+        let count = list_subjects(&adoption).into_iter().filter(|it| *it == subject).count();
+        assert_eq!(count, 1, "{:?}", adoption.plan.notes);
+    }
+}

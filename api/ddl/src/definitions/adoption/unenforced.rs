@@ -1,0 +1,47 @@
+//! Reports the statements that the server accepts without their effect.
+
+use crate::definitions::names::is_app_schema;
+use crate::definitions::tokens::{TokenCursor, tokenize};
+use crate::{NoteKind, PlanNote, SqlStatement};
+
+/// Adds a note for each such statement in `source`, unless `notes` has one with its subject.
+pub(super) fn describe_unenforced(source: &[SqlStatement], notes: &mut Vec<PlanNote>) {
+    for statement in source {
+        let tokens = tokenize(&statement.text);
+        let cursor = TokenCursor(&tokens);
+        if let Some(note) = describe_deferral(cursor).or_else(|| describe_service_policy(cursor))
+            && notes.iter().all(|known| known.subject != note.subject)
+        {
+            notes.push(note.at(&statement.place));
+        }
+    }
+}
+
+fn describe_deferral(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
+    cursor.eat_any(&["alter table", "create table", "create unlogged table"]).then_some(())?;
+    cursor.eat_any(&["if not exists", "if exists"]);
+    cursor.eat("only");
+    let (schema, table) = cursor.qualified_name()?.resolve();
+    (is_app_schema(&schema) && cursor.contains("initially deferred")).then_some(())?;
+    let subject = format!("deferred constraints of {schema}.{table}");
+    let text = "they are checked after each statement, and not when the transaction commits";
+    let note = PlanNote::new(NoteKind::Differs, subject, text);
+    Some(note.advise("order the writes so that each one is valid"))
+}
+
+fn describe_service_policy(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
+    cursor.eat("create policy").then_some(())?;
+    cursor.take_until(&["on"]);
+    cursor.eat("on");
+    let (schema, table) = cursor.qualified_name()?.resolve();
+    let advice = match (schema.as_str(), table.as_str()) {
+        ("storage", "objects") => return None,
+        ("realtime", _) => "set policies on the collection `_messages`",
+        ("auth" | "storage", _) => "use the service key, or a security definer function",
+        _ => return None,
+    };
+    let text = "these policies open nothing, because AeroDB has its own access rules for this \
+                service";
+    let note = PlanNote::new(NoteKind::Missing, format!("policies of {schema}.{table}"), text);
+    Some(note.advise(advice))
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use aerodb_sql::{SqlError, SqlResult};
 
-use super::cursor::{StatementCursor, exceed};
+use super::cursor::{StatementCursor, exceed, refuse};
 use super::model::{API_ROLES, ModelTable, ObjectKey, is_key};
 use super::reader::{DefinitionReader, report_missing_relation};
 use super::roles::{is_internal_role, read_membership};
@@ -232,7 +232,13 @@ impl DefinitionReader {
         for key in skipped.collect::<Vec<_>>().iter().filter(|_| names_callers) {
             let is_files = is_key(key, "storage", "objects") || are_schemas && key.1 == "storage";
             if is_files && !change.is_granted {
-                // Their owner granted them, so the same statement revokes nothing in Supabase.
+                let has_access = |role: &String| matches!(role.as_str(), "anon" | "authenticated");
+                if change.roles.iter().any(has_access)
+                    && (change.includes("usage") || !change.list_table_grants().is_empty())
+                {
+                    let what = "revoking access to storage.objects from anon or authenticated";
+                    return Err(refuse(what, "Create a restrictive policy on storage.objects."));
+                }
                 let message = "no privileges on storage were revoked; control access with policies";
                 self.notify("warning", message.to_owned());
             } else if !is_files && change.is_granted && !are_schemas {

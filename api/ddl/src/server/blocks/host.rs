@@ -87,6 +87,25 @@ fn refuse_mixed_write() -> SqlError {
     refuse(what, "Read the catalog into a variable, and write in another statement.")
 }
 
+/// The error of a definition, as a block receives it. PostgreSQL may accept syntax that the planner
+/// rejects, so a handler that caught such an error could silently skip a constraint or a policy.
+fn classify_failure(mut error: SqlError, definition: &str) -> SqlError {
+    // PostgreSQL has no `IF NOT EXISTS` for these.
+    const INVALID: [&str; 4] = [
+        "constraint if not exists",
+        "policy if not exists",
+        "trigger if not exists",
+        "type if not exists",
+    ];
+    error.position = None;
+    let tokens = tokenize(definition);
+    let is_invalid = INVALID.iter().any(|phrase| TokenCursor(&tokens).contains(phrase));
+    if error.code == "42601" && !is_invalid {
+        return error.with_kind(ErrorKind::Unsupported);
+    }
+    error
+}
+
 fn build_result(value: Option<bool>) -> SqlResult<QueryResult> {
     let row_type =
         RowType::new(value.iter().map(|_| ("result".to_owned(), SqlType::Bool)).collect())?;
@@ -321,10 +340,7 @@ impl SqlHost for BlockHost<'_> {
                 self.save_state()?;
                 self.catalog = None;
                 self.view_rows.clear();
-                self.reader.apply(text).map_err(|mut error| {
-                    error.position = None;
-                    error
-                })?;
+                self.reader.apply(text).map_err(|error| classify_failure(error, text))?;
                 self.add_effect(text.to_owned())?;
             } else {
                 self.defer(vec![text.to_owned()])?;

@@ -211,3 +211,11 @@ fn truncation_starts_with_referencing_tables() {
     let statements = cluster.list_statements("truncate table teams restart identity cascade");
     assert_eq!(statements, ["delete from public.tasks", "delete from public.teams"]);
 }
+
+#[test]
+fn a_handler_cannot_hide_syntax_that_the_planner_lacks() {
+    let script = "do $$ begin
+        alter table tasks add constraint apart exclude using gist (team_id with <>);
+        exception when others then null; end $$";
+    assert_eq!(TestCluster::create().migrate(script).unwrap_err().code, "42601");
+}

@@ -137,3 +137,16 @@ fn ttl_ignores_times_of_a_former_wrong_clock() {
         assert!(!is_there(&leader));
     }
 }
+
+#[test]
+fn many_references_to_one_collection_need_level_8() {
+    let fields = (0..32).map(|at| format!(r#"{{"field":"f{at}","collection":"c"}}"#));
+    let many = format!("[{}]", fields.collect::<Vec<_>>().join(","));
+    for (mut leader, is_open) in [(TestLeader::new(), true), (TestLeader::at_first_level(), false)]
+    {
+        leader.submit(&crate::testing::create_with("p", &many));
+        let another = crate::testing::create_with("q", r#"[{"field":"f","collection":"c"}]"#);
+        let shown = show(&leader.decide(&another));
+        assert!(shown.starts_with(if is_open { "changed" } else { "upgrade_unfin" }), "{shown}");
+    }
+}

@@ -117,14 +117,14 @@ pub(super) async fn set_references(
     let describe = ApiRequest::get(path(&planned.name));
     let here: Value = client.send(&describe).await?.json()?;
     let here = here["references"].as_array().cloned().unwrap_or_default();
-    let is_here = |wanted: &&Value| {
-        here.iter().any(|one| one["field"] == wanted["field"] && one["state"] != "failed")
-    };
+    let is_same = |one: &Value, wanted: &Value| is_same_reference(one, wanted, &planned.references);
+    let is_here =
+        |wanted: &&Value| here.iter().any(|one| is_same(one, wanted) && one["state"] != "failed");
     let new: Vec<&Value> = planned.references.iter().filter(|wanted| !is_here(wanted)).collect();
     if new.is_empty() {
         return Ok(());
     }
-    let is_new = |one: &&Value| new.iter().any(|wanted| wanted["field"] == one["field"]);
+    let is_new = |one: &&Value| new.iter().any(|wanted| is_same(one, wanted));
     let kept = here.iter().filter(|one| !is_new(one)).map(declare_reference);
     let all: Vec<Value> = kept.chain(new.iter().map(|one| (*one).clone())).collect();
     let call = ApiRequest::patch(path(&planned.name))
@@ -156,6 +156,14 @@ pub(super) async fn set_references(
         }
         return Ok(());
     }
+}
+
+/// Whether `described` stands for `wanted`, one of `planned`. The field identifies a reference,
+/// unless several are planned on it.
+fn is_same_reference(described: &Value, wanted: &Value, planned: &[Value]) -> bool {
+    let is_single = planned.iter().filter(|other| other["field"] == wanted["field"]).count() == 1;
+    described["field"] == wanted["field"]
+        && (is_single || described["collection"] == wanted["collection"])
 }
 
 /// Removes the indexes and references of `planned` that its collection has.
@@ -276,4 +284,17 @@ pub(super) async fn remark_policies(
 /// Whether a collection has documents that come from the source.
 pub(super) fn has_documents(planned: &CollectionPlan) -> bool {
     !is_system(&planned.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn references_on_one_field_differ_by_their_collections() {
+        let planned = ["_users", "profiles"].map(|it| json!({ "field": "by", "collection": it }));
+        assert!(is_same_reference(&planned[0], &planned[0], &planned));
+        assert!(!is_same_reference(&planned[0], &planned[1], &planned));
+        assert!(is_same_reference(&planned[0], &planned[1], &planned[1..]));
+    }
 }

@@ -27,6 +27,25 @@ impl TestApi {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn deletes_need_a_read_policy_only_if_sql_defines_policies() {
+    let api = TestApi::start().await;
+    api.bucket(json!({ "id": "photos" })).await;
+    let policy = json!({ "name": "clean", "operation": "delete", "roles": ["anon"], "using": {} });
+    api.done("POST", "/admin/collections/_objects/policies", Some(KEY), &policy).await;
+    let can_delete = async |name: &str| {
+        assert_eq!(api.upload(name, &[], b"1").await.status, 200);
+        let path = format!("/storage/v1/object/photos/{name}");
+        api.ask("DELETE", &path, None, "").await.status.is_success()
+    };
+    assert!(can_delete("a").await);
+    api.run_sql("create policy remove on storage.objects for delete using (true)").await;
+    assert!(!can_delete("b").await);
+    api.run_sql("create policy see on storage.objects for select using (true)").await;
+    assert!(can_delete("c").await);
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn refused_uploads_leave_nothing_behind() {
     let api = TestApi::start().await;
     let quota = json!({ "id": "photos", "file_size_limit": 100, "quota_bytes": 250, "allowed_mime_types": ["text/*"] });

@@ -34,6 +34,8 @@ struct ObjectPolicies {
     /// As it is after it.
     changed: ObjectAccess,
     delete: ObjectAccess,
+    /// SQL defines policies, so a delete needs `read` too, as it does in PostgreSQL.
+    is_read_by_delete: bool,
 }
 
 impl ObjectPolicies {
@@ -46,6 +48,7 @@ impl ObjectPolicies {
             change: access(),
             changed: access(),
             delete: access(),
+            is_read_by_delete: false,
         }
     }
 
@@ -63,6 +66,7 @@ impl ObjectPolicies {
             change: access(AccessOperation::Update, PolicySide::Before),
             changed: access(AccessOperation::Update, PolicySide::After),
             delete: access(AccessOperation::Delete, PolicySide::Before),
+            is_read_by_delete: view.has_sql_file_policies(),
         }
     }
 }
@@ -159,9 +163,12 @@ impl StorageRights {
         allowed(self.admits(&self.objects.changed, new).await?)
     }
 
-    /// Whether the caller may delete an object, which requires reading it.
+    /// Whether the caller may delete an object.
     pub(super) async fn deletes(&self, old: &StoredObject) -> StorageResult<bool> {
         let is_deletable = self.admits(&self.objects.delete, old).await?;
+        if !self.objects.is_read_by_delete {
+            return Ok(is_deletable);
+        }
         Ok(self.admits(&self.objects.read, old).await? && is_deletable)
     }
 

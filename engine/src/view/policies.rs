@@ -85,6 +85,11 @@ impl StateView {
         crate::sql::affects_no_rows(&self.catalog, collection, who, operation)
     }
 
+    /// Whether SQL has defined a policy on `storage.objects`.
+    pub fn has_sql_file_policies(&self) -> bool {
+        self.catalog.sql_definitions().is_some_and(|all| all.has_file_policies)
+    }
+
     /// Whether [`StateView::access`] may run SQL.
     pub fn policies_run_sql(&self, collection: &Collection) -> bool {
         self.catalog.policies(collection.id).is_some_and(|policies| policies.run_sql())

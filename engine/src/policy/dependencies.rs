@@ -1,5 +1,5 @@
-//! What the predicates of a collection can read. SQL has no dynamic statements, so it can reach
-//! only what its source names.
+//! What the predicates of a collection can read. Without `EXECUTE`, SQL can reach only what its
+//! source names.
 
 use std::collections::BTreeSet;
 
@@ -52,6 +52,9 @@ impl PredicateInputs {
         definitions.extend(views.map(|view| (view.name.as_str(), view.query.as_str())));
         let mut pending = vec![predicate.to_lowercase()];
         while let Some(source) = pending.pop() {
+            // A dynamic statement can compute any name.
+            let is_dynamic = mentions(&source, "execute");
+            inputs.reads_time |= is_dynamic;
             inputs.reads_time |= TIME_WORDS.iter().any(|word| mentions(&source, word));
             let named = definitions.extract_if(.., |(name, _)| mentions(&source, name));
             pending.extend(named.map(|(_, definition)| definition.to_lowercase()));
@@ -60,9 +63,8 @@ impl PredicateInputs {
                 let names = [&table.table.definition.name, &table.collection];
                 // A view of a system collection can have an ID of its own.
                 let stored_in = catalog.get(&table.collection).map_or(table.id(), |it| it.id);
-                if !names.iter().any(|name| mentions(&source, name))
-                    || !inputs.collections.insert(stored_in)
-                {
+                let is_named = is_dynamic || names.iter().any(|name| mentions(&source, name));
+                if !is_named || !inputs.collections.insert(stored_in) {
                     continue;
                 }
                 let Some(policies) = catalog.policies(table.id()) else { continue };

@@ -297,6 +297,10 @@ async fn a_table_stays_closed_while_its_new_unique_index_is_not_enforced() {
     project.write("20_unique.sql", "create unique index items_hits on items (hits);");
     project.run(&cluster, &["up"], 1, &["items_hits"]).await;
     assert_eq!(count_visible_rows(&client, "items").await, 0);
+    // No policy allows deletes, so they affect no row, except that a closed table refuses them.
+    let anonymous = client.with_token(None);
+    assert_eq!(anonymous.delete("/rest/v1/items?id=eq.1").await.unwrap().status, 401);
     check(&cluster, &["migration", "revert", "--yes"], 0, &["reverted 20"]).await;
+    assert_eq!(anonymous.delete("/rest/v1/items?id=eq.1").await.unwrap().status, 204);
     assert_eq!(count_visible_rows(&client, "items").await, 5);
 }

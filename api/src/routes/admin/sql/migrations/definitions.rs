@@ -4,7 +4,7 @@
 //! changed function has no grantees, and files keep their earlier policies. The stored SQL of a
 //! table is always complete, so opening it only translates that SQL again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_ddl::{
     CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection, TemporaryColumn,
@@ -90,6 +90,15 @@ fn close_table(change: &mut CollectionChange) {
     }
 }
 
+/// Makes writes to the `closed` tables fail. Under the rule for a missing policy, an update would
+/// succeed without changing a row, and an insert would run the table's BEFORE triggers.
+fn refuse_writes(plan: &mut DefinitionPlan, closed: &BTreeSet<String>) {
+    if let Some(definitions) = &mut plan.definitions {
+        let known = &mut definitions.closed_access;
+        known.retain(|it| !it.sqlstate.is_empty() || !closed.contains(&it.collection));
+    }
+}
+
 /// Closes the changed functions and views, and returns their grantees.
 pub(super) fn close_functions(
     migration: &MigrationPlan,
@@ -160,6 +169,7 @@ pub(super) fn plan_step(
     if is_last {
         run.withheld.clear();
     } else {
+        refuse_writes(&mut plan, &migration.closed);
         run.withheld = close_functions(migration, &mut plan);
         plan.file_policies_after.clone_from(&plan.file_policies_before);
     }
@@ -186,6 +196,10 @@ pub(super) fn plan_revert(
     if run.progress.step < run.progress.step_count {
         // The last step has not replaced them yet.
         plan.file_policies_before.clone_from(&migration.file_policies);
+    }
+    if awaits_rows {
+        let closed: BTreeSet<_> = plan.collections.iter().map(|it| it.name.clone()).collect();
+        refuse_writes(&mut plan, &closed);
     }
     for change in &mut plan.collections {
         change.requires_empty = None;

@@ -67,6 +67,14 @@ const SCHEMA: &str = "
     create trigger counted before update on words for each row execute function count_edit();
     insert into words values ('Zoo'), ('ant'), ('bee');
 
+    create sequence knocks;
+    create table knock_log (id text primary key);
+    create table doors (id text primary key);
+    alter table doors enable row level security;
+    create function log_knock() returns trigger language plpgsql security definer
+      as $$ begin insert into knock_log values (nextval('knocks')::text); return new; end $$;
+    create trigger logged before insert on doors for each row execute function log_knock();
+
     create schema inner_circle;
     grant usage on schema inner_circle to authenticated;
     create table inner_circle.passes (id text primary key, holder uuid);
@@ -102,6 +110,7 @@ async fn policies_fail_or_filter_as_in_postgresql() {
     assert_checks_pass(&[
         ("missing grants", check_missing_grants(&ann).await),
         ("missing policies", check_missing_policies(&ann).await),
+        ("rejected inserts", check_rejected_inserts(&service, &ann).await),
         ("new rows that are read", check_new_rows(&service, &ann).await),
         ("failing policies", check_failing_policies(&ann).await),
         ("other schemas", check_other_schemas(&ann).await),
@@ -147,6 +156,15 @@ async fn check_missing_policies(ann: &TestClient) -> Result<()> {
     expect_body(ann, "/rest/v1/shelves?select=label", json!([{ "label": "old" }])).await
 }
 
+/// The trigger runs before the row is rejected, and must leave nothing behind.
+async fn check_rejected_inserts(service: &TestClient, ann: &TestClient) -> Result<()> {
+    for client in [ann, &ann.with_token(None)] {
+        expect_sqlstate(&client.post("/rest/v1/doors", &json!({ "id": "d" })).await?, "42501")?;
+    }
+    service.post("/rest/v1/doors", &json!({ "id": "d" })).await?.ok()?;
+    expect_body(service, "/rest/v1/knock_log?select=id", json!([{ "id": "1" }])).await
+}
+
 async fn check_new_rows(service: &TestClient, ann: &TestClient) -> Result<()> {
     let (insert, tip) = ((Method::POST, "/rest/v1/tips"), json!({ "id": "t" }));
     for prefer in ["return=representation", "resolution=ignore-duplicates"] {
@@ -172,6 +190,16 @@ async fn check_other_schemas(ann: &TestClient) -> Result<()> {
     expect_result(ann, "count_passes", json!({}), json!(1)).await?;
     let direct = ann.get("/api/inner_circle_passes/a").await?;
     ensure!(direct.status.is_client_error(), "{direct}");
+    let get = json!({ "op": "get", "collection": "inner_circle_passes", "id": "a" });
+    for response in [
+        ann.get("/api/inner_circle_passes").await?,
+        ann.get("/api/inner_circle_passes/a/_history").await?,
+        ann.get("/api/inner_circle_passes/_changes?limit=100").await?,
+        ann.post("/offline/v1/inner_circle_passes/pull", &json!({})).await?,
+        ann.post("/transactions", &json!({ "operations": [get] })).await?,
+    ] {
+        ensure!(!response.body.to_string().contains(r#""holder""#), "{response}");
+    }
     expect_body(ann, "/rest/v1/inner_circle_passes", json!([])).await
 }
 

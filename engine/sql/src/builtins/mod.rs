@@ -16,6 +16,7 @@ mod math;
 mod ordered_sets;
 mod patterns;
 mod periods;
+mod pgp;
 mod realtime;
 mod settings;
 mod statistics;
@@ -315,6 +316,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         ordered_sets::register,
         patterns::register,
         periods::register,
+        pgp::register,
         realtime::register,
         settings::register,
         statistics::register,
@@ -357,7 +359,7 @@ pub(crate) fn is_operator(symbol: &str) -> bool {
 /// not its first call.
 pub(crate) fn refuse_known_gap(name: &QualifiedName) -> SqlResult<()> {
     let alternative = match (name.schema.as_deref(), name.name.as_str()) {
-        (Some("vault" | "pgsodium"), _) | (_, "pgp_sym_encrypt" | "pgp_sym_decrypt") => {
+        (Some("vault" | "pgsodium"), _) | (_, "pgp_pub_encrypt" | "pgp_pub_decrypt") => {
             "Handle secrets in a JavaScript function."
         }
         (_, "ts_headline") => "Select _excerpts from the table through the API.",

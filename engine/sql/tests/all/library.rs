@@ -40,6 +40,15 @@ fn a_defined_function_hides_that_of_an_extension() {
 }
 
 #[test]
+fn pgp_encryption_is_metered_and_refuses_unsupported_options() {
+    let db = &mut set_up("select 1");
+    check(db, "select pgp_sym_encrypt('a', 'k', 's2k-count=65011712')", "54000");
+    for option in ["cipher-algo=3des", "disable-mdc=1", "convert-crlf=1", "s2k-count=1"] {
+        check(db, &format!("select pgp_sym_encrypt('a', 'k', '{option}')"), "0A000");
+    }
+}
+
+#[test]
 fn the_cost_of_a_password_hash_is_limited_before_it_is_computed() {
     let db = &mut set_up("select 1");
     check(db, "select crypt('a', gen_salt('bf', 31))", "54000");

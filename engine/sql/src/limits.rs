@@ -139,6 +139,13 @@ impl SqlMeter {
         self.limits.steps_max.saturating_sub(self.steps)
     }
 
+    /// Raises the step limit by up to `steps`, but not above `ceiling`. Returns the increase.
+    pub fn raise_step_limit(&mut self, steps: u64, ceiling: u64) -> u64 {
+        let increase = steps.min(ceiling.saturating_sub(self.limits.steps_max));
+        self.limits.steps_max += increase;
+        increase
+    }
+
     /// Counts steps, and fails beyond the limit.
     #[inline]
     pub fn spend(&mut self, steps: usize) -> SqlResult<()> {

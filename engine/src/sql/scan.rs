@@ -35,7 +35,7 @@ const LIMITED_ROWS_MAX: usize = 255;
 /// Keys of changed documents that are listed at a time.
 const CHANGED_KEYS_MAX: usize = 64;
 /// The SQL steps for seeking to a key or reading a document by its ID.
-const SEEK_STEPS: usize = 40;
+pub(super) const SEEK_STEPS: usize = 40;
 /// The steps of filter evaluation that count as one SQL step.
 const FILTER_STEPS_PER_STEP: u64 = 32;
 /// The bytes of a document that are converted to a row in one SQL step.
@@ -160,7 +160,15 @@ pub(crate) fn scan_page_observed(
         meter.spend(policy.tests())?;
         filter.conditions.extend(policy.conditions.iter().cloned());
     }
-    let plan = ScanPlanner { source, table, collection }.choose(&filter, request.order)?;
+    let planner = ScanPlanner { source, table, collection };
+    let mut plan = planner.choose(&filter, request.order)?;
+    let mut rows_wanted = Some(request.rows_wanted);
+    if request.order.is_none()
+        && request.cursor.is_none()
+        && let Some(shorter) = planner.find_shorter(&filter, &plan, meter)?
+    {
+        (plan, rows_wanted) = (shorter, None);
+    }
     if let Some(method) = method {
         *method = ScanMethod::of_keys(&plan);
     }
@@ -186,7 +194,7 @@ pub(crate) fn scan_page_observed(
         plan: &plan,
         matcher: (!filter.conditions.is_empty()).then(|| FilterMatcher::new(&filter)),
         meter,
-        rows_wanted: sort_order.is_none().then_some(request.rows_wanted),
+        rows_wanted: rows_wanted.filter(|_| sort_order.is_none()),
         rows: Vec::new(),
         examined: 0,
         row_bytes: 0,
@@ -223,7 +231,7 @@ struct PageReader<'a> {
     plan: &'a KeyScan,
     matcher: Option<FilterMatcher<'a>>,
     meter: &'a mut SqlMeter,
-    /// `None` if the page must have all rows, because they will be sorted.
+    /// `None` if the page must have all rows, because they will be sorted or no cursor can follow.
     rows_wanted: Option<usize>,
     rows: Vec<StoredRow>,
     examined: usize,

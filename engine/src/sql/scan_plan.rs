@@ -1,21 +1,24 @@
 //! Chooses the key ranges that a scan reads. The rules use no statistics, so the work of a call
-//! does not change suddenly as a table grows.
+//! does not change suddenly as a table grows. Only a tie between indexes is broken by their keys.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 
 use aerodb_proto::Collection;
-use aerodb_sql::{ScanOrder, TableField};
+use aerodb_sql::{ScanOrder, SqlMeter, TableField};
 
 use super::narrowing::StoredField;
-use super::scan::ScanSource;
+use super::scan::{SEEK_STEPS, ScanError, ScanSource};
 use super::tables::{ID_FIELD, MappedTable};
 use crate::error::Error;
 use crate::filter::Filter;
 use crate::index::bounds::{self, KeyInterval};
 use crate::index::{CompiledIndex, EntryRange, EntryRoles, IndexScan, IndexedField};
 use crate::json::FieldPath;
-use crate::state::{self, META, keys};
+use crate::state::{self, INDEX, META, keys};
+
+/// The most keys that a range can have to be preferred to an equally selective one.
+const SHORT_RANGE_KEYS_MAX: usize = 32;
 
 /// How much of a collection a plan excludes. Greater is better.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,6 +101,60 @@ impl ScanPlanner<'_> {
             }
         }
         Ok(best)
+    }
+
+    /// If `chosen` looks up one value that many documents have, an equally selective lookup that
+    /// finds few. The result depends on the data, so it must be read in one page.
+    pub(super) fn find_shorter(
+        &self,
+        filter: &Filter,
+        chosen: &KeyScan,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<KeyScan>, ScanError> {
+        let is_tied = |scan: &KeyScan| {
+            scan.selectivity == chosen.selectivity && scan.is_single_value && scan.ranges.len() == 1
+        };
+        let is_eligible =
+            filter.conditions.len() > 1 && is_tied(chosen) && !chosen.selectivity.is_unique;
+        let Some(used) = chosen.index.as_ref().filter(|_| is_eligible) else { return Ok(None) };
+        let is_tested = |first: &IndexedField| !bounds::tests_of(filter, &first.path).is_empty();
+        let mut others = Vec::new();
+        for index in self.source.catalog().indexes(self.collection.id) {
+            if index.definition.id != used.definition.id
+                && index.fields.first().is_some_and(is_tested)
+            {
+                others.extend(self.plan_by_index(index, filter, None)?.filter(is_tied));
+            }
+        }
+        if others.is_empty() || self.probe_range(chosen, meter)? <= SHORT_RANGE_KEYS_MAX {
+            return Ok(None);
+        }
+        for other in others {
+            if self.probe_range(&other, meter)? <= SHORT_RANGE_KEYS_MAX {
+                return Ok(Some(other));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Counts the index entries in the only range of `scan`, until it is known not to be short.
+    fn probe_range(&self, scan: &KeyScan, meter: &mut SqlMeter) -> Result<usize, ScanError> {
+        let (Some(index), [(from, to)]) = (&scan.index, &scan.ranges[..]) else {
+            return Ok(usize::MAX);
+        };
+        let (collection, index) = (self.collection.id, index.definition.id);
+        let prefix = keys::index_prefix(collection, index);
+        let (from, to) = ([&prefix[..], &from[..]].concat(), [&prefix[..], &to[..]].concat());
+        let limit = SHORT_RANGE_KEYS_MAX + 1;
+        let mut count =
+            self.source.list_changed_keys(collection, Some(index), &from, &to, false, limit)?.len();
+        let (_, snapshot) = self.source.applied();
+        let mut applied = snapshot.scan(INDEX, &from, &to, false);
+        while count < limit && applied.next()?.is_some() {
+            count += 1;
+        }
+        meter.spend(SEEK_STEPS + 2 * count)?;
+        Ok(count)
     }
 
     fn plan_by_id(&self, filter: &Filter, order: Option<&ScanOrder>) -> KeyScan {

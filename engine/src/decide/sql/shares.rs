@@ -18,6 +18,10 @@ use crate::credential::Principal;
 const COMMAND_STEPS_MAX: u64 = SqlLimits::WRITING.steps_max;
 /// The steps that each row of a native write adds.
 const ROW_STEPS: u64 = 2_000;
+/// The steps that each row written by SQL adds. Unlike `ROW_STEPS`, they are charged when spent.
+const WRITTEN_ROW_STEPS: u64 = 1_000;
+/// The steps that written rows can add to one command.
+const WRITING_STEPS_MAX: u64 = WRITTEN_ROW_STEPS * SqlLimits::WRITING.written_rows_max;
 /// The steps that a command can spend on password hashes besides: two at bcrypt's cost 10.
 const HASHING_STEPS_MAX: u64 = 2_048_000;
 /// The steps of each command that are not charged.
@@ -86,6 +90,8 @@ pub(super) struct CommandBudget {
     wait_ms: Option<u64>,
     /// The rows of the request that SQL has run for.
     pub(super) rows: u64,
+    /// The steps that the rows written by SQL have added.
+    pub(super) writing_steps: u64,
     spent: u64,
     charged_ms: u64,
     hashing_steps: u64,
@@ -104,7 +110,18 @@ impl CommandBudget {
     /// The steps that the command may spend in all.
     fn steps_max(&self) -> u64 {
         // With steps for its rows, a caller could keep the leader busy with large failing requests.
-        if self.is_overdrawn() { FREE_STEPS } else { COMMAND_STEPS_MAX + self.rows * ROW_STEPS }
+        if self.is_overdrawn() {
+            return FREE_STEPS;
+        }
+        COMMAND_STEPS_MAX + self.rows * ROW_STEPS + self.writing_steps
+    }
+
+    /// The steps that the next row written by SQL can add.
+    pub(super) fn offer_row_steps(&self) -> u64 {
+        if self.is_exempt || self.is_overdrawn() {
+            return 0;
+        }
+        WRITTEN_ROW_STEPS.min(WRITING_STEPS_MAX - self.writing_steps)
     }
 
     /// Returns the steps that are left for the next run.
@@ -126,8 +143,10 @@ impl CommandBudget {
         if self.is_exempt || self.is_overdrawn() || self.hashing_steps + steps > HASHING_STEPS_MAX {
             return false;
         }
+        // Computed from the totals, so that many small hashes are not each rounded to nothing.
+        let charged_ms = self.hashing_steps / STEPS_PER_MS;
         self.hashing_steps += steps;
-        shares.charge(caller, steps / STEPS_PER_MS, now_ms);
+        shares.charge(caller, self.hashing_steps / STEPS_PER_MS - charged_ms, now_ms);
         true
     }
 
@@ -198,6 +217,15 @@ mod tests {
         let passed = (1_000..11_000).filter(|now_ms| run_command(&mut shares, 0, steps, *now_ms));
         let count = passed.count();
         assert!((200..=215).contains(&count), "{count}");
+    }
+
+    #[test]
+    fn small_hashes_add_up() {
+        let (mut shares, mut budget) = (SqlShares::default(), CommandBudget::default());
+        for _ in 0..100 {
+            assert!(budget.grant_hashing(&mut shares, "ann", STEPS_PER_MS / 2, 0));
+        }
+        assert_eq!(shares.wait_ms("ann", 0), 50);
     }
 
     #[test]

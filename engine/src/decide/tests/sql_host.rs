@@ -335,6 +335,43 @@ fn runaway_calls_use_up_only_their_callers_share() {
 }
 
 #[test]
+fn written_rows_raise_the_step_limit_and_use_up_the_share() {
+    // Over 200,000 steps. The block undoes the rows, so that each call does the same work.
+    let fill = "create function fill() returns int language plpgsql security definer as $$ begin
+        for i in 1..1000 loop
+          insert into c (id, code) values ('r' || i, i);
+          perform repeat('x', 2000 + i % 2);
+        end loop;
+        raise exception 'undone';
+      exception when raise_exception then return 1; end $$";
+    let mut leader = prepare(SHOP, &[fill]);
+    let call = call_as("ann", "fill");
+    expect(&mut leader, &call, "1");
+    let refusal =
+        (0..40).map(|_| describe(&outcome(leader.decide(&call)))).find(|result| result != "1");
+    assert_eq!(refusal.as_deref(), Some("rate_limited"));
+    expect(&mut leader, &call_as("bob", "fill"), "1");
+}
+
+#[test]
+fn a_loop_that_inserts_missing_rows_uses_the_index_that_finds_few() {
+    let indexes = r#"
+        index c {"name":"by_a","fields":["a"]}
+        index c {"name":"by_b","fields":["b"]}
+        build
+        append
+        apply
+    "#;
+    let mut leader = prepare(indexes, &[]);
+    let fill = "do $$ begin for i in 1..600 loop
+          if not exists (select 1 from c where a = 7 and b = i % 500) then
+            insert into c (id, a, b) values ('r' || i, 7, i % 500);
+          end if;
+        end loop; end $$";
+    expect(&mut leader, &script(&[fill, "select count(*) from c"]), "[[500]]");
+}
+
+#[test]
 fn a_batch_with_sql_effects_applies_identically_on_a_follower() {
     let mut leader = prepare(SHOP, &[]);
     let order = script(&[

@@ -65,6 +65,11 @@ pub(super) fn from_sql_json(json: &JsonValue) -> SqlResult<Value> {
 
 fn store_number(number: &ExactDecimal) -> SqlResult<Value> {
     let text = number.to_string();
+    // A float would round a large whole number, which a column with a scale prints with zeros.
+    let text = match text.split_once('.') {
+        Some((whole, zeros)) if whole.len() > 15 && zeros.bytes().all(|it| it == b'0') => whole,
+        _ => text.as_str(),
+    };
     if let Ok(int) = text.parse() {
         return Ok(Value::Int(int));
     }
@@ -163,4 +168,21 @@ fn write_plain(value: &SqlValue, column_type: &SqlType) -> SqlResult<Value> {
         }
         _ => from_sql_json(&value.to_stored(column_type)?)?,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wide_numeric_is_stored_exactly_or_refused() {
+        let column = SqlType::Numeric(Some((38, 2)));
+        let store = |text: &str| {
+            write_value(&SqlValue::parse(text, &column).unwrap(), &column, StoredForm::Plain)
+        };
+        assert!(matches!(store("12345678901234567"), Ok(Value::Int(12_345_678_901_234_567))));
+        for text in ["12345678901234567.25", "1234567890123456789012"] {
+            assert_eq!(store(text).unwrap_err().code, "22003", "{text}");
+        }
+    }
 }

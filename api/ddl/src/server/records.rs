@@ -81,6 +81,7 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         service_triggers: model.service_triggers.clone(),
         exposed_schemas: model.exposed_schemas.iter().cloned().collect(),
         closed_access: Vec::new(),
+        has_file_policies: !model.file_policies.is_empty(),
         source: String::new(),
     }
 }

@@ -321,6 +321,9 @@ impl SqlHost for OverlayHost<'_, '_> {
         let table = self.schema.mapped(table)?;
         self.attempt(|host| host.route_row(table, old, new.as_deref_mut(), meter))?;
         self.record_key_change(table, old, new.as_deref());
+        let ceiling = self.writer.meter.remaining() / super::WORK_STEPS_PER_SQL_STEP;
+        let budget = &mut self.writer.overlay.sql.budget;
+        budget.writing_steps += meter.raise_step_limit(budget.offer_row_steps(), ceiling);
         Ok(())
     }
 

@@ -115,6 +115,21 @@ fn lookups_obey_policies_and_detached_predicates_admit_nothing() {
 }
 
 #[test]
+fn dynamic_statements_depend_on_every_collection() {
+    let mut leader = teams_leader();
+    let source = "create function is_staffed(team text) returns boolean language plpgsql as $$
+        declare total bigint;
+        begin execute 'select count(*) from mem' || 'bers' into total; return total > 1; end $$";
+    define(&mut leader, Some(functions(&[source])), &[]);
+    add_policy(&mut leader, "c", "select", "is_staffed(team)");
+    let DocumentAccess::Where(filter) = find_access(&leader).unwrap() else { panic!("no filter") };
+    let mark = |leader: &TestLeader| leader.node.view().mark_predicate_inputs(&filter).unwrap();
+    let before = mark(&leader);
+    accept(&mut leader, &delete("members", "ann"));
+    assert_ne!(mark(&leader), before);
+}
+
+#[test]
 fn writes_see_the_state_before_the_statement() {
     let mut leader = teams_leader();
     add_policy(&mut leader, "members", "all", "in_team(team)");

@@ -21,6 +21,7 @@ mod rows;
 mod script;
 #[cfg(test)]
 mod tests;
+mod unenforced;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -365,6 +366,7 @@ impl<'s> PartSelection<'s> {
                 text,
             ));
         }
+        unenforced::describe_unenforced(source, &mut plan.notes);
         let adopted = self.list_adopted();
         let generated = adopted.iter().map(|(table, name)| {
             let columns = table.columns.iter().filter(|column| column.generated);

@@ -652,7 +652,8 @@ impl SqlCatalog {
                     && syntax.operations == [crate::RowOperation::Update];
                 let column = syntax.arguments.first().and_then(|name| table.row_type.find(name));
                 let is_time = |at: &usize| {
-                    matches!(table.field_types[*at], SqlType::Timestamp | SqlType::TimestampTz)
+                    let column_type = table.field_types[*at].base();
+                    matches!(column_type, SqlType::Timestamp | SqlType::TimestampTz)
                 };
                 let Some(column) = column.filter(|at| is_valid && is_time(at)) else {
                     bail!("42P17", "moddatetime needs BEFORE UPDATE and a timestamp column");

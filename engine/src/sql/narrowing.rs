@@ -48,7 +48,7 @@ impl<'t> StoredField<'t> {
     /// Whether stored values sort as SQL sorts the column.
     pub(super) fn preserves_order(&self) -> bool {
         use SqlType::*;
-        match (self.form, self.column_type) {
+        match (self.form, &self.column_type.base()) {
             (StoredForm::Computed, _) => false,
             (StoredForm::Plain, TimestampTz) => self.is_date_time,
             _ if self.is_date_time => false,

@@ -408,12 +408,16 @@ fn find_normalized_type(column: &proto::SqlColumn) -> Option<SqlType> {
         "time without time zone" => Some(SqlType::Time),
         // A document ID has a space in place of the `T`.
         "timestamp without time zone" if column.field != "id" => Some(SqlType::Timestamp),
+        it if column.field != "id" && it.starts_with("timestamp(") && it.ends_with(')') => {
+            Some(SqlType::Timestamp)
+        }
         _ => None,
     }
 }
 
 fn is_timestamp(sql_type: &str) -> bool {
     matches!(sql_type, "timestamp with time zone" | "timestamptz")
+        || (sql_type.starts_with("timestamptz(") && sql_type.ends_with(')'))
 }
 
 /// Converts a timestamp in UTC to its row form.

@@ -157,6 +157,8 @@ fn name_family(column_type: &ColumnType) -> (String, bool) {
         ElementType::BuiltIn(name) => match name.split('(').next().unwrap_or_default() {
             "smallint" | "integer" => "bigint",
             "character varying" | "name" => "text",
+            "timestamp" => "timestamp without time zone",
+            "timestamptz" => "timestamp with time zone",
             other => other,
         }
         .to_owned(),

@@ -113,6 +113,8 @@ fn spell_type(column_type: &SqlType) -> String {
         SqlType::Unknown => "text".to_owned(),
         SqlType::Dynamic => "jsonb".to_owned(),
         SqlType::Numeric(Some((precision, scale))) => format!("numeric({precision},{scale})"),
+        SqlType::RoundedTimestamp { has_zone: false, digits } => format!("timestamp({digits})"),
+        SqlType::RoundedTimestamp { has_zone: true, digits } => format!("timestamptz({digits})"),
         SqlType::Varchar(length) => format!("varchar({length})"),
         SqlType::Structured(aerodb_sql::StructuredType::Char(length)) => {
             length.map_or("text".to_owned(), |length| format!("char({length})"))

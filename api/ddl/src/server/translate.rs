@@ -161,7 +161,11 @@ fn describe_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) 
 
 fn describe_type(column_type: &ColumnType) -> String {
     let element = match &column_type.element {
-        ElementType::BuiltIn(name) => name.clone(),
+        ElementType::BuiltIn(name) => match name.split_once('(') {
+            Some(("timestamp", _)) => "timestamp without time zone".to_owned(),
+            Some(("timestamptz", _)) => "timestamp with time zone".to_owned(),
+            _ => name.clone(),
+        },
         ElementType::Named((schema, name)) => format!("{schema}.{name}"),
     };
     if column_type.is_array { element + "[]" } else { element }

@@ -56,6 +56,13 @@ impl DefinitionReader {
                 let dimensions = dimensions.map(|count| format!("({count})")).unwrap_or_default();
                 ElementType::BuiltIn(format!("vector{dimensions}"))
             }
+            Ok(printed) if printed.starts_with("timestamp with") && name.is_at("(") => {
+                name.expect("(")?;
+                let short = if printed.contains("without") { "timestamp" } else { "timestamptz" };
+                let digits = name.read_integer()?;
+                let rounded = format!("{short}({digits})");
+                ElementType::BuiltIn(if digits == 6 { printed } else { rounded })
+            }
             Ok(printed) if !printed.contains('.') && is_built_in(&printed) => {
                 ElementType::BuiltIn(printed)
             }

@@ -78,7 +78,7 @@ impl ResultQuery {
             let with_embedded = std::mem::replace(&mut asked, whole_rows);
             embedding = Some(RowEmbedding::plan(catalog, function, with_embedded)?);
         }
-        let timestamps = fields.iter().filter(|(_, field)| *field == SqlType::TimestampTz);
+        let timestamps = fields.iter().filter(|(_, field)| field.base() == SqlType::TimestampTz);
         let timestamps: Vec<String> = timestamps.map(|(name, _)| name.clone()).collect();
         let selection =
             FunctionRowQuery::of_typed(asked, preferences, &types)?.with_timestamps(&timestamps);

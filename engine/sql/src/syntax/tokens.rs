@@ -421,6 +421,9 @@ impl<'a> TokenCursor<'a> {
             }
             (Some(SqlType::Vector(_)), &[dimensions]) => SqlType::Vector(Some(dimensions)),
             (Some(time @ (SqlType::Time | SqlType::Timestamp | SqlType::TimestampTz)), [6]) => time,
+            (Some(time @ (SqlType::Timestamp | SqlType::TimestampTz)), &[digits @ 0..=5]) => {
+                SqlType::RoundedTimestamp { has_zone: time == SqlType::TimestampTz, digits }
+            }
             (Some(_), _) => {
                 refuse!(format!("this modifier of {name}"), "Omit it, and round explicitly.")
             }

@@ -2,7 +2,7 @@
 
 use super::structured::{NetworkAddress, read_bits};
 use super::text::build_vector;
-use super::time::DAY;
+use super::time::{DAY, round_timestamp};
 use crate::limits::BYTES_PER_STEP;
 use crate::{
     ExactDecimal, JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, StructuredType, TimeInterval,
@@ -58,6 +58,9 @@ impl SqlValue {
         use {SqlType as To, SqlValue::*};
         if source == target {
             return Ok(self);
+        }
+        if let To::RoundedTimestamp { digits, .. } = target {
+            return round_timestamp(self.cast(source, &target.base(), meter)?, *digits);
         }
         meter.spend(1 + self.measure().0 / BYTES_PER_STEP)?;
         Ok(match (&self, target) {

@@ -267,6 +267,9 @@ impl SqlValue {
                     Self::TimestampTz(input.to_utc(time::check_timestamp(local)?)?)
                 }
             }
+            SqlType::RoundedTimestamp { digits, .. } => {
+                time::round_timestamp(Self::parse(text, &target.base())?, *digits)?
+            }
             SqlType::Interval => Self::Interval(TimeInterval::parse(text)?),
             SqlType::Json | SqlType::Jsonb => Self::Json(JsonValue::parse(text)?),
             SqlType::Vector(dimensions) => {

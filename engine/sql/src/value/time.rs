@@ -37,6 +37,22 @@ pub(crate) fn check_timestamp(micros: i64) -> SqlResult<i64> {
     check_date(micros.div_euclid(DAY)).map(|_| micros)
 }
 
+/// Rounds a timestamp to `digits` of a second. As in PostgreSQL, halves go away from 2000-01-01.
+pub(crate) fn round_timestamp(value: SqlValue, digits: u32) -> SqlResult<SqlValue> {
+    const YEAR_2000: i64 = 946_684_800 * SECOND;
+    let unit = SECOND / 10_i64.pow(digits);
+    let round = |micros: i64| {
+        let offset = micros - YEAR_2000;
+        check_timestamp(YEAR_2000 + (offset + offset.signum() * unit / 2) / unit * unit)
+    };
+    match value {
+        _ if value.is_infinite() => Ok(value),
+        SqlValue::Timestamp(micros) => round(micros).map(SqlValue::Timestamp),
+        SqlValue::TimestampTz(micros) => round(micros).map(SqlValue::TimestampTz),
+        _ => Ok(value),
+    }
+}
+
 pub(crate) fn count_month_days(year: i64, month: i64) -> i64 {
     match month {
         2 => 28 + i64::from(year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)),

@@ -50,6 +50,13 @@ pub enum SqlType {
     Timestamp,
     /// `timestamptz`.
     TimestampTz,
+    /// `timestamp(p)` or `timestamptz(p)` with a precision below 6.
+    RoundedTimestamp {
+        /// Whether it is `timestamptz`.
+        has_zone: bool,
+        /// The digits of a second's fraction.
+        digits: u32,
+    },
     /// `interval`.
     Interval,
     /// `json`, which is normalized like `jsonb`.
@@ -175,10 +182,13 @@ impl SqlType {
     }
 
     /// The type without its length, precision or dimensions.
-    pub(crate) fn base(&self) -> Self {
+    #[must_use]
+    pub fn base(&self) -> Self {
         match self {
             Self::Numeric(_) => Self::NUMERIC,
             Self::Varchar(_) => Self::Text,
+            Self::RoundedTimestamp { has_zone: false, .. } => Self::Timestamp,
+            Self::RoundedTimestamp { has_zone: true, .. } => Self::TimestampTz,
             Self::Structured(StructuredType::Char(_)) => {
                 Self::Structured(StructuredType::Char(None))
             }
@@ -224,6 +234,7 @@ impl SqlType {
             Self::Date => (DateTime, 0),
             Self::Timestamp => (DateTime, 1),
             Self::TimestampTz => (DateTime, 2),
+            Self::RoundedTimestamp { .. } => self.base().category(),
             _ => (Other, 0),
         }
     }
@@ -234,6 +245,7 @@ impl SqlType {
         let ((from, from_rank), (to, to_rank)) = (self.category(), target.category());
         let needed = match (self, target) {
             _ if self == target => Implicit,
+            (RoundedTimestamp { .. }, _) => return self.base().casts_to(target, context),
             (Unknown | Dynamic, _) | (Vector(_), Vector(_)) | (Time, Interval) => Implicit,
             (Row(_) | Record, Record) => Implicit,
             (Structured(StructuredType::Cidr), Structured(StructuredType::Inet))
@@ -345,6 +357,7 @@ impl fmt::Display for SqlType {
             Self::Time => "time without time zone",
             Self::Timestamp => "timestamp without time zone",
             Self::TimestampTz => "timestamp with time zone",
+            Self::RoundedTimestamp { .. } => return write!(f, "{}", self.base()),
             Self::Interval => "interval",
             Self::Json => "json",
             Self::Jsonb => "jsonb",

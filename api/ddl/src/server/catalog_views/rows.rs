@@ -269,6 +269,7 @@ impl ViewRows<'_> {
                 let scale = rest.first().copied().unwrap_or(0);
                 (null(), precision.to_string(), scale.to_string(), precision * 65_536 + scale + 4)
             }
+            [digits] if printed.starts_with("timestamp") => (null(), null(), null(), digits),
             [length] => (length.to_string(), null(), null(), length + 4),
             _ => (null(), null(), null(), -1),
         };

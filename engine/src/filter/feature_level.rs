@@ -19,7 +19,7 @@ impl Filter {
         if !has_level_8_syntax(written) {
             return Ok(());
         }
-        let what = "A filter with a MultiPolygon or a longitude beyond ±180°";
+        let what = "A filter with `probes`, a MultiPolygon or a longitude beyond ±180°";
         levels::check(level, FEATURE_LEVEL_8, what)
     }
 
@@ -45,7 +45,7 @@ fn has_level_8_syntax(value: &Value) -> bool {
     value.as_object().into_iter().flatten().any(|(name, operand)| match name.as_str() {
         "$and" | "$or" | "$nor" => operand.as_array().into_iter().flatten().any(has_level_8_syntax),
         "$not" | "$elemMatch" => has_level_8_syntax(operand),
-        "$near" => has_wrapped_center(operand),
+        "$near" => has_wrapped_center(operand) || operand.get("probes").is_some(),
         "$within" => is_level_8_area(operand),
         // The operands of other operators are data.
         name => !name.starts_with('$') && has_level_8_syntax(operand),
@@ -116,6 +116,8 @@ mod tests {
             (r#"{"at":{"$within":{"box":[170,0,190,1]}}}"#, false, true),
             (r#"{"at":{"$within":{"circle":{"place":[190,0],"distance":1}}}}"#, false, true),
             (r#"{"$not":{"at":{"$near":{"place":[-190,0]}}}}"#, false, true),
+            (r#"{"v":{"$near":{"vector":[1]}}}"#, true, true),
+            (r#"{"v":{"$near":{"vector":[1],"probes":2}}}"#, false, false),
             (polygons, false, false),
         ] {
             let written = json::parse(text.as_bytes(), &json::STORED).unwrap();

@@ -25,13 +25,15 @@ pub struct NearVector {
     pub(crate) distance: Option<VectorDistance>,
     /// The greatest distance.
     pub(crate) distance_max: Option<f64>,
-    /// All groups of the index are looked through.
+    /// Whether the search must return the true nearest neighbors.
     pub(crate) is_exact: bool,
+    /// The number of IVF lists to search; by default it depends on the index and the page size.
+    pub(crate) probes: Option<u16>,
 }
 
 const NEAR_SHAPE: &str = "$near expects {\"place\":[longitude,latitude],\"max_distance\":metres} or \
      {\"vector\":[…],\"max_distance\":0.5}; a vector search also accepts \"distance\" (cosine, \
-     product or euclidean) and \"exact\"";
+     product or euclidean), and either \"exact\" or \"probes\"";
 const WITHIN_SHAPE: &str = "$within expects {\"box\":[west,south,east,north]} in degrees, \
      {\"circle\":{\"place\":[longitude,latitude],\"distance\":metres}}, or a GeoJSON Polygon or \
      MultiPolygon";
@@ -41,7 +43,7 @@ impl NearTest {
     pub(super) fn parse(value: &Value) -> Result<Self, String> {
         let members = value.as_object().ok_or(NEAR_SHAPE)?;
         let (mut place, mut vector, mut distance_max) = (None, None, None);
-        let (mut distance, mut is_exact) = (None, false);
+        let (mut distance, mut is_exact, mut probes) = (None, false, None);
         for (name, value) in members {
             match (name.as_str(), value) {
                 ("place", value) => place = Some(read_center(value)?),
@@ -55,11 +57,12 @@ impl NearTest {
                     distance = Some(VectorDistance::from_name(name).ok_or(NEAR_SHAPE)?);
                 }
                 ("exact", Value::Bool(exact)) => is_exact = *exact,
+                ("probes", value) => probes = Some(read_probes(value)?),
                 _ => return Err(NEAR_SHAPE.to_owned()),
             }
         }
         match (place, vector) {
-            (Some(place), None) if distance.is_none() && !is_exact => {
+            (Some(place), None) if distance.is_none() && !is_exact && probes.is_none() => {
                 // A search in growing circles ends there.
                 let metres = distance_max.unwrap_or(DISTANCE_MAX).min(DISTANCE_MAX);
                 match metres >= 0.0 {
@@ -67,8 +70,12 @@ impl NearTest {
                     false => Err("a distance must not be negative".to_owned()),
                 }
             }
+            (None, Some(_)) if is_exact && probes.is_some() => {
+                Err("an exact search reads all IVF lists: remove \"probes\" or \"exact\""
+                    .to_owned())
+            }
             (None, Some(numbers)) if numbers.len() <= DIMENSIONS_MAX => {
-                Ok(Self::Vector(NearVector { numbers, distance, distance_max, is_exact }))
+                Ok(Self::Vector(NearVector { numbers, distance, distance_max, is_exact, probes }))
             }
             (None, Some(_)) => {
                 Err(format!("a vector can have at most {DIMENSIONS_MAX} dimensions"))
@@ -91,6 +98,7 @@ impl NearTest {
                 members.extend(near.distance.map(|it| ("distance", Value::from(it.name()))));
                 members.extend(near.distance_max.map(|max| ("max_distance", Value::Float(max))));
                 members.extend(near.is_exact.then_some(("exact", Value::Bool(true))));
+                members.extend(near.probes.map(|it| ("probes", Value::from(u64::from(it)))));
             }
         }
         Value::Object(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
@@ -148,6 +156,14 @@ fn add_vectors_of<'f>(
             _ => {}
         }
     }
+}
+
+fn read_probes(value: &Value) -> Result<u16, String> {
+    let probes = value.as_u64().and_then(|probes| u16::try_from(probes).ok());
+    probes.filter(|probes| *probes > 0).ok_or_else(|| {
+        let shown: String = value.to_string().chars().take(64).collect();
+        format!("invalid probes {shown}: expected an integer from 1 to {}", u16::MAX)
+    })
 }
 
 /// Parses the center of a search. Its longitude may exceed ±180, like the center of a panned map.
@@ -280,6 +296,7 @@ mod tests {
             (r#"{"v":{"$near":{"vector":[1,1],"max_distance":0.3}}}"#, true),
             (r#"{"v":{"$near":{"vector":[0,1],"max_distance":0.3}}}"#, false),
             (r#"{"v":{"$near":{"vector":[0,1,0]}}}"#, false),
+            (r#"{"v":{"$near":{"vector":[0,1],"probes":3}}}"#, true),
             (r#"{"at":{"$near":{"place":[-169.25,-59.91],"max_distance":1e300}}}"#, true),
         ] {
             let parsed = Filter::parse(&value(filter)).unwrap();
@@ -290,6 +307,10 @@ mod tests {
             (r#"{"at":{"$near":{"place":[10,200]}}}"#, "invalid geo point"),
             (r#"{"at":{"$near":{"place":[1,2],"vector":[1]}}}"#, "$near expects"),
             (r#"{"v":{"$near":{"vector":[1,null]}}}"#, "its element [1] is null"),
+            (r#"{"v":{"$near":{"vector":[1],"probes":0}}}"#, "invalid probes 0"),
+            (r#"{"v":{"$near":{"vector":[1],"probes":65536}}}"#, "invalid probes 65536"),
+            (r#"{"v":{"$near":{"vector":[1],"probes":2,"exact":true}}}"#, "all IVF lists"),
+            (r#"{"at":{"$near":{"place":[1,2],"probes":2}}}"#, "$near expects"),
             (r#"{"at":{"$within":{"box":[10,61,11,60]}}}"#, "south"),
             (r#"{"at":{"$within":{"box":[10,61,11,91]}}}"#, "invalid geo point"),
             (r#"{"at":{"$within":{"type":"MultiPolygon","coordinates":[]}}}"#, "$within expects"),

@@ -73,6 +73,12 @@ impl VectorField {
     pub(crate) fn packed<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
         key.get(GROUP_BYTES..self.entry_bytes())
     }
+
+    /// Splits the key of an entry into the packed vector and the document ID.
+    #[inline]
+    pub(crate) fn split_key<'k>(&self, key: &'k [u8]) -> Option<(&'k [u8], &'k [u8])> {
+        key.get(GROUP_BYTES..)?.split_at_checked(PackedVector::bytes_of(self.dimensions))
+    }
 }
 
 /// The vector that a value stands for: an array of numbers, or its text, as apps for pgvector write

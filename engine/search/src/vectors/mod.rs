@@ -1,15 +1,14 @@
-//! Vectors: lists of numbers that a model makes of texts or pictures, so that similar ones lie near
-//! each other.
+//! Vector search primitives: distance metrics, scalar quantization and IVF centroids.
 //!
-//! An index has each vector with one byte for each number, and in the group of the centre that is
-//! nearest. Only additions, multiplications, divisions and roots are used, in one order: they give
-//! the same bits on every machine.
+//! An index stores each vector with one byte per dimension, in the list of its nearest centroid.
+//! Floating-point operations run in a fixed order, so they give the same bits on every machine.
 
 mod centers;
+mod kernel;
 mod packed;
 
 pub use centers::{VectorCenters, groups_for, train};
-pub use packed::{DistanceBounds, PackedVector};
+pub use packed::{DistanceBounds, PackedVector, QuantizedQuery};
 
 /// Numbers of a vector, at most.
 pub const DIMENSIONS_MAX: usize = 4_096;
@@ -56,6 +55,7 @@ impl VectorDistance {
     }
 
     /// The distance of two vectors with this inner product, and these squares of their lengths.
+    #[inline]
     fn of(self, product: f32, (a, b): (f32, f32)) -> f32 {
         match self {
             Self::Cosine => {
@@ -73,24 +73,18 @@ pub fn is_measurable(vector: &[f32]) -> bool {
     product(vector, vector) < f32::MAX / 8.0
 }
 
-/// The inner product, in eight sums: processors add them at once.
+/// The inner product, in eight partial sums that the compiler vectorizes without reordering.
 pub(crate) fn product(a: &[f32], b: &[f32]) -> f32 {
-    sum_of_products(a, b, |number| number)
-}
-
-/// The inner product with numbers of another type. The sums are added in one order, whatever the
-/// processor does at once.
-fn sum_of_products<T: Copy>(a: &[f32], b: &[T], number: impl Fn(T) -> f32) -> f32 {
     let mut sums = [0.0_f32; LANES];
     // Only chunks whose length is known become vector instructions.
     let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
     for (a, b) in a.iter().zip(b) {
         for (sum, (a, b)) in sums.iter_mut().zip(a.iter().zip(b)) {
-            *sum += a * number(*b);
+            *sum += a * b;
         }
     }
     for (sum, (a, b)) in sums.iter_mut().zip(a_rest.iter().zip(b_rest)) {
-        *sum += a * number(*b);
+        *sum += a * b;
     }
     sums.into_iter().sum()
 }

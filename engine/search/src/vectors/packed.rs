@@ -1,48 +1,31 @@
-//! Vectors as an index has them: one byte for each number.
+//! Scalar quantization: an index stores one byte per dimension, and a query estimates its distance
+//! to those bytes with known error bounds.
 
-use super::{VectorDistance, product, sum_of_products};
+use super::kernel::{find_magnitude_max, multiply};
+use super::{VectorDistance, product};
 
-/// Bytes before the numbers: the length of the vector, and what the greatest byte stands for.
+/// Bytes before the codes: the squared norm of the vector, and the quantization step.
 const HEAD_BYTES: usize = 8;
-/// What the greatest number of a vector becomes.
+/// The code of the component with the largest magnitude.
 const GREATEST: f32 = 127.0;
-/// How far the inner product with a packed vector is from the truth, in steps of the packed one and
-/// lengths of the other: seven standard deviations, as each number is rounded by itself.
+/// The likely error of an inner product, in units of the quantization step times the norm of the
+/// query. It is seven standard deviations if the components' rounding errors are independent.
 const LIKELY_ERROR: f32 = 2.0;
-/// What adding up thousands of numbers leaves out, as a part of the sum.
+/// The relative floating-point error of a sum of thousands of terms.
 const SUM_ERROR: f32 = 1e-4;
 
-/// A vector that is compared with packed ones.
-pub struct PackedVector {
-    distance: VectorDistance,
-    numbers: Vec<f32>,
-    /// The square of its length.
-    square: f32,
-    /// How far an inner product may be from the truth, in steps of the packed vector.
-    error: f32,
-}
-
-/// A distance by a packed vector.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct DistanceBounds {
-    /// What it is about.
-    pub about: f32,
-    /// The true one is not less than this.
-    pub least: f32,
-    /// The true one is not more than this.
-    pub most: f32,
-}
+/// The stored form of a quantized vector.
+pub struct PackedVector;
 
 impl PackedVector {
-    /// Bytes of a packed vector with so many numbers.
+    /// The size of a packed vector with this many dimensions.
     pub const fn bytes_of(dimensions: usize) -> usize {
         HEAD_BYTES + dimensions
     }
 
-    /// Packs a vector.
+    /// Quantizes a vector.
     pub fn pack(numbers: &[f32]) -> Vec<u8> {
-        let greatest = numbers.iter().fold(0.0_f32, |most, number| most.max(number.abs()));
-        let step = if greatest > 0.0 { greatest / GREATEST } else { 1.0 };
+        let step = find_step(numbers, GREATEST);
         let mut packed = Vec::with_capacity(Self::bytes_of(numbers.len()));
         packed.extend_from_slice(&product(numbers, numbers).to_be_bytes());
         packed.extend_from_slice(&step.to_be_bytes());
@@ -50,39 +33,81 @@ impl PackedVector {
         packed
     }
 
-    /// The numbers of a packed vector, about.
+    /// The approximate components of a packed vector.
     pub fn unpack(packed: &[u8]) -> Option<Vec<f32>> {
         let (step, bytes) = packed.get(4..)?.split_first_chunk::<4>()?;
         let step = f32::from_be_bytes(*step);
         Some(bytes.iter().map(|byte| f32::from(*byte as i8) * step).collect())
     }
+}
 
-    /// A vector to be compared with packed ones. `is_certain`: distances keep their bounds whatever
-    /// the vectors are; without it, they do so for all vectors that are likely, and are narrower.
-    pub fn new(distance: VectorDistance, numbers: Vec<f32>, is_certain: bool) -> Self {
-        let square = product(&numbers, &numbers);
-        let certain = numbers.iter().map(|number| number.abs()).sum::<f32>() / 2.0;
+/// The quantization step that maps the component with the largest magnitude to `code_max`.
+fn find_step(numbers: &[f32], code_max: f32) -> f32 {
+    let greatest = numbers.iter().fold(0.0_f32, |most, number| most.max(number.abs()));
+    if greatest > 0.0 { greatest / code_max } else { 1.0 }
+}
+
+/// The distance to a packed vector.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct DistanceBounds {
+    /// The estimate.
+    pub about: f32,
+    /// The lower bound of the true distance.
+    pub least: f32,
+    /// The upper bound of the true distance.
+    pub most: f32,
+}
+
+/// A query vector, quantized to 16 bits per dimension for comparison with packed vectors.
+pub struct QuantizedQuery {
+    distance: VectorDistance,
+    codes: Vec<i16>,
+    /// The value of code 1.
+    step: f32,
+    /// The squared norm of the original query.
+    square: f32,
+    /// The error of an inner product that the packed vector causes, per unit of its step.
+    error_per_step: f32,
+    /// The error that the query's own quantization causes, per unit of the packed vector's norm.
+    error_per_norm: f32,
+}
+
+impl QuantizedQuery {
+    /// With `is_certain`, the bounds hold for all vectors. Otherwise they are narrower, and hold
+    /// unless a vector's rounding errors correlate with the query.
+    pub fn new(distance: VectorDistance, numbers: &[f32], is_certain: bool) -> Self {
+        let code_max = f32::from(find_magnitude_max(numbers.len()));
+        let step = find_step(numbers, code_max);
+        let quantize = |number: &f32| (number / step).round().clamp(-code_max, code_max) as i16;
+        let codes: Vec<i16> = numbers.iter().map(quantize).collect();
+        let rounded = codes.iter().map(|code| f32::from(*code) * step);
+        let residual: Vec<f32> = numbers.iter().zip(rounded.clone()).map(|(a, b)| a - b).collect();
+        let square = product(numbers, numbers);
+        let certain = rounded.map(f32::abs).sum::<f32>() / 2.0;
         let likely = LIKELY_ERROR * square.sqrt();
-        let error = if is_certain { certain } else { certain.min(likely) };
-        Self { distance, numbers, square, error }
+        let error_per_step = if is_certain { certain } else { certain.min(likely) };
+        let error_per_norm = product(&residual, &residual).sqrt();
+        Self { distance, codes, step, square, error_per_step, error_per_norm }
     }
 
-    /// The distance to a packed vector; `None` if it is none of this length.
-    pub fn distance(&self, packed: &[u8]) -> Option<DistanceBounds> {
+    /// The distance to a packed vector; `None` if that has a different number of dimensions.
+    #[inline]
+    pub fn estimate(&self, packed: &[u8]) -> Option<DistanceBounds> {
         let (square, rest) = packed.split_first_chunk::<4>()?;
-        let (step, bytes) = rest.split_first_chunk::<4>()?;
-        if bytes.len() != self.numbers.len() {
+        let (step, codes) = rest.split_first_chunk::<4>()?;
+        if codes.len() != self.codes.len() {
             return None;
         }
         let (square, step) = (f32::from_be_bytes(*square), f32::from_be_bytes(*step));
-        let product = sum_of_products(&self.numbers, bytes, |byte| f32::from(byte as i8)) * step;
+        let product = multiply(&self.codes, codes) as f32 * self.step * step;
+        let norm = square.sqrt();
         let sum = match self.distance {
-            VectorDistance::Cosine | VectorDistance::Product => self.square.sqrt() * square.sqrt(),
+            VectorDistance::Cosine | VectorDistance::Product => self.square.sqrt() * norm,
             VectorDistance::Euclidean => self.square + square,
         };
-        let error = step * self.error + SUM_ERROR * sum;
+        let error = step * self.error_per_step + norm * self.error_per_norm + SUM_ERROR * sum;
         let of = |product: f32| self.distance.of(product, (self.square, square));
-        // More in common is nearer.
+        // A larger inner product is a smaller distance.
         let (about, least, most) = (of(product), of(product + error), of(product - error));
         Some(DistanceBounds { about, least, most })
     }
@@ -102,7 +127,7 @@ mod tests {
             let (a, b): (Vec<f32>, Vec<f32>) = pairs.iter().map(|(a, b)| (a * scale, b * scale)).unzip();
             for distance in [VectorDistance::Cosine, VectorDistance::Product, VectorDistance::Euclidean] {
                 let exact = distance.between(&a, &b);
-                let bounds = PackedVector::new(distance, a.clone(), true).distance(&PackedVector::pack(&b)).unwrap();
+                let bounds = QuantizedQuery::new(distance, &a, true).estimate(&PackedVector::pack(&b)).unwrap();
                 prop_assert!(bounds.least <= exact && exact <= bounds.most, "{distance:?}: {exact} and {bounds:?}");
                 let about = bounds.about;
                 let size = (product(&a, &a) * product(&b, &b)).sqrt();
@@ -112,6 +137,32 @@ mod tests {
                     VectorDistance::Euclidean => (exact * exact - about * about).abs() / size,
                 };
                 prop_assert!(error < 0.03, "{distance:?}: {exact} and {about}");
+            }
+        }
+    }
+
+    /// Rounding errors add up when they all have one sign, in the query or in the vector.
+    #[test]
+    fn certain_bounds_hold_for_biased_rounding() {
+        for dimensions in [2, 17, 384, 4_096] {
+            let build = |first: f32, rest: f32| -> Vec<f32> {
+                (0..dimensions).map(|at| if at == 0 { first } else { rest }).collect()
+            };
+            let vectors = [build(1.0, 0.003_9), build(1.0, 1e-5), build(0.0, 1.0), build(0.0, 0.0)];
+            for distance in
+                [VectorDistance::Cosine, VectorDistance::Product, VectorDistance::Euclidean]
+            {
+                for a in &vectors {
+                    let query = QuantizedQuery::new(distance, a, true);
+                    for b in &vectors {
+                        let bounds = query.estimate(&PackedVector::pack(b)).unwrap();
+                        let exact = distance.between(a, b);
+                        assert!(
+                            (bounds.least..=bounds.most).contains(&exact),
+                            "{distance:?} in {dimensions} dimensions: {exact} and {bounds:?}"
+                        );
+                    }
+                }
             }
         }
     }

@@ -1,15 +1,16 @@
-//! The order of distance: the nearest places, or the most similar vectors.
+//! Ordering by distance: the nearest geo points, or the most similar vectors.
 //!
-//! Places are looked for in growing circles, until there are enough. Of vectors, the groups around
-//! the wanted one are looked through; what their entries tell is a little less exact than the
-//! documents, which then decide. Without an index, all documents are asked, and so are a few
-//! preselected ones.
+//! A geospatial search reads growing circles until it has enough points. A vector search selects
+//! candidates by their quantized vectors, and re-ranks them by the exact vectors in the documents.
+//! Without an index, or if few documents are preselected, each document is compared directly.
+
+mod candidates;
+mod lists;
 
 use std::sync::Arc;
 
 use aerodb_proto::Collection;
 use aerodb_search::places::{Place, PlaceArea, PlaceCell};
-use aerodb_search::vectors::PackedVector;
 
 use super::deadline;
 use super::entries::IndexWalk;
@@ -22,7 +23,7 @@ use crate::body::BodyReader;
 use crate::error::Error;
 use crate::filter::{FieldTest, Filter, FilterCondition, NearTest, NearVector, add_vectors};
 use crate::index::{
-    CompiledIndex, EntryRange, SearchIndex, entries_of_area, entries_of_group, read_place,
+    CompiledIndex, EntryRange, SearchIndex, VectorField, entries_of_area, read_place,
 };
 use crate::json::{FieldPath, MemberNames, Value};
 use crate::order::DISTANCE;
@@ -39,18 +40,10 @@ const VECTOR_STEPS: f64 = 1e6;
 /// The radius of the first circle, metres, and how many times larger each further one is.
 const FIRST_RADIUS: f64 = 1_000.0;
 const RADIUS_FACTOR: f64 = 4.0;
-/// Entries that are looked through for each one that is compared, and at least.
-const ENTRIES_PER_VECTOR: usize = 50;
-const ENTRIES_MIN: usize = 5_000;
-/// This part of all groups is looked through at least.
-const GROUPS_SHARE: usize = 32;
 /// How many times more entries are compared by their documents than are wanted.
 const COMPARED_FACTOR: usize = 2;
 /// Preselected documents up to which no group of vectors is left out.
 const EXACT_DOCUMENTS_MAX: usize = if cfg!(test) { 200 } else { 1_000 };
-/// Preselected entries that are looked through for each one that is compared: they lie in many more
-/// groups than as many others.
-const PRESELECTED_PER_VECTOR: usize = 4;
 /// Entries that are looked through in the time that the distance of one document takes.
 const ENTRIES_PER_DOCUMENT: u64 = 50;
 /// Entries or documents between two checks of the deadline.
@@ -175,7 +168,7 @@ impl<'a> RankedRun<'a> {
                     && own.dimensions == wanted.numbers.len()
                     && wanted.distance == Some(own.distance) =>
             {
-                Some(Box::new(NearVectors { run, index, path, near, wanted })
+                Some(Box::new(NearVectors { run, index, field: own, near, wanted })
                     as Box<dyn RankedSource + 'a>)
             }
             _ => None,
@@ -246,11 +239,11 @@ impl RankedSource for NearPlaces<'_> {
     }
 }
 
-/// Vectors, by their index.
+/// A search in a vector index.
 struct NearVectors<'a> {
     run: RankedRun<'a>,
-    index: &'a Arc<CompiledIndex>,
-    path: &'a FieldPath,
+    index: &'a CompiledIndex,
+    field: &'a VectorField,
     near: &'a NearTest,
     wanted: &'a NearVector,
 }
@@ -261,7 +254,7 @@ impl RankedSource for NearVectors<'_> {
         // Short pages choose among as many entries as longer ones, and have the same order.
         let mut entries = wanted.max(CANDIDATES_MIN) * COMPARED_FACTOR;
         loop {
-            let (mut found, others) = self.compared(behind, wanted, entries)?;
+            let (mut found, others) = self.find_nearest(behind, wanted, entries)?;
             let last = wanted.checked_sub(1).and_then(|last| found.get(last));
             let is_enough = match (others, last) {
                 (None, _) => true,
@@ -270,6 +263,9 @@ impl RankedSource for NearVectors<'_> {
             };
             if is_enough {
                 found.truncate(wanted);
+                // A short result ends the page, which would otherwise read every other document.
+                let rank_max = self.wanted.distance_max.map_or(i64::MAX, vector_rank);
+                found.retain(|(rank, _)| *rank <= rank_max);
                 return Ok(found);
             }
             if entries >= entries_max {
@@ -292,86 +288,37 @@ impl RankedSource for NearVectors<'_> {
 impl NearVectors<'_> {
     /// Whether each document has one vector: a path of several names may lead through an array.
     fn has_one_vector(&self) -> bool {
-        self.path.segments().len() == 1
+        self.field.path.segments().len() == 1
     }
 
-    /// The nearest documents behind a place among so many whose entries look nearest, and how near
-    /// others may be; `None` if there are none. The first `wanted` are complete.
-    fn compared(
+    /// Re-ranks the `entries` best candidates after `behind` by their exact distances. The first
+    /// `wanted` results are complete. Also returns the rank from which entries were left out, if
+    /// any were.
+    fn find_nearest(
         &self,
         behind: Option<&RankedId>,
         wanted: usize,
         entries: usize,
     ) -> Result<(Vec<RankedId>, Option<i64>), QueryError> {
-        let Some(SearchIndex::Vector(own)) = &self.index.search else {
-            return Ok((Vec::new(), None));
-        };
-        let is_exact = self.wanted.is_exact;
-        // Without a place, bounds only tell which documents need not be read: no order may change.
-        let is_certain = is_exact || behind.is_none();
-        let target = PackedVector::new(own.distance, self.wanted.numbers.clone(), is_certain);
-        let groups = own.centers.nearest(&self.wanted.numbers);
-        let least = groups.len().div_ceil(GROUPS_SHARE);
-        let steps_max = (entries * ENTRIES_PER_VECTOR).max(ENTRIES_MIN);
-        let mut first = FirstOnes::new(entries);
-        let met_min = self.run.preselected.map_or(0, |_| entries * PRESELECTED_PER_VECTOR);
-        let reads_all = is_exact || self.run.few_preselected().is_some();
-        let (mut steps, mut met, mut is_all) = (0, 0, true);
-        // How much nearer than its rank one of the first may be, at most.
-        let mut error = 0_u64;
-        for (place, group) in groups.into_iter().enumerate() {
-            let is_enough = steps >= steps_max && met >= met_min && first.found.len() >= entries;
-            if place >= least && is_enough && !reads_all {
-                is_all = false;
-                break;
-            }
-            let mut walk = self.run.walk(self.index, vec![entries_of_group(group)]);
-            while walk.advance()? {
-                steps += 1;
-                if steps % STEPS_PER_CHECK == 0 {
-                    deadline::check(self.run.expired)?;
-                }
-                if self.run.preselected.is_some() && !self.run.may_match(walk.id()?) {
-                    continue;
-                }
-                met += 1;
-                let distance = own.packed(walk.key()?).and_then(|packed| target.distance(packed));
-                let distance =
-                    distance.ok_or_else(|| Error::malformed("a vector index", "truncated key"))?;
-                // One that may lie behind the place is asked itself.
-                let rank = |distance: f32| vector_rank(f64::from(distance));
-                if behind.is_none_or(|behind| rank(distance.most) >= behind.0) {
-                    let nearness = rank(if is_exact { distance.least } else { distance.about });
-                    if first.add(nearness, walk.id()?) {
-                        error = error.max(nearness.abs_diff(rank(distance.least)));
-                    }
-                }
-            }
-        }
-        is_all &= first.found.len() < entries;
-        let found: Vec<RankedId> = first.found.into_iter().collect();
-        let others = found.last().map_or(i64::MIN, |(rank, _)| *rank);
-        // Once enough documents are read, only those are that may be nearer than the last of them.
-        let read_first = match behind.is_none() && self.has_one_vector() {
-            true => wanted.min(found.len()),
-            false => found.len(),
-        };
-        let (found, further) = found.split_at(read_first);
-        let mut exact = self.run.ranked(found.iter().map(estimated), self.path, self.near)?;
-        let last = wanted.checked_sub(1).and_then(|last| exact.get(last)).map(|(rank, _)| *rank);
-        let may_be_nearer = |(rank, _): &&RankedId| match (last, rank.checked_sub_unsigned(error)) {
-            (Some(last), Some(least)) => least <= last,
-            _ => true,
-        };
-        let further = further.iter().filter(may_be_nearer).map(estimated);
-        exact.extend(self.run.ranked(further, self.path, self.near)?);
+        let candidates = self.select_candidates(behind, entries)?;
+        let (found, path) = (&candidates.found, &self.field.path);
+        let others = found.last_key_value().map_or(i64::MIN, |((rank, _), _)| *rank);
+        // After `wanted` documents, only those are read that may be nearer than the last of them.
+        let read_first = if behind.is_none() && self.has_one_vector() { wanted } else { entries };
+        let first = found.keys().take(read_first).map(estimated);
+        let mut exact = self.run.ranked(first, path, self.near)?;
+        let last = wanted.checked_sub(1).and_then(|last| exact.get(last));
+        let rank_max = last.map_or(i64::MAX, |(rank, _)| *rank);
+        let further = found.iter().skip(read_first).filter(|(_, least)| **least <= rank_max);
+        let further = further.map(|(candidate, _)| estimated(candidate));
+        exact.extend(self.run.ranked(further, path, self.near)?);
         exact.sort_unstable();
         exact.retain(|place| behind.is_none_or(|behind| place > behind));
-        Ok((exact, (!is_all).then_some(others)))
+        Ok((exact, (!candidates.is_complete).then_some(others)))
     }
 }
 
-/// A document, and its rank as far as an entry tells it.
+/// A document, and its rank as estimated from an index entry.
 type EstimatedId<'i> = (Option<i64>, &'i [u8]);
 
 fn estimated((rank, id): &RankedId) -> EstimatedId<'_> {

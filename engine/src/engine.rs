@@ -17,6 +17,7 @@ use prost::Message;
 
 use crate::apply::{self, ApplyEntry, ApplyResult};
 use crate::catalog::Catalog;
+use crate::derived_cache::DerivedCache;
 use crate::document_cache::DocumentCache;
 use crate::error::Error;
 use crate::event_revisions::EventRevisions;
@@ -54,6 +55,7 @@ pub(crate) struct EngineState {
     pub(crate) catalog: Arc<Catalog>,
     view: SharedView,
     pub(crate) document_cache: Arc<DocumentCache>,
+    pub(crate) derived_cache: Arc<DerivedCache>,
     pub(crate) uses: Arc<IndexUsage>,
     pub(crate) event_revisions: Arc<EventRevisions>,
     pub(crate) helpers: Arc<ThreadBudget>,
@@ -72,6 +74,7 @@ impl EngineState {
             catalog,
             view: SharedView::default(),
             document_cache: self.document_cache.clone(),
+            derived_cache: self.derived_cache.clone(),
             uses: self.uses.clone(),
             event_revisions: self.event_revisions.clone(),
             helpers: self.helpers.clone(),
@@ -250,6 +253,7 @@ impl Engine {
         }
         // Before the batch: see there.
         current.document_cache.update(plan.batch.single_writes(DOC), plan.meta.revision);
+        current.derived_cache.record(&plan.batch, plan.meta.revision)?;
         current.event_revisions.note(plan.changed.into_iter(), plan.meta.revision);
         if planted!("change-outside-the-batch") {
             let (changes, rest) = plan.batch.split(crate::state::CHANGE);
@@ -262,7 +266,9 @@ impl Engine {
             true => current.catalog.clone(),
             false => {
                 let loaded = Catalog::load(&*current.store.snapshot(), plan.meta.catalog_revision)?;
-                Arc::new(loaded.following(&current.catalog))
+                let catalog = loaded.following(&current.catalog);
+                current.derived_cache.retain_indexes(&catalog);
+                Arc::new(catalog)
             }
         };
         self.current.store(Arc::new(current.followed_by(plan.meta, catalog)));
@@ -275,6 +281,7 @@ impl Engine {
         let current = self.current();
         current.store.write(batch, false).unwrap();
         current.document_cache.clear();
+        current.derived_cache.clear();
         current.forget_view();
     }
 
@@ -354,8 +361,8 @@ impl Engine {
     /// Figures of the storage, and of what is kept of it in memory, for metrics.
     pub fn figures(&self) -> Vec<(&'static str, f64)> {
         let current = self.current();
-        let EngineState { store, document_cache: cached, .. } = &*current;
-        store.figures().into_iter().chain(cached.figures()).collect()
+        let EngineState { store, document_cache: cached, derived_cache, .. } = &*current;
+        store.figures().into_iter().chain(cached.figures()).chain(derived_cache.figures()).collect()
     }
 }
 
@@ -378,6 +385,7 @@ fn current_of(
     let touched = Arc::new(EventRevisions::new(meta.revision));
     let (meta, generation) = (Arc::new(meta), Arc::new(SharedFolder::new(dir)));
     let cached = Arc::new(DocumentCache::new(limits.document_cache_bytes_max));
+    let derived_cache = Arc::new(DerivedCache::new(limits.derived_cache_bytes_max, meta.revision));
     let helpers = Arc::new(ThreadBudget::new(limits.query_helpers_max));
     let (view, uses) = (SharedView::default(), Arc::default());
     Ok(EngineState {
@@ -386,6 +394,7 @@ fn current_of(
         catalog,
         view,
         document_cache: cached,
+        derived_cache,
         uses,
         event_revisions: touched,
         helpers,

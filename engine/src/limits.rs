@@ -70,6 +70,9 @@ pub struct Limits {
     pub idempotency_ms: u64,
     /// Documents that were written or fetched last and are kept in memory, bytes.
     pub document_cache_bytes_max: usize,
+    /// Memory for the search structures that are derived from text and vector indexes, in bytes.
+    /// With 0, every search scans the stored index entries.
+    pub derived_cache_bytes_max: usize,
     /// History kept when a collection names no other time, seconds.
     pub history_seconds_default: u64,
     /// How long changes are kept that a trigger has not had, seconds.
@@ -133,6 +136,7 @@ impl Default for Limits {
             idempotency_bytes_max: 256 << 20,
             idempotency_ms: 24 * 3_600 * 1_000,
             document_cache_bytes_max: 32 << 20,
+            derived_cache_bytes_max: 64 << 20,
             history_seconds_default: 3_600,
             trigger_history_seconds: 7 * 24 * 3_600,
             trigger_history_bytes_max: 4 << 30,

@@ -37,6 +37,7 @@ impl StateView {
             catalog: self.catalog.clone(),
             limits: self.limits.clone(),
             document_cache: self.document_cache.clone(),
+            derived_cache: self.derived_cache.clone(),
             uses: self.uses.clone(),
             event_revisions: self.event_revisions.clone(),
             helpers: self.helpers.clone(),

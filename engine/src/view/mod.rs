@@ -51,6 +51,7 @@ pub use crate::state::record::ChangeKind;
 
 use crate::catalog::{API_KEYS, Catalog, is_system};
 use crate::credential::{CredentialError, Principal, SERVICE_KEYS, identify};
+use crate::derived_cache::DerivedCache;
 use crate::document_cache::DocumentCache;
 use crate::engine::{EngineState, decode_meta};
 use crate::error::Error;
@@ -73,6 +74,7 @@ pub struct StateView {
     catalog: Arc<Catalog>,
     limits: Limits,
     document_cache: Arc<DocumentCache>,
+    derived_cache: Arc<DerivedCache>,
     uses: Arc<IndexUsage>,
     event_revisions: Arc<EventRevisions>,
     helpers: Arc<ThreadBudget>,
@@ -219,6 +221,7 @@ impl StateView {
             catalog,
             limits,
             document_cache: cached,
+            derived_cache: current.derived_cache.clone(),
             uses,
             event_revisions: touched,
             helpers,

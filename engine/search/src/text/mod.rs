@@ -13,6 +13,7 @@ mod fold;
 mod language;
 mod matching;
 mod phrase;
+mod postings;
 mod punctuation;
 mod relevance;
 mod search;
@@ -23,7 +24,8 @@ mod version;
 
 pub use analysis::{TextAnalysis, Word, WordKind};
 pub use language::TextLanguage;
-pub use relevance::{RelevanceScale, WordWeight};
+pub use postings::{BlockSummary, PostingCursor, PostingList};
+pub use relevance::{RelevanceScale, WeightSet, WordScores, WordWeight};
 pub use search::{SEARCH_BYTES_MAX, SEARCH_WORDS_MAX, SearchError, SearchSyntax, TextSearch};
 pub use spelling::{TypedWord, near_words};
 pub use term::{TermGroup, TermRange};

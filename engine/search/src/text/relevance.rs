@@ -1,8 +1,9 @@
-//! How much a word says about a text: BM25, in the form that Lucene has.
+//! BM25 scoring, with Lucene's formula and parameters.
 //!
-//! An index entry has room for one byte. It holds how often the word stands in the text, and how
-//! many different words the text has, both in steps. The length is that of the index: its entries
-//! and documents are counted anyway.
+//! An index entry stores one byte, which holds the term frequency and the document length, both
+//! quantized. The length is the number of distinct terms, so its average follows from the entry and
+//! document counts that are kept anyway. The steps of the length are coarse, because an edit that
+//! crosses one rewrites all entries of the document.
 
 /// How fast more of the same word says less.
 const SATURATION: f64 = 1.2;
@@ -81,11 +82,76 @@ impl RelevanceScale {
         let frequency = weight.frequency();
         (rarity * frequency / (frequency + SATURATION * length) * STEPS_PER_UNIT).round() as i64
     }
+
+    /// The result of [`RelevanceScale::of_word`] for every weight.
+    pub fn tabulate(&self, found: u64) -> WordScores {
+        WordScores(std::array::from_fn(|number| self.of_word(WordWeight(number as u8), found)))
+    }
+}
+
+/// A set of weights, one bit each.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WeightSet(u128);
+
+impl WeightSet {
+    /// Adds a weight.
+    pub fn insert(&mut self, weight: WordWeight) {
+        self.0 |= 1_u128 << weight.0;
+    }
+
+    /// The weights that are in either set.
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}
+
+/// The scores of one search word, by weight. No score is negative.
+#[derive(Clone, Debug)]
+pub struct WordScores([i64; WordWeight::COUNT as usize]);
+
+impl WordScores {
+    /// The score of a document in which the word has this weight.
+    #[inline]
+    pub fn of(&self, weight: WordWeight) -> i64 {
+        self.0[usize::from(weight.0)]
+    }
+
+    /// The highest score of `weights`, or 0 if the set is empty.
+    pub fn max_of(&self, weights: WeightSet) -> i64 {
+        let (mut rest, mut max) = (weights.0, 0);
+        // Among the weights with one frequency, the shortest document scores highest.
+        for scores in self.0.chunks(usize::from(LENGTHS)) {
+            let shortest = (rest as u32).trailing_zeros() as usize;
+            if let Some(score) = scores.get(shortest) {
+                max = i64::max(max, *score);
+            }
+            rest >>= LENGTHS;
+        }
+        max
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn weight_sets_bound_their_scores_exactly() {
+        let weights = || (0..WordWeight::COUNT).map(WordWeight);
+        for (entries, found) in [(0, 0), (2_000, 1_000), (100_000, 10), (9_000_000, 5_000)] {
+            let scale = RelevanceScale { documents: 1_000, entries };
+            let scores = scale.tabulate(found);
+            assert_eq!(scores.max_of(WeightSet::default()), 0);
+            for (a, b) in weights().flat_map(|a| weights().map(move |b| (a, b))) {
+                let mut set = WeightSet::default();
+                set.insert(a);
+                set.insert(b);
+                let expected = scale.of_word(a, found).max(scale.of_word(b, found));
+                assert_eq!(scores.max_of(set), expected);
+            }
+        }
+    }
 
     #[test]
     fn word_weights_keep_their_order() {

@@ -156,6 +156,12 @@ impl TextSearch {
         groups
     }
 
+    /// Whether a text matches exactly if it has a term of each of [`TextSearch::groups`], so that
+    /// an index can decide the search without the text.
+    pub fn is_decided_by_terms(&self) -> bool {
+        self.root.as_ref().is_some_and(|root| root.is_decided_by_terms(&self.analysis))
+    }
+
     /// The terms of each word that speaks for a text.
     pub fn words(&self) -> Vec<TermGroup> {
         let mut words = Vec::new();
@@ -220,6 +226,16 @@ impl SearchNode {
             Self::Phrase(words) | Self::BegunPhrase(words) => words.len(),
             Self::All(nodes) | Self::Any(nodes) => nodes.iter().map(Self::words).sum(),
             Self::Not(node) => node.words(),
+        }
+    }
+
+    fn is_decided_by_terms(&self, analysis: &TextAnalysis) -> bool {
+        match self {
+            Self::Word(word) if word.kind == WordKind::Single => {
+                groups_of(word, analysis).iter().all(|group| group.ranges.len() == 1)
+            }
+            Self::All(nodes) => nodes.iter().all(|node| node.is_decided_by_terms(analysis)),
+            _ => false,
         }
     }
 

@@ -1,10 +1,11 @@
-//! The order of relevance: the documents about which the words of a search say most.
+//! Orders the results of a text search by BM25 relevance.
 //!
-//! The entries of a word come in the order of ids. Those of all words are walked side by side, so
-//! that each document is met once with its words, and only the best are kept.
+//! Normally the postings and their counts come from the derived cache, and `block_max` ranks them.
+//! If the cache cannot provide them, the stored entries of all words are counted and then merged in
+//! the order of IDs. Both methods return the same results.
 //!
-//! A cursor has the numbers that relevance depends on: documents that are written between two pages
-//! do not change the order.
+//! A cursor stores the statistics that scores depend on, so writes between two pages do not change
+//! the order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,12 +13,14 @@ use std::sync::Arc;
 use aerodb_proto::Collection;
 use aerodb_search::text::{RelevanceScale, TermGroup, WordWeight};
 
+use super::block_max::{self, ScoredWord};
 use super::deadline::{self, DeadlineCheck};
 use super::entries::IndexWalk;
 use super::preselection::PreselectedIds;
 use super::ranked::{FirstOnes, RankedId, RankedRun, RankedSource, RankedStart, candidates_max};
-use crate::error::Error;
-use crate::index::{CompiledIndex, EntryRange, EntryRole, SearchIndex, entries_of_terms};
+use super::segments::SegmentSource;
+use super::word_postings::{WordPostings, read_weight};
+use crate::index::{CompiledIndex, EntryRange, SearchIndex, entries_of_terms};
 use crate::json::Value;
 use crate::order::RELEVANCE;
 use crate::view::cursor;
@@ -45,6 +48,9 @@ struct SearchRun<'a> {
     index: &'a Arc<CompiledIndex>,
     revision: u64,
     words: Vec<SearchWord>,
+    /// The postings of each word, if the cache has all of them.
+    postings: Option<Vec<WordPostings>>,
+    covers_filter: bool,
     scale: RelevanceScale,
     expired: DeadlineCheck<'a>,
     preselected: Option<&'a PreselectedIds>,
@@ -78,14 +84,43 @@ impl<'a> RankedRun<'a> {
         };
         let Self { view, collection, query, revision, expired, preselected, .. } = *self;
         let scale = RelevanceScale { documents: 0, entries: 0 };
-        let mut run =
-            SearchRun { view, collection, index, revision, words, scale, expired, preselected };
+        let mut run = SearchRun {
+            view,
+            collection,
+            index,
+            revision,
+            words,
+            postings: None,
+            covers_filter: self.is_decided_by(index),
+            scale,
+            expired,
+            preselected,
+        };
+        let needs_counts = start.is_none() && query.policy_conditions == 0;
+        // Seeking to a few preselected IDs is cheaper than loading a common word.
+        if needs_counts || preselected.is_none() {
+            run.postings = run.load_postings()?;
+        }
         match start {
-            None if query.policy_conditions > 0 => run.assume(),
-            None => run.measure()?,
+            None if needs_counts => run.measure()?,
+            None => run.assume(),
             Some(start) => run.resume(&start.basis).ok_or_else(cursor::invalid)?,
         }
         Ok(Box::new(run))
+    }
+
+    /// Whether every document that has the ranked words in `index` matches the whole filter.
+    fn is_decided_by(&self, index: &CompiledIndex) -> bool {
+        let (Some(SearchIndex::Text(text)), Some(filter)) = (&index.search, &self.query.filter)
+        else {
+            return false;
+        };
+        let searches = text.searches(&filter.conditions);
+        let [(search, has_same_fields)] = searches[..] else { return false };
+        filter.conditions.len() == 1
+            && has_same_fields
+            && search.is_decided_by_terms()
+            && search.words().len() <= RANKED_WORDS_MAX
     }
 
     /// The text index that serves the search, and the words that rank its documents.
@@ -114,16 +149,31 @@ impl<'a> RankedRun<'a> {
 }
 
 impl SearchRun<'_> {
-    /// Finds out how rare each word is.
+    fn load_postings(&self) -> Result<Option<Vec<WordPostings>>, QueryError> {
+        let Self { view, collection, index, revision, expired, .. } = *self;
+        let source = SegmentSource { view, collection: collection.id, index, revision, expired };
+        let mut all = Vec::with_capacity(self.words.len());
+        for word in &self.words {
+            let Some(postings) = WordPostings::load(source, &word.ranges)? else { return Ok(None) };
+            all.push(postings);
+        }
+        Ok(Some(all))
+    }
+
+    /// Determines the collection's statistics and the frequency of each word.
     fn measure(&mut self) -> Result<(), QueryError> {
         let Self { view, collection, index, revision, expired, .. } = *self;
         self.scale = RelevanceScale {
             documents: view.counts(collection)?.documents,
             entries: view.index_counts(collection, index)?.entries,
         };
-        for word in &mut self.words {
-            word.found =
-                view.count_all_entries(collection.id, index, revision, &word.ranges, expired)?;
+        for (number, word) in self.words.iter_mut().enumerate() {
+            word.found = match &self.postings {
+                Some(postings) => postings[number].entries,
+                None => {
+                    view.count_all_entries(collection.id, index, revision, &word.ranges, expired)?
+                }
+            };
         }
         Ok(())
     }
@@ -156,7 +206,29 @@ impl RankedSource for SearchRun<'_> {
         (RELEVANCE, Value::Float(-rank as f64 / 1e6))
     }
 
+    fn covers_filter(&self) -> bool {
+        self.covers_filter
+    }
+
     fn best(&self, behind: Option<&RankedId>, wanted: usize) -> Result<Vec<RankedId>, QueryError> {
+        let Some(postings) = &self.postings else { return self.merge_stored(behind, wanted) };
+        let words = self.words.iter().zip(postings).map(|(word, postings)| ScoredWord {
+            postings,
+            scores: self.scale.tabulate(word.found),
+            is_required: word.is_required,
+        });
+        let preselected = self.preselected.map(PreselectedIds::as_slice);
+        block_max::find_best(words.collect(), preselected, behind, wanted, self.expired)
+    }
+}
+
+impl SearchRun<'_> {
+    /// [`RankedSource::best`] without the cache: scores every candidate in the stored entries.
+    fn merge_stored(
+        &self,
+        behind: Option<&RankedId>,
+        wanted: usize,
+    ) -> Result<Vec<RankedId>, QueryError> {
         let mut words: Vec<WordWalk<'_>> =
             self.words.iter().map(|word| WordWalk::new(self, word)).collect();
         words.iter_mut().try_for_each(WordWalk::advance)?;
@@ -246,7 +318,7 @@ impl<'a> WordWalk<'a> {
                 if !self.is_done {
                     self.id.clear();
                     self.id.extend_from_slice(walk.id()?);
-                    self.weight = weight_of(walk.role())?;
+                    self.weight = read_weight(walk.role())?;
                 }
             }
             WordEntries::Sorted { ids, behind, more } => loop {
@@ -308,7 +380,7 @@ impl<'a> SearchRun<'a> {
             if behind.is_some_and(|behind| id <= behind) {
                 continue;
             }
-            let weight = weight_of(walk.role())?;
+            let weight = read_weight(walk.role())?;
             if let Some(known) = first.get_mut(id) {
                 *known = weight.max(*known);
                 continue;
@@ -331,11 +403,4 @@ impl<'a> SearchRun<'a> {
 /// Whether all entries in `ranges` are those of one term, so that their ids are in order.
 fn is_one_term(index: &CompiledIndex, ranges: &[EntryRange]) -> bool {
     matches!(ranges, [(from, _)] if index.values_length(from) == Some(from.len()))
-}
-
-fn weight_of(role: EntryRole) -> Result<WordWeight, QueryError> {
-    match role {
-        EntryRole::Word(weight) => Ok(weight),
-        _ => Err(Error::malformed("a text index", "an entry is not a valid term").into()),
-    }
 }

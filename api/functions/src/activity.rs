@@ -46,6 +46,9 @@ pub(crate) struct Invocation {
     pub(super) memory_bytes: u64,
     /// Whether this was a cold start, in which the component had to be loaded first.
     pub(super) cold: bool,
+    /// The memory image that a JavaScript function started from: `evaluated` if its top-level code
+    /// had already run, or `compiled` if only its bytecode was ready. Null without an image.
+    pub(super) image: Option<String>,
 }
 
 impl Invocation {
@@ -327,6 +330,7 @@ mod tests {
             cpu_ms: 0.0,
             memory_bytes: 0,
             cold: false,
+            image: None,
         };
         let journal = CallJournal {
             activity: activity.clone(),

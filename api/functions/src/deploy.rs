@@ -111,7 +111,7 @@ pub(super) async fn receive(
         parts,
         by_developer: !caller.is_owner(),
     };
-    load_everywhere(state, &version).await?;
+    load_everywhere(state, name, &version).await?;
     Ok(version)
 }
 

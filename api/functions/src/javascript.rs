@@ -39,7 +39,7 @@ pub(super) async fn load(runtime: &FunctionRuntime, id: &str) -> Result<LoadedFu
         runtime.install(id, unpacked(Some(compiled))).await?;
     }
     // Only a program whose parts are not of one build compiles it.
-    runtime.load(id, unpacked(BuiltFiles::get(ENGINE))).await
+    runtime.load_engine(id, unpacked(BuiltFiles::get(ENGINE))).await
 }
 
 async fn unpacked(file: Option<EmbeddedFile>) -> Result<Bytes, LoadError> {

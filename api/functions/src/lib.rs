@@ -5,7 +5,8 @@
 //! - `record`: the stored function; `content`: its component or source, in chunks
 //! - `deploy`, `manage`: `/admin/functions`; `drafts`: uploaded code that is not yet active
 //! - `project`: functions and webhooks in project files
-//! - `javascript`: the component that runs JavaScript source
+//! - `javascript`: the component that runs JavaScript source; `images`: its memory with a
+//!   function's source already loaded
 //! - `invoke`: `/functions/v1`; `run`: a single invocation; `outbound`: its outgoing requests
 //! - `activity`: recent invocations and logs on each node; `metrics`: series for `/metrics`
 //! - `triggers`: definitions and positions; `watch`: schedules that are due
@@ -32,6 +33,7 @@ mod cron_jobs;
 mod deploy;
 mod drafts;
 mod events;
+mod images;
 mod invoke;
 mod javascript;
 mod logs;

@@ -11,7 +11,7 @@ use aerodb_wasm::{FunctionRuntime, LoadError, LoadedFunction as Loaded};
 use axum::extract::Request;
 use axum::response::Response;
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -19,6 +19,7 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::activity::{ActivityLog, CallTotals, Invocation, LogLine};
+use super::images::ImageCache;
 use super::metrics::Metrics;
 use super::parsed_functions::ParsedFunctions;
 use super::receiver::ReceiverRegistry;
@@ -54,6 +55,7 @@ pub(super) struct FunctionHost {
     /// Calls under way, by function.
     running: Arc<Mutex<HashMap<String, u64>>>,
     sources: Mutex<HashMap<String, Arc<str>>>,
+    pub(super) images: ImageCache,
     pub(super) parsed: ParsedFunctions,
     pub(super) activity: Arc<ActivityLog>,
     pub(super) receivers: ReceiverRegistry,
@@ -210,6 +212,20 @@ impl FunctionHost {
         Ok(ReadyVersion { function, source, cold: true })
     }
 
+    /// Makes a version that is being deployed ready, including its image.
+    async fn preload(
+        &self,
+        state: &ApiState,
+        name: Option<&str>,
+        version: &FunctionVersion,
+    ) -> Result<(), Problem> {
+        let (ready, runtime) = (self.prepare(state, version).await?, self.runtime(state)?);
+        if let Some(name) = name {
+            self.images.build_ahead(&runtime, name, &version.digest, &ready).await;
+        }
+        Ok(())
+    }
+
     /// Makes a component ready that is not stored yet, and so finds out whether it can be a
     /// function.
     pub(super) async fn try_component(
@@ -294,7 +310,12 @@ async fn load_all(state: ApiState) {
 #[serde(rename_all = "snake_case")]
 pub(super) enum FunctionQuery {
     /// Load this version: it is about to be called.
-    Load(FunctionVersion),
+    Load {
+        #[serde(flatten)]
+        version: FunctionVersion,
+        /// The function's name. Older nodes omit and ignore it.
+        function: Option<String>,
+    },
     /// Calls of a function after a time.
     Invocations { function: String, since: String, limit: usize },
     /// Lines of a function after a time.
@@ -333,8 +354,8 @@ async fn answer_others(state: ApiState) {
 async fn answer(state: &ApiState, question: FunctionQuery) -> FunctionReply {
     let node = FunctionHost::of(state);
     match question {
-        FunctionQuery::Load(version) => {
-            if let Err(problem) = node.prepare(state, &version).await {
+        FunctionQuery::Load { version, function } => {
+            if let Err(problem) = node.preload(state, function.as_deref(), &version).await {
                 let cause = problem.cause().unwrap_or(problem.detail());
                 tracing::warn!(
                     code = problem.code().name(),
@@ -362,16 +383,20 @@ async fn answer(state: &ApiState, question: FunctionQuery) -> FunctionReply {
     }
 }
 
-/// Has all other nodes load `version`, or waits for it no longer.
+/// Has all nodes load `version` of the function `name`. Waits for other nodes up to a time limit.
 pub(super) async fn load_everywhere(
     state: &ApiState,
+    name: &str,
     version: &FunctionVersion,
 ) -> Result<(), Problem> {
     let question =
-        serde_json::to_vec(&FunctionQuery::Load(version.clone())).map_err(Problem::internal)?;
-    for (node, answer) in state.handle().messages().ask_others(TOPIC, question, LOAD_TIME_MAX).await
-    {
-        if let Err(error) = answer {
+        FunctionQuery::Load { version: version.clone(), function: Some(name.to_owned()) };
+    let asked = serde_json::to_vec(&question).map_err(Problem::internal)?;
+    let messages = state.handle().messages();
+    let others = messages.ask_others(TOPIC, asked, LOAD_TIME_MAX);
+    let (_, responses) = join(answer(state, question), others).await;
+    for (node, response) in responses {
+        if let Err(error) = response {
             tracing::info!(node, %error, "failed to preload a function on a node; it will be loaded on first invocation");
         }
     }
@@ -398,4 +423,26 @@ pub(super) async fn ask_everywhere(
         }
     }
     Ok((answers, silent))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn load_message_is_compatible_with_older_nodes() {
+        let old = json!({ "load": {
+            "version": 3, "kind": "javascript", "size": 1, "digest": "d", "deployed_at": "",
+            "content": "c", "parts": 1,
+        } });
+        let FunctionQuery::Load { version, function } = serde_json::from_value(old).unwrap() else {
+            panic!("expected a load message");
+        };
+        assert_eq!((version.version, function), (3, None));
+        let new = FunctionQuery::Load { version, function: Some("f".to_owned()) };
+        let body = serde_json::to_value(new).unwrap()["load"].clone();
+        assert_eq!(serde_json::from_value::<FunctionVersion>(body).unwrap().digest, "d");
+    }
 }

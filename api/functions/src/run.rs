@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-use aerodb_wasm::{CallFailure, CallReport, FunctionCall, Limit};
+use aerodb_wasm::{CallFailure, CallReport, FunctionCall, ImageStage, Limit};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
@@ -61,6 +61,9 @@ pub(super) async fn run(
     }
     let (mut parts, body) = request.into_parts();
     let (by_developer, limits) = (version.by_developer, settings.limits.of_call());
+    let runtime = node.runtime(state)?;
+    let image = node.images.image_for_call(&runtime, &function.name, &version.digest, &ready);
+    let image = image.filter(|image| image.fits(&limits));
     let replaced =
         ReplacedCredentials::find(state, &parts, &settings.env, by_developer, limits.wall_ms_max)
             .await?;
@@ -84,6 +87,7 @@ pub(super) async fn run(
             cpu_ms: 0.0,
             memory_bytes: 0,
             cold: ready.cold,
+            image: image.as_ref().map(|image| stage_name(image.stage).to_owned()),
         },
         secrets: secrets.chain(header_secrets(request.headers())).collect(),
         log_bytes_max: settings.limits.log_bytes_max(),
@@ -91,12 +95,13 @@ pub(super) async fn run(
     });
     let keys = CallKeys { anonymous: call_key("anon"), service: call_key("service"), by_developer };
     let mut env = variables(state, function, &keys, request.headers(), &replaced);
-    if let Some(source) = &ready.source {
+    if let (Some(source), None) = (&ready.source, &image) {
         env.push(("AERODB_FUNCTION_SOURCE".to_owned(), source.to_string()));
         env.push(("AERODB_FUNCTION_FILE".to_owned(), format!("{}.js", function.name)));
     }
+    let loaded = image.map_or(ready.function, |image| image.function);
     let printer = journal.clone();
-    let (id, threads) = (RequestId(request_id.as_str().into()), node.runtime(state)?.threads());
+    let (id, threads) = (RequestId(request_id.as_str().into()), runtime.threads());
     let call = FunctionCall {
         request: request.map(aerodb_wasm::body),
         env,
@@ -115,7 +120,7 @@ pub(super) async fn run(
     let (sender, answer) = oneshot::channel();
     let running = async move {
         let _turn = turn;
-        let report = panics::catch_panic(ready.function.run(call, sender)).await;
+        let report = panics::catch_panic(loaded.run(call, sender)).await;
         let report = report.unwrap_or_else(|panic| crashed(&panic));
         drop(replaced);
         journal.end(&report);
@@ -125,6 +130,13 @@ pub(super) async fn run(
     match answer.await {
         Ok(answer) => Ok(dressed(answer.map(Body::new))),
         Err(_) => Err(failed(&function.name, &running.await.map_err(Problem::from_join_error)?)),
+    }
+}
+
+fn stage_name(stage: ImageStage) -> &'static str {
+    match stage {
+        ImageStage::Compiled => "compiled",
+        ImageStage::Evaluated => "evaluated",
     }
 }
 

@@ -76,6 +76,7 @@ pub(super) async fn deliver(state: &ApiState, event: &CallEvent) -> Option<JobOu
         cpu_ms: 0.0,
         memory_bytes: 0,
         cold: false,
+        image: None,
     });
     Some(outcome)
 }

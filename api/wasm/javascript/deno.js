@@ -33,14 +33,14 @@ const refusedCalls = Object.fromEntries(Object.entries(REFUSED).flatMap(([advice
   return Promise.reject(error);
 }])));
 
-/** The namespace of a call. */
+/** Creates the namespace. `variables` returns the map of the invocation's variables. */
 function denoNamespace(variables, serve) {
   const env = {
-    get: (name) => variables.get(String(name)),
-    has: (name) => variables.has(String(name)),
-    set: (name, value) => void variables.set(String(name), String(value)),
-    delete: (name) => void variables.delete(String(name)),
-    toObject: () => Object.fromEntries(variables),
+    get: (name) => variables().get(String(name)),
+    has: (name) => variables().has(String(name)),
+    set: (name, value) => void variables().set(String(name), String(value)),
+    delete: (name) => void variables().delete(String(name)),
+    toObject: () => Object.fromEntries(variables()),
   };
   const stream = (print) => ({
     isTerminal: () => false,

@@ -1,5 +1,6 @@
 // Runs functions that are plain JavaScript source. This file becomes a WebAssembly component with
-// a JavaScript engine inside; every call evaluates the function's source anew.
+// a JavaScript engine inside. Each invocation is a new instance. It either starts from a memory
+// image in which `initialize` has loaded the source, or receives the source in a variable.
 //
 // The source is written for Deno, as Supabase's functions are: `Deno.serve(handler)`. `web.js`,
 // `intl.js` and `modules.js` stand before this in the same file, and run once, when the engine is
@@ -19,7 +20,19 @@ const ADDRESS = { transport: "tcp", hostname: "", port: 0 };
 const NO_HANDLER = "the function has no handler: call Deno.serve((request) => new Response(\"hello\"))";
 
 let handler;
-let waitUntil = () => {};
+/** The event of the invocation. There is none while an image is built. */
+let fetchEvent;
+/** The compiled source, and the promise of its top-level code once that has started. */
+let program, evaluation;
+let environment;
+
+const readEnvironment = () => (environment ??= new Map(getEnvironment()));
+const copyVariables = () => [...readEnvironment()].filter(([name]) => ![SOURCE, FILE, CHECK].includes(name));
+
+/** Abandons the image that is being built, if any: the host traps on every import then. */
+function requireInvocation() {
+  if (!fetchEvent) readEnvironment();
+}
 
 function setHandler(found) {
   const handles = typeof found === "function" ? found : found?.fetch ?? found?.handler;
@@ -29,7 +42,8 @@ function setHandler(found) {
   handler = handles.bind(found);
 }
 
-function install(variables) {
+/** Defines the globals. Variables are read on first use, so that an image never needs them. */
+function install() {
   const serve = (...given) => {
     const last = given.findLast((one) => typeof one === "function") ?? given[0];
     setHandler(last);
@@ -49,14 +63,29 @@ function install(variables) {
     onListen?.(ADDRESS);
     return { addr: ADDRESS, finished: Promise.resolve(), shutdown: async () => {}, ref() {}, unref() {} };
   };
-  globalThis.Deno = denoNamespace(variables, serve);
-  globalThis.EdgeRuntime = { waitUntil: (promise) => waitUntil(promise) };
+  let denoVariables, processVariables;
+  globalThis.Deno = denoNamespace(() => (denoVariables ??= new Map(copyVariables())), serve);
+  globalThis.EdgeRuntime = {
+    waitUntil(promise) {
+      requireInvocation();
+      fetchEvent.waitUntil(promise);
+    },
+  };
   // Packages from npm read variables here.
-  process.env = Object.fromEntries(variables);
+  Object.defineProperty(process, "env", {
+    configurable: true,
+    enumerable: true,
+    get: () => (processVariables ??= Object.fromEntries(copyVariables())),
+    set: (variables) => void (processVariables = variables),
+  });
 }
 
 /** What stands before the source in its first line. */
 const FUNCTION_HEAD = "(async () => {";
+/** SpiderMonkey compiles a function when it is first called, which every invocation would repeat.
+ * After an asm.js directive it compiles the rest of the script at once, even without asm.js
+ * support. */
+const COMPILE_EAGERLY = '(function () { "use asm"; }), ';
 
 /** The error of `text` with its place in `text`: an open bracket is only missed behind its end. */
 function placeInSource(error, text) {
@@ -74,10 +103,10 @@ function placeInSource(error, text) {
 }
 
 /** `source` as a function that can be called; its lines keep their numbers in stack traces. */
-function compile(source, file) {
+function compile(source, file, prefix = "") {
   const plain = (text) => {
     try {
-      return (0, eval)(`${FUNCTION_HEAD}${text}\n})\n//# sourceURL=${file}`);
+      return (0, eval)(`${prefix}${FUNCTION_HEAD}${text}\n})\n//# sourceURL=${file}`);
     } catch (error) {
       throw placeInSource(error, text);
     }
@@ -153,25 +182,52 @@ function said(text, status) {
   return new Response(text, { status });
 }
 
+/** Makes a method or getter call `requireInvocation` first. */
+function guardMember(object, name) {
+  const descriptor = Object.getOwnPropertyDescriptor(object, name);
+  const kind = descriptor.get ? "get" : "value";
+  const original = descriptor[kind];
+  descriptor[kind] = function (...given) {
+    requireInvocation();
+    return Reflect.apply(original, this, given);
+  };
+  Object.defineProperty(object, name, descriptor);
+}
+
+const LOCATION_MEMBERS = ["hash", "host", "hostname", "href", "origin", "pathname", "port", "protocol", "search", "toString"];
+
+/** Loads the source for an image. See `world.wit`. */
+export function initialize(source, file, evaluate) {
+  program = compile(source, file, COMPILE_EAGERLY);
+  install();
+  if (!evaluate) return;
+  // These depend on the request without calling an import.
+  for (const name of LOCATION_MEMBERS) guardMember(Object.getPrototypeOf(location), name);
+  guardMember(Response, "redirect");
+  guardMember(globalThis, "addEventListener");
+  evaluation = program();
+  // Each invocation reports the error.
+  evaluation.catch(() => {});
+}
+
 async function answer(request) {
-  const variables = new Map(getEnvironment());
-  const [source, file] = [variables.get(SOURCE) ?? "", variables.get(FILE) ?? "function.js"];
-  const isCheck = variables.has(CHECK);
-  for (const name of [SOURCE, FILE, CHECK]) variables.delete(name);
-  let run;
-  try {
-    run = compile(source, file);
-  } catch (error) {
-    if (!isCheck) console.error(explain(error));
-    return said(explain(error), isCheck ? 400 : 500);
+  if (!program) {
+    const variables = readEnvironment();
+    const isCheck = variables.has(CHECK);
+    try {
+      program = compile(variables.get(SOURCE) ?? "", variables.get(FILE) ?? "function.js");
+    } catch (error) {
+      if (!isCheck) console.error(explain(error));
+      return said(explain(error), isCheck ? 400 : 500);
+    }
+    install();
+    if (isCheck) {
+      const why = await refusal(program);
+      return said(why, why ? 400 : 200);
+    }
   }
-  install(variables);
-  if (isCheck) {
-    const why = await refusal(run);
-    return said(why, why ? 400 : 200);
-  }
   try {
-    await run();
+    await (evaluation ?? program());
     if (!handler) throw new TypeError(NO_HANDLER);
     return sent(await handler(request, { remoteAddr: ADDRESS, completed: Promise.resolve() }));
   } catch (error) {
@@ -181,6 +237,6 @@ async function answer(request) {
 }
 
 addEventListener("fetch", (event) => {
-  waitUntil = (promise) => event.waitUntil(promise);
+  fetchEvent = event;
   event.respondWith(answer(event.request));
 });

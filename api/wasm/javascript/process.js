@@ -13,7 +13,7 @@ const printing = (print) => ({
   },
 });
 
-// Packages look for it as soon as they are loaded. Each call fills in its variables.
+// Packages look for it as soon as they are loaded. `engine.js` adds the variables.
 globalThis.process ??= { env: {} };
 Object.assign(globalThis.process, {
   // Without the version and the name of Node.js: packages then use the interfaces of the web.

@@ -19,6 +19,7 @@ const FILES_MAX: usize = 64;
 /// How long compiling may take. The largest take half a minute on an idle machine.
 const TIME_MAX: Duration = Duration::from_secs(900);
 const ENDING: &str = "cwasm";
+const IMAGE_FILE: &str = "image.new";
 
 /// The process that compiles components.
 #[derive(Clone, Debug)]
@@ -47,6 +48,11 @@ impl ArtifactCache {
     /// The file of the component `id`, if it was compiled before.
     pub(crate) fn find(&self, id: &str) -> Option<PathBuf> {
         Some(self.path(id)).filter(|path| path.exists())
+    }
+
+    /// The path at which the file of a memory image is created.
+    pub(crate) fn image_path(&self) -> PathBuf {
+        self.dir.join(IMAGE_FILE)
     }
 
     fn path(&self, id: &str) -> PathBuf {
@@ -104,7 +110,10 @@ impl ArtifactCache {
         let mut files: Vec<(SystemTime, PathBuf)> = Vec::new();
         for entry in std::fs::read_dir(&self.dir)? {
             let entry = entry?;
-            files.push((entry.metadata()?.modified()?, entry.path()));
+            // The file of an image is unlinked as soon as it is created, possibly right now.
+            if entry.file_name() != IMAGE_FILE {
+                files.push((entry.metadata()?.modified()?, entry.path()));
+            }
         }
         files.sort();
         let surplus = (files.len() + 1).saturating_sub(FILES_MAX);

@@ -18,6 +18,7 @@ use crate::body::{BoxedBody, ResponseBody, ResponseEnding};
 use crate::cpu::CpuTime;
 use crate::engine::{EpochTicker, STACK_BYTES_MAX};
 use crate::host::{GuestHost, RequestSender};
+use crate::image::ImageBuilder;
 use crate::memory::MemoryPool;
 use crate::output::LineSink;
 use crate::progress::ResponseProgress;
@@ -157,6 +158,8 @@ pub struct LoadedFunction {
     pub(crate) memory: MemoryPool,
     /// It reports the progress of its answer.
     pub(crate) reports: bool,
+    /// Present if this is the JavaScript engine without a function's source.
+    pub(crate) images: Option<Arc<ImageBuilder>>,
 }
 
 impl fmt::Debug for LoadedFunction {
@@ -190,12 +193,7 @@ impl LoadedFunction {
         let ending = Arc::new(ResponseEnding::new(progress));
         let mut store = Store::new(self.component.engine(), host);
         store.limiter_async(|host| &mut host.memory);
-        store.set_epoch_deadline(1);
-        let (clock, cpu_max) = (cpu.clone(), Duration::from_millis(limits.cpu_ms_max));
-        store.epoch_deadline_callback(move |_| match clock.now() > cpu_max {
-            true => Err(Error::new(LimitExceeded(Limit::CpuMs(limits.cpu_ms_max)))),
-            false => Ok(UpdateDeadline::Yield(1)),
-        });
+        limit_cpu_time(&mut store, cpu.clone(), limits.cpu_ms_max);
         let ticking = self.ticker.tick();
         let bytes_max = limits.response_bytes_max;
         let answering =
@@ -288,6 +286,17 @@ impl LoadedFunction {
         instance.wasi_http_incoming_handler().call_handle(&mut *store, request, outparam).await?;
         Ok(done.try_recv().unwrap_or(Some(CallFailure::NoAnswer)))
     }
+}
+
+/// Makes the guest yield at every epoch, and terminates it once `cpu` exceeds the limit.
+pub(crate) fn limit_cpu_time<T: 'static>(store: &mut Store<T>, cpu: CpuTime, cpu_ms_max: u64) {
+    store.set_epoch_deadline(1);
+    store.epoch_deadline_callback(move |_| {
+        if cpu.now() > Duration::from_millis(cpu_ms_max) {
+            return Err(Error::new(LimitExceeded(Limit::CpuMs(cpu_ms_max))));
+        }
+        Ok(UpdateDeadline::Yield(1))
+    });
 }
 
 fn explain(error: &Error) -> CallFailure {

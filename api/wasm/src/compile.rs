@@ -7,6 +7,7 @@ use wasmtime::component::Component;
 use wasmtime_wasi_http::p2::bindings::ProxyPre;
 
 use crate::engine::{engine, linker, portable_engine};
+use crate::image::{define_image, empty_image};
 
 /// The priority of compiling: below everything else, and still a tenth of a core on a machine that
 /// is busy all the time. With the lowest priority a new function would not be ready for hours
@@ -38,7 +39,11 @@ pub(crate) fn compile(engine: &Engine, component: &[u8]) -> Result<Vec<u8>, Inva
     let compiled = compiled.map_err(|error| {
         InvalidComponent(format!("the component cannot be compiled: {error:#}"))
     })?;
-    let linker = linker(engine).map_err(|error| InvalidComponent(format!("{error:#}")))?;
+    let mut linker = linker(engine).map_err(|error| InvalidComponent(format!("{error:#}")))?;
+    // For the JavaScript engine. Other components that import an image are refused when they load.
+    empty_image(engine)
+        .and_then(|image| define_image(&mut linker, &image))
+        .map_err(|error| InvalidComponent(format!("{error:#}")))?;
     let linked = linker.instantiate_pre(&compiled).map_err(|error| {
         InvalidComponent(format!(
             "the component has an unsupported import (functions can import all of WASI 0.2): {error:#}"

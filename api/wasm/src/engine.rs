@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use wasmtime::component::Linker;
-use wasmtime::{Config, Engine, PoolingAllocationConfig, Result};
+use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig, Result};
 
 use crate::host::GuestHost;
 use crate::{progress, system};
@@ -26,6 +26,13 @@ const POOLED_PER_COMPONENT_MAX: u32 = 10;
 const POOLED_MAX: u32 = POOLED_CALLS_MAX * POOLED_PER_COMPONENT_MAX;
 /// Bytes of each memory and table that are cleared between calls instead of given back.
 const POOLED_BYTES_KEPT: usize = 64 << 10;
+/// The same for a memory if the kernel reports which pages were written (`PAGEMAP_SCAN`, Linux
+/// 6.7). Only those are restored, and the next call takes no page faults for them. A query with
+/// supabase-js writes less than 2 MiB.
+const POOLED_WRITTEN_BYTES_KEPT: usize = 4 << 20;
+/// Idle memories that keep their pages for the function that used them last. Beyond this number,
+/// other functions take them over.
+const POOLED_IDLE_MEMORIES_MAX: u32 = 32;
 
 /// What every processor with SSE 4.2 has, which the program needs anyway.
 const X86_FEATURES: [&str; 5] = ["has_sse3", "has_ssse3", "has_sse41", "has_sse42", "has_popcnt"];
@@ -48,6 +55,11 @@ pub(crate) fn engine() -> Result<Engine> {
 /// and fails on machines without terabytes of addresses. A table that begins small grows to 20,000
 /// entries at most.
 fn pooled_engine() -> Result<Engine> {
+    let memory_bytes_kept = if PoolingAllocationConfig::is_pagemap_scan_available() {
+        POOLED_WRITTEN_BYTES_KEPT
+    } else {
+        POOLED_BYTES_KEPT
+    };
     let mut pool = PoolingAllocationConfig::new();
     pool.total_core_instances(POOLED_MAX)
         .total_memories(POOLED_MAX)
@@ -57,7 +69,9 @@ fn pooled_engine() -> Result<Engine> {
         .max_core_instances_per_component(POOLED_PER_COMPONENT_MAX)
         .max_memories_per_component(POOLED_PER_COMPONENT_MAX)
         .max_tables_per_component(POOLED_PER_COMPONENT_MAX)
-        .linear_memory_keep_resident(POOLED_BYTES_KEPT)
+        .max_unused_warm_slots(POOLED_IDLE_MEMORIES_MAX)
+        .pagemap_scan(Enabled::Auto)
+        .linear_memory_keep_resident(memory_bytes_kept)
         .table_keep_resident(POOLED_BYTES_KEPT);
     let mut config = config();
     config.allocation_strategy(pool);

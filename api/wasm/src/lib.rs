@@ -2,6 +2,7 @@
 //! new instance for each invocation. It does not depend on documents, callers or the cluster.
 //!
 //! - [`FunctionRuntime`] compiles a component once and caches the result on disk.
+//! - [`FunctionRuntime::build_image`] loads JavaScript source once, ahead of its invocations.
 //! - [`LoadedFunction::run`] handles one request within [`Limits`].
 //! - [`RequestSender`] sends a function's outgoing requests. Guests have no socket or file access.
 //!
@@ -19,6 +20,7 @@ mod cpu;
 mod drained;
 mod engine;
 mod host;
+mod image;
 mod keys;
 mod memory;
 mod output;
@@ -32,6 +34,7 @@ pub use body::{BoxError, BoxedBody, body};
 pub use call::{CallFailure, CallReport, FunctionCall, Limit, Limits, LoadedFunction, TaskSpawner};
 pub use compile::{InvalidComponent, compile_file, precompile};
 pub use host::RequestSender;
+pub use image::{FunctionImage, ImageError, ImageSource, ImageStage};
 pub use output::{LineSink, StandardStream};
 pub use runtime::{FunctionRuntime, LoadError, Options};
 /// Why an outgoing request failed, as a function sees it.

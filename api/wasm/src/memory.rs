@@ -13,7 +13,7 @@ use crate::call::{Limit, LimitExceeded};
 /// Entries of all tables of a guest.
 const TABLE_ENTRIES_MAX: usize = 1_000_000;
 /// Memories grow by pages of this size.
-const PAGE_BYTES: usize = 64 << 10;
+pub(crate) const PAGE_BYTES: usize = 64 << 10;
 /// How long a guest waits for memory that others have. It keeps its own meanwhile, so that guests
 /// may wait for each other.
 const ROOM_TIME_MAX: Duration = Duration::from_secs(1);

@@ -15,6 +15,7 @@ use crate::artifacts::{ArtifactCache, Compiler};
 use crate::call::LoadedFunction;
 use crate::compile::InvalidComponent;
 use crate::engine::GuestEngine;
+use crate::image::{FunctionImage, ImageBuilder, ImageError, ImageSource, build_image};
 use crate::memory::MemoryPool;
 use crate::progress;
 
@@ -53,6 +54,12 @@ pub enum LoadError {
     Missing(String),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ComponentKind {
+    Function,
+    JavascriptEngine,
+}
+
 /// Loads functions and has the threads that they run on. Cheap to clone.
 #[derive(Clone)]
 pub struct FunctionRuntime(Arc<RuntimeState>);
@@ -63,6 +70,8 @@ struct RuntimeState {
     pooled: Option<GuestEngine>,
     memory: MemoryPool,
     artifacts: ArtifactCache,
+    /// Images are built one at a time, because a build holds several copies of the image.
+    image_turn: tokio::sync::Mutex<()>,
     /// By the ids of their components.
     loaded: Mutex<HashMap<String, Arc<OnceCell<LoadedFunction>>>>,
     /// Gone only when this is dropped.
@@ -103,6 +112,7 @@ impl FunctionRuntime {
         Ok(Self(Arc::new(RuntimeState {
             memory: MemoryPool::new(options.memory_bytes_max),
             artifacts: ArtifactCache::new(options.dir, options.compiler, &engine.engine),
+            image_turn: tokio::sync::Mutex::default(),
             loaded: Mutex::default(),
             threads: Some(threads),
             pooled: pooled.ok(),
@@ -151,6 +161,27 @@ impl FunctionRuntime {
         id: &str,
         component: impl Future<Output = Result<Bytes, LoadError>>,
     ) -> Result<LoadedFunction, LoadError> {
+        self.load_component(id, component, ComponentKind::Function).await
+    }
+
+    /// Like [`load`](Self::load), for the JavaScript engine, which imports its memory.
+    ///
+    /// # Errors
+    /// When the component is missing, or is not the engine.
+    pub async fn load_engine(
+        &self,
+        id: &str,
+        component: impl Future<Output = Result<Bytes, LoadError>>,
+    ) -> Result<LoadedFunction, LoadError> {
+        self.load_component(id, component, ComponentKind::JavascriptEngine).await
+    }
+
+    async fn load_component(
+        &self,
+        id: &str,
+        component: impl Future<Output = Result<Bytes, LoadError>>,
+        kind: ComponentKind,
+    ) -> Result<LoadedFunction, LoadError> {
         let cell = {
             let mut loaded = self.lock();
             if loaded.len() >= LOADED_MAX && !loaded.contains_key(id) {
@@ -160,7 +191,7 @@ impl FunctionRuntime {
         };
         let make = async {
             if let Some(path) = self.0.artifacts.find(id) {
-                match self.open(&path) {
+                match self.open(&path, kind).await {
                     Ok(function) => return Ok(function),
                     // Cut short when the machine lost power, say.
                     Err(error) => {
@@ -170,31 +201,57 @@ impl FunctionRuntime {
                 }
             }
             let path = self.0.artifacts.make(id, &component.await?, &self.0.engine.engine).await?;
-            self.open(&path)
+            self.open(&path, kind).await
         };
         cell.get_or_try_init(|| make).await.cloned()
     }
 
-    fn open(&self, path: &Path) -> Result<LoadedFunction, LoadError> {
-        let pooled = self.0.pooled.as_ref().and_then(|engine| self.open_in(engine, path).ok());
-        pooled.map_or_else(|| self.open_in(&self.0.engine, path), Ok)
+    /// Builds the image of a JavaScript function. `engine` comes from
+    /// [`load_engine`](Self::load_engine). Run this on [`threads`](Self::threads).
+    ///
+    /// # Errors
+    /// When compiling the source exceeds a limit, or the image cannot be written.
+    pub async fn build_image(
+        &self,
+        engine: &LoadedFunction,
+        source: &ImageSource,
+    ) -> Result<FunctionImage, ImageError> {
+        let _turn = self.0.image_turn.lock().await;
+        build_image(engine, source, &self.0.artifacts.image_path()).await
+    }
+
+    async fn open(&self, path: &Path, kind: ComponentKind) -> Result<LoadedFunction, LoadError> {
+        if let Some(pooled) = &self.0.pooled
+            && let Ok(function) = self.open_in(pooled, path, kind).await
+        {
+            return Ok(function);
+        }
+        self.open_in(&self.0.engine, path, kind).await
     }
 
     #[allow(unsafe_code, reason = "compiled code is code: nothing can check what it does")]
-    fn open_in(&self, engine: &GuestEngine, path: &Path) -> Result<LoadedFunction, LoadError> {
-        let GuestEngine { engine, linker, ticker } = engine;
+    async fn open_in(
+        &self,
+        guests: &GuestEngine,
+        path: &Path,
+        kind: ComponentKind,
+    ) -> Result<LoadedFunction, LoadError> {
+        let GuestEngine { engine, linker, ticker } = guests;
+        let failed = |error: wasmtime::Error| LoadError::Compiler(format!("{error:#}"));
         // SAFETY: this process, one that it started, or the build of this program has compiled the
         // file, and it was renamed once it was whole. No other process writes into the folder of a
         // node's data. The engine refuses files of other versions and settings.
-        let component = unsafe { Component::deserialize_file(engine, path) };
-        let component = component.map_err(|error| LoadError::Compiler(format!("{error:#}")))?;
+        let component = unsafe { Component::deserialize_file(engine, path) }.map_err(failed)?;
+        if kind == ComponentKind::JavascriptEngine {
+            return ImageBuilder::load(guests, &component, &self.0.memory).await.map_err(failed);
+        }
         let reports = progress::reports(engine, &component);
-        let linked = linker.instantiate_pre(&component);
-        let component = linked
-            .and_then(ProxyPre::new)
-            .map_err(|error| LoadError::Compiler(format!("{error:#}")))?;
+        let component =
+            linker.instantiate_pre(&component).and_then(ProxyPre::new).map_err(|error| {
+                InvalidComponent(format!("the component has an unsupported import: {error:#}"))
+            })?;
         let (ticker, memory) = (ticker.clone(), self.0.memory.clone());
-        Ok(LoadedFunction { component, ticker, memory, reports })
+        Ok(LoadedFunction { component, ticker, memory, reports, images: None })
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<String, Arc<OnceCell<LoadedFunction>>>> {

@@ -111,54 +111,83 @@ impl<R: Read> Iterator for BsonReader<R> {
     }
 }
 
-/// A value of BSON.
+/// A BSON value, borrowed from its document.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum BsonValue<'a> {
+pub enum BsonValue<'a> {
+    /// A 64-bit floating-point number.
     Double(f64),
+    /// A string, a symbol or JavaScript code.
     Text(Cow<'a, str>),
+    /// An embedded document, still encoded.
     Document(&'a [u8]),
+    /// An array, encoded as a document whose names are the indexes.
     Array(&'a [u8]),
+    /// Binary data.
     Binary {
+        /// The kind of data, such as 4 for a UUID.
         subtype: u8,
+        /// The data.
         bytes: &'a [u8],
     },
+    /// The 12 bytes of an ObjectId.
     ObjectId(&'a [u8]),
     /// The deprecated DBPointer type.
     Pointer {
+        /// The collection of the referenced document.
         collection: Cow<'a, str>,
+        /// The ObjectId of the referenced document.
         id: &'a [u8],
     },
+    /// A boolean.
     Bool(bool),
     /// Milliseconds since 1970.
     Date(i64),
+    /// Null, or the deprecated `undefined`.
     Null,
+    /// A regular expression.
     Regex {
+        /// The expression.
         pattern: Cow<'a, str>,
+        /// Its flags.
         options: Cow<'a, str>,
     },
+    /// JavaScript code with variable bindings.
     CodeWithScope {
+        /// The source code.
         code: Cow<'a, str>,
+        /// The bindings, as an encoded document.
         scope: &'a [u8],
     },
+    /// A 32-bit integer.
     Int32(i32),
+    /// A 64-bit integer.
     Int64(i64),
+    /// A replication timestamp.
     Timestamp {
+        /// Seconds since 1970.
         seconds: u32,
+        /// The position within that second.
         increment: u32,
     },
+    /// An IEEE 754 decimal128 number.
     Decimal([u8; 16]),
+    /// Sorts before all other values.
     MinKey,
+    /// Sorts after all other values.
     MaxKey,
 }
 
-/// Why a document cannot be read.
+/// The error for bytes that are not a valid BSON document.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct DamagedBson;
+pub struct DamagedBson;
 
 type BsonResult<T> = Result<T, DamagedBson>;
 
-/// The elements of a document, in their order.
-pub(super) fn elements(document: &[u8]) -> BsonResult<Vec<(Cow<'_, str>, BsonValue<'_>)>> {
+/// Returns the elements of a BSON document in order.
+///
+/// # Errors
+/// If the document is malformed.
+pub fn elements(document: &[u8]) -> BsonResult<Vec<(Cow<'_, str>, BsonValue<'_>)>> {
     let mut bytes = BsonBytes(document);
     let length = bytes.length()?;
     if length != document.len() || document.last() != Some(&0) {

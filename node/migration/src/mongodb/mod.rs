@@ -34,6 +34,8 @@ use dump::{DumpedCollection, collections, is_packed};
 use gridfs::GridBucket;
 use oplog::describe_oplog;
 
+pub use bson::{BsonValue, DamagedBson, elements as bson_elements};
+
 /// Opens the folder that `mongodump` has written, with one or several databases, or an archive,
 /// which is unpacked to a temporary folder.
 ///

@@ -45,7 +45,8 @@ pub(crate) async fn run(args: &FailoverArgs, report: &mut ComparisonReport) -> R
 
         let leader = etcd.wait_leader().await?;
         etcd.nodes[leader].kill()?;
-        let theirs = first_write(&etcd.target(BenchmarkMix::Write, BYTES)?, 3, leader).await?;
+        let theirs =
+            first_write(&etcd.target(BenchmarkMix::Write.workload(BYTES), 0), 3, leader).await?;
         etcd.nodes[leader].restart()?;
         etcd.wait_leader().await?;
         eprintln!("round {round}: AeroDB {mine:?}, etcd {theirs:?}");

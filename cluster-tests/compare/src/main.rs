@@ -1,13 +1,13 @@
-//! Benchmarks and differential tests that compare AeroDB with etcd and PostgreSQL. The same code
+//! Benchmarks and differential tests that compare AeroDB with other products. The same code
 //! generates the same load for each product, in alternating rounds on one machine.
 //!
 //! Each product runs on three local nodes (one for `documents`) and acknowledges a write once a
 //! majority has it on disk. Labels give the protocol, the target nodes and the read consistency.
-//! PostgreSQL is accessed through its native protocol. A bare axum handler shows the highest HTTP
-//! throughput that the machine and client can reach.
+//! The other products are accessed through their native protocols. A bare axum handler shows the
+//! highest HTTP throughput that the machine and client can reach.
 //!
-//! The other products' binaries are extracted from Debian packages, without installing them or
-//! starting a service.
+//! The other products' binaries come from Debian or conda-forge packages. They are unpacked into
+//! the target directory, and no service is installed.
 
 // This crate is not simulated: it measures wall-clock time.
 #![allow(clippy::disallowed_methods)]
@@ -15,6 +15,7 @@
 mod abuse;
 mod backups;
 mod bystander;
+mod conda;
 mod documents;
 mod failover;
 mod files;
@@ -26,6 +27,7 @@ mod moves;
 mod neighbours;
 mod offline;
 mod packages;
+mod peers;
 mod probe;
 mod processes;
 mod product;
@@ -61,6 +63,8 @@ struct CompareCli {
 
 #[derive(Debug, Subcommand)]
 enum CompareCommand {
+    /// Compare with MongoDB, PostgreSQL, etcd, Meilisearch and Node.js in one table
+    Peers(peers::PeerComparisonArgs),
     /// Measure write and read throughput at several connection counts
     Throughput(throughput::ThroughputArgs),
     /// Compare reads, aggregations and writes on a million documents with PostgreSQL
@@ -118,6 +122,7 @@ fn main() -> Result<()> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let done = match what {
+        CompareCommand::Peers(args) => runtime.block_on(peers::run(&args, &mut report)),
         CompareCommand::Throughput(args) => runtime.block_on(throughput::run(&args, &mut report)),
         CompareCommand::Documents(args) => runtime.block_on(documents::run(&args, &mut report)),
         CompareCommand::Failover(args) => runtime.block_on(failover::run(&args, &mut report)),

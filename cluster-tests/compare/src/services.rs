@@ -1,6 +1,6 @@
 //! What a service costs: its requests beside the same ones a layer below, in the same round.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aerodb_load::http::{Api, HttpEndpoint, HttpTarget, RequestWriter};
@@ -88,7 +88,7 @@ const REQUESTS: [ServiceRequest; 10] = {
 
 pub(crate) async fn run(args: &ServiceComparisonArgs, report: &mut ComparisonReport) -> Result<()> {
     let aerodb = Aerodb::start(args.binary.as_ref(), 3, &[]).await?;
-    let node = NodeServer::start().await?;
+    let node = NodeServer::start(Path::new("node")).await?;
     report.version("AeroDB", env!("CARGO_PKG_VERSION"));
     report.settings(json!({
         "rounds": args.rounds, "seconds": args.time, "documents": args.documents, "nodes": 3,

@@ -51,7 +51,7 @@ pub(crate) struct ThroughputArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum CompetitorArg {
-    /// Three nodes of etcd, over its JSON gateway
+    /// Three nodes of etcd, over gRPC
     Etcd,
     /// PostgreSQL with two standbys of which one must have a write on disk, over its own protocol:
     /// writes only

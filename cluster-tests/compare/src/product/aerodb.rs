@@ -3,12 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use aerodb_load::RestApi;
-use aerodb_load::http::{HttpEndpoint, HttpTarget};
+use aerodb_load::http::{Api, HttpEndpoint, HttpTarget, RequestWriter};
+use aerodb_load::{LoadRequest, RestApi, id};
 use anyhow::{Context, Error, Result};
 use cluster_tests::{Cluster, Options, SERVICE_KEY};
 
+use super::workload::{ReadGuarantee, TableOperation, TableWorkload};
 use super::{BenchmarkMix, READY_WITHIN};
+
+/// Suppresses the response body of a write, which the other products do not send either.
+const MINIMAL_RESPONSE: &str = "prefer: return=minimal\r\n";
 
 pub(crate) struct Aerodb {
     pub(crate) cluster: Cluster,
@@ -81,6 +85,75 @@ impl Aerodb {
             RestApi { path: format!("/api/bench{bytes}"), query, refusal: code },
         ))
     }
+
+    /// Spreads connections over the nodes, starting with the current leader. Local reads are
+    /// session reads that require the current revision.
+    pub(crate) async fn prepare_target(
+        &self,
+        workload: TableWorkload,
+    ) -> Result<HttpTarget<AerodbTable>> {
+        let leader = self.cluster.wait_leader(READY_WITHIN).await?.id;
+        let path = format!("/api/{}", workload.table);
+        let (query, read_headers) = if workload.guarantee == ReadGuarantee::Local {
+            let page = self.cluster.client(leader).get(&format!("{path}?limit=1")).await?.ok()?;
+            let revision = page.revision().context("the response has no revision")?;
+            ("consistency=session", format!("aerodb-min-revision: {revision}\r\n"))
+        } else {
+            ("", String::new())
+        };
+        let table = AerodbTable { workload, path, query, read_headers };
+        Ok(HttpTarget::new(self.nodes()?, table).beginning_with(usize::try_from(leader - 1)?))
+    }
+}
+
+/// Sends the operations of a [`TableWorkload`] to `/api`.
+pub(crate) struct AerodbTable {
+    workload: TableWorkload,
+    /// The path of the collection.
+    path: String,
+    /// The query parameter of reads. It is empty for the default consistency.
+    query: &'static str,
+    /// Additional header lines of reads.
+    read_headers: String,
+}
+
+impl Api for AerodbTable {
+    fn call(&self, request: &LoadRequest, call: &mut RequestWriter<'_>) {
+        let (path, query, headers) = (self.path.as_str(), self.query, self.read_headers.as_str());
+        match self.workload.choose_operation(request) {
+            TableOperation::Get { id } => {
+                let separator = if query.is_empty() { "" } else { "?" };
+                call.write_with("GET", &[path, "/", &id, separator, query], headers, None);
+            }
+            TableOperation::Scan { first, length } => {
+                let scan = build_scan_query(first, length);
+                let separator = if query.is_empty() { "" } else { "&" };
+                call.write_with("GET", &[path, &scan, separator, query], headers, None);
+            }
+            TableOperation::Replace { id, json } => {
+                call.write_with("PUT", &[path, "/", &id], MINIMAL_RESPONSE, Some(json));
+            }
+            TableOperation::Insert { id, json } => {
+                let mut body = format!(r#"{{"id":"{id}","#).into_bytes();
+                // The remaining members follow the document's opening brace.
+                body.extend_from_slice(&json[1..]);
+                call.write_with("POST", &[path], MINIMAL_RESPONSE, Some(body.as_slice()));
+            }
+            TableOperation::Increment { id } => {
+                let body = r#"{"$inc":{"n":1}}"#.as_bytes();
+                call.write_with("PATCH", &[path, "/", &id], MINIMAL_RESPONSE, Some(body));
+            }
+        }
+    }
+
+    fn refusal(&self, status: u16, body: &[u8]) -> String {
+        code(status, body)
+    }
+}
+
+/// Builds the query string that reads `length` documents in ID order, starting at number `first`.
+pub(crate) fn build_scan_query(first: u64, length: u32) -> String {
+    format!("?filter=%7B%22id%22:%7B%22$gte%22:%22{}%22%7D%7D&limit={length}", id(first))
 }
 
 /// Code of a problem.

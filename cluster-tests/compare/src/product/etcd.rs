@@ -1,19 +1,16 @@
-//! Three nodes of etcd, over their JSON gateway, with etcd's own settings but for how much may be
-//! stored.
+//! A three-node etcd cluster with default settings, except for the storage quota.
 
 use std::path::Path;
 use std::time::Duration;
 
-use aerodb_load::http::{Api, HttpEndpoint, HttpTarget, RequestWriter};
-use aerodb_load::{LoadRequest, id};
-use anyhow::{Context, Error, Result, ensure};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
+use anyhow::{Context, Result, ensure};
 use cluster_tests::{PortLease, wait_until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{BenchmarkMix, ProductProcess, READY_WITHIN};
+use super::etcd_grpc::{EtcdTable, load_documents};
+use super::workload::{ReadGuarantee, StoredDocument, TableWorkload};
+use super::{ProductProcess, READY_WITHIN};
 use crate::packages;
 
 pub(crate) struct Etcd {
@@ -52,19 +49,24 @@ impl Etcd {
         Ok(etcd)
     }
 
-    pub(crate) fn target(&self, mode: BenchmarkMix, bytes: u32) -> Result<HttpTarget<EtcdGateway>> {
-        let nodes = self.urls.iter().map(|url| HttpEndpoint::new(url, &[]).map_err(Error::msg));
-        let mut nodes = nodes.collect::<Result<Vec<_>>>()?;
-        if mode == BenchmarkMix::Stale {
-            nodes.truncate(1);
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        self.nodes.iter().filter_map(ProductProcess::pid).collect()
+    }
+
+    /// Stores the documents under the key prefix of `table`.
+    pub(crate) async fn load_table(&self, table: &str, documents: &[StoredDocument]) -> Result<()> {
+        load_documents(&self.urls[self.first_leader], table, documents).await
+    }
+
+    /// Spreads connections over the nodes, starting with the one at index `first`. Local reads use
+    /// only that node.
+    pub(crate) fn target(&self, workload: TableWorkload, first: usize) -> EtcdTable {
+        let mut urls = self.urls.clone();
+        urls.rotate_left(first);
+        if workload.guarantee == ReadGuarantee::Local {
+            urls.truncate(1);
         }
-        Ok(HttpTarget::new(
-            nodes,
-            EtcdGateway {
-                prefix: format!("bench{bytes}/"),
-                serializable: mode == BenchmarkMix::Stale,
-            },
-        ))
+        EtcdTable { urls, workload }
     }
 
     /// Waits until all nodes that run agree on a leader; gives its place in the list.
@@ -117,38 +119,4 @@ fn start_node(
     ];
     let args = args.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
     ProductProcess::start(program, args, &folder.join(format!("{name}.log")))
-}
-
-/// The gateway that makes JSON of etcd's gRPC.
-pub(crate) struct EtcdGateway {
-    prefix: String,
-    serializable: bool,
-}
-
-impl Api for EtcdGateway {
-    fn call(&self, request: &LoadRequest, call: &mut RequestWriter<'_>) {
-        let key = |number: u64| BASE64.encode(format!("{}{}", self.prefix, id(number)));
-        match request {
-            LoadRequest::Read { number } => {
-                let serializable = if self.serializable { r#","serializable":true"# } else { "" };
-                let body = format!(r#"{{"key":"{}"{serializable}}}"#, key(*number));
-                call.write("POST", &["/v3/kv/range"], Some(body.as_bytes()));
-            }
-            LoadRequest::Write { number, document } => {
-                let body = format!(
-                    r#"{{"key":"{}","value":"{}"}}"#,
-                    key(*number),
-                    BASE64.encode(document)
-                );
-                call.write("POST", &["/v3/kv/put"], Some(body.as_bytes()));
-            }
-            // etcd has no insert that chooses a key; this comparison asks for none.
-            LoadRequest::Insert { .. } => call.write("POST", &["/v3/kv/insert"], Some(b"{}")),
-        }
-    }
-
-    fn refusal(&self, status: u16, body: &[u8]) -> String {
-        let problem: Value = serde_json::from_slice(body).unwrap_or_default();
-        problem["error"].as_str().map_or_else(|| format!("http_{status}"), str::to_owned)
-    }
 }

@@ -1,10 +1,15 @@
-//! The compared products, each on three nodes, and their load.
+//! Starts the compared products and connects the load generator to them.
 
 pub(crate) mod aerodb;
 pub(crate) mod bare;
 pub(crate) mod etcd;
+pub(crate) mod etcd_grpc;
+pub(crate) mod meilisearch;
+pub(crate) mod mongodb;
+mod mongodb_wire;
 pub(crate) mod node_server;
 pub(crate) mod postgres;
+pub(crate) mod workload;
 
 use std::fs::File;
 use std::path::Path;
@@ -19,12 +24,16 @@ pub(crate) use bare::BareServer;
 pub(crate) use etcd::Etcd;
 pub(crate) use node_server::NodeServer;
 pub(crate) use postgres::Postgres;
+use workload::{ReadGuarantee, ReadKind, TableWorkload, WriteKind};
 
 /// How long nodes may take to be ready.
 pub(crate) const READY_WITHIN: Duration = Duration::from_secs(60);
 
 /// How long one may take to end.
 const END_WITHIN: Duration = Duration::from_secs(10);
+
+/// Lines of a log that are shown when a product fails to start.
+const LOG_TAIL_LINES: usize = 10;
 
 /// Kind of load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, clap::ValueEnum)]
@@ -47,6 +56,14 @@ impl BenchmarkMix {
             Self::Mixed => 50,
             Self::Read | Self::Stale => 100,
         }
+    }
+
+    /// Returns the operations on the table of documents of this size.
+    pub(crate) fn workload(self, bytes: u32) -> TableWorkload {
+        let guarantee =
+            if self == Self::Stale { ReadGuarantee::Local } else { ReadGuarantee::Linearizable };
+        let table = format!("bench{bytes}");
+        TableWorkload { table, read: ReadKind::Get, write: WriteKind::Replace, guarantee }
     }
 
     pub(crate) fn label(self) -> &'static str {
@@ -91,7 +108,7 @@ impl Product {
     pub(crate) fn pids(&self) -> Vec<u32> {
         match self {
             Self::Aerodb(product) => product.pids(),
-            Self::Etcd(product) => product.nodes.iter().filter_map(ProductProcess::pid).collect(),
+            Self::Etcd(product) => product.pids(),
             Self::Postgres(product) => product.pids(),
             Self::Bare(product) => product.pids(),
         }
@@ -107,15 +124,16 @@ impl Product {
                 put(load, product.target(mode, bytes)?.beginning_with(product.first_leader))
             }
             Self::Etcd(product) => {
-                put(load, product.target(mode, bytes)?.beginning_with(product.first_leader))
+                put(load, product.target(mode.workload(bytes), product.first_leader))
             }
-            Self::Postgres(product) => put(load, product.target(bytes)),
+            Self::Postgres(product) => put(load, product.target(mode.workload(bytes))),
             Self::Bare(product) => put(load, product.target(bytes)?),
         }
     }
 
     /// Writes all documents of this size once.
     pub(crate) async fn fill(&self, documents: u64, bytes: u32) -> Result<()> {
+        let workload = BenchmarkMix::Write.workload(bytes);
         match self {
             Self::Aerodb(product) => {
                 product.create(bytes).await?;
@@ -123,12 +141,11 @@ impl Product {
                     .await
             }
             Self::Etcd(product) => {
-                aerodb_load::fill(product.target(BenchmarkMix::Write, bytes)?, documents, bytes)
-                    .await
+                aerodb_load::fill(product.target(workload, 0), documents, bytes).await
             }
             Self::Postgres(product) => {
-                product.create(bytes).await?;
-                aerodb_load::fill(product.target(bytes), documents, bytes).await
+                product.create_table(&workload.table, &[]).await?;
+                aerodb_load::fill(product.target(workload), documents, bytes).await
             }
             Self::Bare(_) => Ok(()),
         }
@@ -195,6 +212,14 @@ impl ProductProcess {
 
     pub(crate) fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
+    }
+
+    /// Returns the end of its log, as context for an error.
+    fn read_log_tail(&self) -> String {
+        let log = std::fs::read_to_string(&self.make.log).unwrap_or_default();
+        let lines: Vec<&str> = log.lines().collect();
+        let tail = lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n");
+        format!("the log of {} ends with:\n{tail}", self.make.program.display())
     }
 
     /// Asks it to end, as Ctrl-C does, and waits for that; not for ever.

@@ -1,15 +1,16 @@
-//! A bare server of Node.js that gives the same answer to every request.
+//! An HTTP server on Node.js, as the baseline for functions.
 
 use std::path::Path;
 
 use aerodb_load::http::HttpEndpoint;
-use anyhow::{Error, Result, ensure};
+use anyhow::{Context, Error, Result, ensure};
 use cluster_tests::{PortLease, wait_until};
 use tempfile::TempDir;
 
 use super::{ProductProcess, READY_WITHIN};
 
-const SERVER: &str = r#"
+/// Returns the same response to every request.
+const CONSTANT_SERVER: &str = r#"
 const [host, port] = process.argv[1].split(":");
 const answer = (_, response) => response.end("hello\n");
 require("http").createServer(answer).listen(Number(port), host);
@@ -23,11 +24,21 @@ pub(crate) struct NodeServer {
 }
 
 impl NodeServer {
-    pub(crate) async fn start() -> Result<Self> {
+    /// Starts a server that returns a constant.
+    pub(crate) async fn start(node: &Path) -> Result<Self> {
+        Self::start_script(node, CONSTANT_SERVER, Vec::new()).await
+    }
+
+    /// Runs `script`, which must listen on the host and port in its first argument.
+    pub(crate) async fn start_script(
+        node: &Path,
+        script: &str,
+        env: Vec<(String, String)>,
+    ) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("aerodb-compare-node-").tempdir()?;
         let port = PortLease::take()?;
-        let args = vec!["-e".to_owned(), SERVER.to_owned(), port.addr()];
-        let server = ProductProcess::start(Path::new("node"), args, &folder.path().join("log"))?;
+        let args = vec!["-e".to_owned(), script.to_owned(), port.addr()];
+        let server = ProductProcess::start_as(node, args, env, None, &folder.path().join("log"))?;
         let url = format!("http://{}", port.addr());
         let http = cluster_tests::http().no_proxy().build()?;
         wait_until(READY_WITHIN, "Node.js to serve", || async {
@@ -35,7 +46,8 @@ impl NodeServer {
             ensure!(status.is_success(), "{status}");
             Ok(())
         })
-        .await?;
+        .await
+        .with_context(|| server.read_log_tail())?;
         Ok(Self { server, url, _port: port, _folder: folder })
     }
 

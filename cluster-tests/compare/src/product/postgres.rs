@@ -11,14 +11,21 @@ use cluster_tests::{PortLease, wait_until};
 use tempfile::TempDir;
 use tokio_postgres::{Client, NoTls, Statement};
 
+use super::workload::{
+    ReadKind, StoredDocument, TableOperation, TableWorkload, WriteKind, require_match,
+};
 use super::{ProductProcess, READY_WITHIN};
+use crate::conda;
 use crate::packages::{self, run};
 
 /// The user `nobody`: PostgreSQL does not run as root.
 const NOBODY: u32 = 65534;
+/// Documents per statement when a table is loaded.
+const LOAD_BATCH_DOCUMENTS: usize = 1_000;
 
 pub(crate) struct Postgres {
     pub(crate) version: String,
+    programs: PostgresPrograms,
     primary: ProductProcess,
     standbys: Vec<ProductProcess>,
     config: Arc<tokio_postgres::Config>,
@@ -34,11 +41,10 @@ struct PostgresPrograms {
 }
 
 impl PostgresPrograms {
-    fn find() -> Result<Self> {
-        let server = packages::POSTGRES.find()?;
+    fn find_beside(server: &Path) -> Result<Self> {
         let folder = server.parent().context("the binary has no parent directory")?.to_owned();
         let user = rustix::process::geteuid().is_root().then_some(NOBODY);
-        Ok(Self { libraries: packages::libraries(&server), folder, user })
+        Ok(Self { libraries: packages::libraries(server), folder, user })
     }
 
     fn env(&self) -> Vec<(String, String)> {
@@ -79,9 +85,18 @@ impl PostgresPrograms {
 }
 
 impl Postgres {
-    /// Starts a primary and so many standbys, each with these settings beside those that all have.
+    /// Starts a primary and its standbys from Debian's package, with these additional settings.
     pub(crate) async fn start(standbys: usize, settings: &[&str]) -> Result<Self> {
-        let programs = PostgresPrograms::find()?;
+        Self::start_binary(&packages::POSTGRES.find()?, standbys, settings).await
+    }
+
+    /// Like [`Postgres::start`], but with the current major version, which includes pgvector.
+    pub(crate) async fn start_current(standbys: usize, settings: &[&str]) -> Result<Self> {
+        Self::start_binary(&conda::POSTGRES.find_or_install()?, standbys, settings).await
+    }
+
+    async fn start_binary(server: &Path, standbys: usize, settings: &[&str]) -> Result<Self> {
+        let programs = PostgresPrograms::find_beside(server)?;
         let version = programs.run("postgres", &["--version"])?;
         let version = version.split_whitespace().nth(2).unwrap_or_default().to_owned();
         let folder = tempfile::Builder::new().prefix("aerodb-compare-postgres-").tempdir()?;
@@ -105,31 +120,28 @@ impl Postgres {
         let config = Arc::new(config);
         let client =
             wait_until(READY_WITHIN, "PostgreSQL to serve", || async { connect(&config).await })
-                .await?;
-        let mut postgres = Self { version, primary, standbys: Vec::new(), config, ports, folder };
+                .await
+                .with_context(|| primary.read_log_tail())?;
+        let mut postgres =
+            Self { version, programs, primary, standbys: Vec::new(), config, ports, folder };
         if standbys > 0 {
-            postgres.add_standbys(&programs, &client, settings).await?;
+            postgres.add_standbys(&client, settings).await?;
         }
         Ok(postgres)
     }
 
     /// Each begins as a copy of the primary; from then on one of them must have what is committed.
-    async fn add_standbys(
-        &mut self,
-        programs: &PostgresPrograms,
-        client: &Client,
-        settings: &[&str],
-    ) -> Result<()> {
+    async fn add_standbys(&mut self, client: &Client, settings: &[&str]) -> Result<()> {
         let at = format!("host=127.0.0.1 port={} user=bench", self.ports[0].port());
         for (number, port) in self.ports.iter().enumerate().skip(1) {
             let data = self.folder.path().join(format!("standby{number}"));
             // With the slot's name and where the primary is, for the standby to begin from.
-            programs.run(
+            self.programs.run(
                 "pg_basebackup",
                 &["-D", &data.display().to_string(), "-R", "-X", "stream", "-d", &at],
             )?;
             let name = format!("primary_conninfo={at} application_name=standby{number}");
-            self.standbys.push(programs.serve(
+            self.standbys.push(self.programs.serve(
                 &data,
                 port.port(),
                 &[settings, &[&name]].concat(),
@@ -169,21 +181,40 @@ impl Postgres {
 
     /// Runs a program of its clients, such as `pg_dump`, as the server's user.
     pub(crate) fn run_client(&self, program: &str, args: &[&str]) -> Result<String> {
-        PostgresPrograms::find()?.run(program, args)
+        self.programs.run(program, args)
     }
 
     pub(crate) fn pids(&self) -> Vec<u32> {
         self.standbys.iter().chain([&self.primary]).filter_map(ProductProcess::pid).collect()
     }
 
-    /// Makes the table of documents of this size.
-    pub(crate) async fn create(&self, bytes: u32) -> Result<()> {
-        let table = format!("CREATE TABLE bench{bytes} (id text PRIMARY KEY, doc jsonb NOT NULL)");
-        Ok(self.connect().await?.batch_execute(&table).await?)
+    /// Creates a table that contains these documents.
+    pub(crate) async fn create_table(
+        &self,
+        table: &str,
+        documents: &[StoredDocument],
+    ) -> Result<()> {
+        let client = self.connect().await?;
+        let create = format!("CREATE TABLE {table} (id text PRIMARY KEY, doc jsonb NOT NULL)");
+        client.batch_execute(&create).await?;
+        let insert = format!(
+            "INSERT INTO {table} SELECT id, doc::jsonb \
+             FROM unnest($1::text[], $2::text[]) AS batch (id, doc)"
+        );
+        for batch in documents.chunks(LOAD_BATCH_DOCUMENTS) {
+            let ids: Vec<&str> = batch.iter().map(|document| document.id.as_str()).collect();
+            let bodies: Vec<&str> = batch.iter().map(|document| document.json.as_str()).collect();
+            client.execute(insert.as_str(), &[&ids, &bodies]).await?;
+        }
+        // Statistics of an empty table would make the planner choose sequential scans.
+        if !documents.is_empty() {
+            client.batch_execute(&format!("VACUUM (ANALYZE) {table}")).await?;
+        }
+        Ok(())
     }
 
-    pub(crate) fn target(&self, bytes: u32) -> PostgresTable {
-        PostgresTable { config: self.config.clone(), bytes }
+    pub(crate) fn target(&self, workload: TableWorkload) -> PostgresTable {
+        PostgresTable { config: self.config.clone(), workload }
     }
 }
 
@@ -205,21 +236,25 @@ pub(crate) async fn connect(config: &tokio_postgres::Config) -> Result<Client> {
 /// A table of documents, at the primary.
 pub(crate) struct PostgresTable {
     config: Arc<tokio_postgres::Config>,
-    bytes: u32,
+    workload: TableWorkload,
 }
 
 impl LoadTarget for PostgresTable {
     type Session = PostgresTableSession;
 
     fn session(&self, _worker: u32) -> Result<PostgresTableSession, String> {
-        Ok(PostgresTableSession { config: self.config.clone(), bytes: self.bytes, open: None })
+        Ok(PostgresTableSession {
+            config: self.config.clone(),
+            workload: self.workload.clone(),
+            open: None,
+        })
     }
 }
 
 /// A connection with its prepared statements.
 pub(crate) struct PostgresTableSession {
     config: Arc<tokio_postgres::Config>,
-    bytes: u32,
+    workload: TableWorkload,
     open: Option<PostgresStatements>,
 }
 
@@ -233,17 +268,34 @@ impl PostgresTableSession {
     async fn connect(&mut self) -> Result<&PostgresStatements> {
         if self.open.is_none() {
             let client = connect(&self.config).await?;
-            let table = format!("bench{}", self.bytes);
-            let read =
-                client.prepare(&format!("SELECT doc::text FROM {table} WHERE id = $1")).await?;
-            let write = format!(
-                "INSERT INTO {table} (id, doc) VALUES ($1, ($2::text)::jsonb) \
-                 ON CONFLICT (id) DO UPDATE SET doc = excluded.doc"
-            );
-            let write = client.prepare(&write).await?;
+            let read = client.prepare(&build_read_statement(&self.workload)).await?;
+            let write = client.prepare(&build_write_statement(&self.workload)).await?;
             self.open = Some(PostgresStatements { client, read, write });
         }
         self.open.as_ref().context("no connection")
+    }
+}
+
+fn build_read_statement(workload: &TableWorkload) -> String {
+    let table = &workload.table;
+    match workload.read {
+        ReadKind::Get => format!("SELECT doc::text FROM {table} WHERE id = $1"),
+        ReadKind::Scan => {
+            format!("SELECT id, doc::text FROM {table} WHERE id >= $1 ORDER BY id LIMIT $2")
+        }
+    }
+}
+
+fn build_write_statement(workload: &TableWorkload) -> String {
+    let table = &workload.table;
+    let insert = format!("INSERT INTO {table} (id, doc) VALUES ($1, ($2::text)::jsonb)");
+    match workload.write {
+        WriteKind::Replace => format!("{insert} ON CONFLICT (id) DO UPDATE SET doc = excluded.doc"),
+        WriteKind::Insert => insert,
+        WriteKind::Increment => format!(
+            "UPDATE {table} SET doc = jsonb_set(doc, '{{n}}', to_jsonb((doc->>'n')::bigint + 1)) \
+             WHERE id = $1"
+        ),
     }
 }
 
@@ -262,20 +314,24 @@ impl LoadSession for PostgresTableSession {
     }
 
     async fn perform(&mut self, request: &LoadRequest) -> Result<(), RequestFailure> {
-        let open = self.connect().await.map_err(|_| RequestFailure::CONNECT)?;
-        let done = match request {
-            LoadRequest::Read { number } => {
-                open.client.query_one(&open.read, &[&id(*number)]).await.map(drop)
+        let operation = self.workload.choose_operation(request);
+        let PostgresStatements { client, read, write } =
+            self.connect().await.map_err(|_| RequestFailure::CONNECT)?;
+        let rows = match operation {
+            TableOperation::Get { id } => {
+                client.query(read, &[&id]).await.map(|rows| rows.len() as u64)
             }
-            LoadRequest::Write { number, document } => {
-                let document = std::str::from_utf8(document).unwrap_or_default();
-                open.client.execute(&open.write, &[&id(*number), &document]).await.map(drop)
+            TableOperation::Scan { first, length } => {
+                let (from, limit) = (id(first), i64::from(length));
+                client.query(read, &[&from, &limit]).await.map(|rows| rows.len() as u64)
             }
-            LoadRequest::Insert { .. } => {
-                return Err(RequestFailure::Refused("not_compared".to_owned()));
+            TableOperation::Replace { id, json } | TableOperation::Insert { id, json } => {
+                let json = std::str::from_utf8(json).unwrap_or_default();
+                client.execute(write, &[&id, &json]).await
             }
+            TableOperation::Increment { id } => client.execute(write, &[&id]).await,
         };
-        done.map_err(failure)
+        require_match(rows.map_err(failure)? > 0)
     }
 
     fn switch_node(&mut self) {

@@ -12,7 +12,7 @@ use crate::packages::{run, tools_folder};
 const PACKAGES_MIN: usize = 1_000;
 
 /// A package, as its description tells of it.
-pub(super) struct PackageDescription {
+pub(crate) struct PackageDescription {
     /// What it is, in one line.
     pub(super) synopsis: String,
     /// More about it.
@@ -20,7 +20,7 @@ pub(super) struct PackageDescription {
 }
 
 /// Reads the descriptions, which are fetched once.
-pub(super) fn descriptions() -> Result<Vec<PackageDescription>> {
+pub(crate) fn descriptions() -> Result<Vec<PackageDescription>> {
     let folder = tools_folder()?.join("descriptions");
     let list = match find(&folder) {
         Some(list) => list,

@@ -4,13 +4,13 @@
 //! The texts are the descriptions of Debian's packages. Those of a million articles are made of
 //! their lines.
 
-mod descriptions;
+pub(crate) mod descriptions;
 mod meaning;
 mod places;
 mod quality;
 mod sqlite;
-mod texts;
-mod vectors;
+pub(crate) mod texts;
+pub(crate) mod vectors;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -27,9 +27,9 @@ use crate::table::{ComparisonReport, ComparisonTable, MedianSpread, millis, thou
 /// Documents that are inserted at once.
 const BATCH: usize = 500;
 /// Results of a search.
-const RESULTS: usize = 10;
+pub(crate) const RESULTS: usize = 10;
 /// How long an index may take, or a batch while it is built.
-const BUILT_WITHIN: Duration = Duration::from_secs(3_600);
+pub(crate) const BUILT_WITHIN: Duration = Duration::from_secs(3_600);
 /// Vectors of an index from which on it has groups of similar ones.
 const GROUPED_MIN: u64 = 20_000;
 
@@ -170,7 +170,7 @@ impl SearchTimes {
 const TIMES: [&str; 3] = ["searches per second", "p50 ms", "p99 ms"];
 
 /// Inserts documents in batches, some at the same time, and gives the time that it took.
-async fn insert(
+pub(crate) async fn insert(
     client: &TestClient,
     collection: &str,
     documents: impl Iterator<Item = Value>,
@@ -194,7 +194,11 @@ async fn insert(
 }
 
 /// Makes an index and waits until it serves.
-async fn build_index(client: &TestClient, collection: &str, index: &Value) -> Result<Duration> {
+pub(crate) async fn build_index(
+    client: &TestClient,
+    collection: &str,
+    index: &Value,
+) -> Result<Duration> {
     let started = Instant::now();
     let path = format!("/admin/collections/{collection}/indexes");
     client.post(&path, index).await?.ok()?;
@@ -212,7 +216,11 @@ async fn build_index(client: &TestClient, collection: &str, index: &Value) -> Re
 }
 
 /// Waits until the index `embedding` has groups of its `vectors`. Few vectors have none.
-async fn wait_for_groups(client: &TestClient, collection: &str, vectors: u64) -> Result<Duration> {
+pub(crate) async fn wait_for_groups(
+    client: &TestClient,
+    collection: &str,
+    vectors: u64,
+) -> Result<Duration> {
     let started = Instant::now();
     if vectors < GROUPED_MIN {
         return Ok(Duration::ZERO);
@@ -230,14 +238,19 @@ async fn wait_for_groups(client: &TestClient, collection: &str, vectors: u64) ->
     Ok(started.elapsed())
 }
 
-/// The ids of the first results.
-async fn search(
+/// Builds the body of a query that returns the IDs of the first results.
+pub(crate) fn build_search_body(filter: &Value, order: &str) -> Value {
+    json!({ "filter": filter, "order": order, "limit": RESULTS, "select": ["id"] })
+}
+
+/// Returns the IDs of the first results.
+pub(crate) async fn search(
     client: &TestClient,
     collection: &str,
     filter: &Value,
     order: &str,
 ) -> Result<Vec<String>> {
-    let body = json!({ "filter": filter, "order": order, "limit": RESULTS, "select": ["id"] });
+    let body = build_search_body(filter, order);
     let request = client
         .request(reqwest::Method::POST, &format!("/api/{collection}/query"))
         .json(&body)

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use cluster_tests::SeededDice;
 use futures::{StreamExt, TryStreamExt, pin_mut, stream};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio_postgres::Client;
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
 use tokio_postgres::types::Type;
@@ -32,14 +32,14 @@ pub(super) struct ComposedArticle {
 }
 
 /// Composes articles and searches, the same ones for the same seed.
-pub(super) struct ArticleComposer {
+pub(crate) struct ArticleComposer {
     titles: Vec<String>,
     lines: Vec<String>,
     seed: u64,
 }
 
 impl ArticleComposer {
-    pub(super) fn new(descriptions: Vec<PackageDescription>, seed: u64) -> Self {
+    pub(crate) fn new(descriptions: Vec<PackageDescription>, seed: u64) -> Self {
         let (mut titles, mut lines) = (Vec::new(), Vec::new());
         for PackageDescription { synopsis, text } in descriptions {
             lines.extend(text.lines().map(str::to_owned));
@@ -57,8 +57,14 @@ impl ArticleComposer {
         ComposedArticle { id: format!("a{number:09}"), title, body: body.join(" ") }
     }
 
-    /// One to three words that stand in one line.
-    fn search(&self, dice: &mut SeededDice) -> String {
+    /// Returns the article with this number as a JSON document.
+    pub(crate) fn build_document(&self, number: u64) -> Value {
+        let ComposedArticle { id, title, body } = self.article(number);
+        json!({ "id": id, "title": title, "body": body })
+    }
+
+    /// Returns a query of one to three words from the same line.
+    pub(crate) fn search(&self, dice: &mut SeededDice) -> String {
         loop {
             let line = one_of(dice, &self.lines);
             let is_letters = |word: &&str| word.chars().all(|sign| sign.is_ascii_alphabetic());
@@ -106,6 +112,12 @@ fn add_row(
     table.measured(json!({ "product": product, "results": found, "per_second": times.rate }));
 }
 
+/// Returns the definition of AeroDB's text index on articles.
+pub(crate) fn define_text_index() -> Value {
+    let fields = json!([{ "path": "title", "weight": 3 }, { "path": "body" }]);
+    json!({ "name": "words", "text": { "fields": fields, "language": "english" } })
+}
+
 async fn aerodb(
     args: &SearchComparisonArgs,
     composer: &ArticleComposer,
@@ -114,13 +126,9 @@ async fn aerodb(
     report: &mut ComparisonReport,
 ) -> Result<()> {
     let (aerodb, client) = args.start("articles").await?;
-    let document = |number| {
-        let ComposedArticle { id, title, body } = composer.article(number);
-        json!({ "id": id, "title": title, "body": body })
-    };
+    let document = |number| composer.build_document(number);
     let filled = insert(&client, "articles", (0..args.articles).map(document)).await?;
-    let texts = json!([{ "path": "title", "weight": 3 }, { "path": "body" }]);
-    let index = json!({ "name": "words", "text": { "fields": texts, "language": "english" } });
+    let index = define_text_index();
     let built = build_index(&client, "articles", &index).await?;
     let ask = |_, words: &String| {
         let (client, filter) = (client.clone(), json!({ "$text": words }));
@@ -168,7 +176,8 @@ async fn aerodb(
 }
 
 /// The ten most relevant articles, as `textSearch` of supabase-js has them, in order.
-const SEARCH: &str = "SELECT id FROM articles, websearch_to_tsquery('english', $1) AS wanted \
+pub(crate) const SEARCH: &str = "SELECT id \
+     FROM articles, websearch_to_tsquery('english', $1) AS wanted \
      WHERE words @@ wanted ORDER BY ts_rank(words, wanted) DESC, id LIMIT 10";
 
 async fn postgres(
@@ -183,19 +192,7 @@ async fn postgres(
     let postgres = Postgres::start(0, &settings).await?;
     report.version("PostgreSQL", &postgres.version);
     let sql = postgres.connect().await?;
-    sql.batch_execute(
-        "CREATE TABLE articles (id text PRIMARY KEY, title text, body text, words tsvector \
-         GENERATED ALWAYS AS (setweight(to_tsvector('english', title), 'A') || \
-         to_tsvector('english', body)) STORED)",
-    )
-    .await?;
-    let started = Instant::now();
-    copy(&sql, args.articles, composer).await?;
-    let filled = started.elapsed();
-    sql.batch_execute("CREATE INDEX ON articles USING gin (words)").await?;
-    // By itself: statements that are sent together are one transaction, which VACUUM refuses.
-    sql.batch_execute("VACUUM (ANALYZE) articles").await?;
-    let built = started.elapsed().saturating_sub(filled);
+    let [filled, built] = load_postgres_articles(&sql, args.articles, composer).await?;
     let mut connections = Vec::new();
     for _ in 0..args.connections {
         let connection = postgres.connect().await?;
@@ -215,6 +212,28 @@ async fn postgres(
     let times = args.time(searches, ask).await?;
     add_row(table, "PostgreSQL", [filled, built], memory_mb(&postgres.pids()), &times);
     Ok(())
+}
+
+/// Creates and indexes the table `articles`. Returns the times to fill it and to index it.
+pub(crate) async fn load_postgres_articles(
+    sql: &Client,
+    articles: u64,
+    composer: &ArticleComposer,
+) -> Result<[Duration; 2]> {
+    sql.batch_execute(
+        "CREATE TABLE articles (id text PRIMARY KEY, title text, body text, words tsvector \
+         GENERATED ALWAYS AS (setweight(to_tsvector('english', title), 'A') || \
+         to_tsvector('english', body)) STORED)",
+    )
+    .await?;
+    let started = Instant::now();
+    copy(sql, articles, composer).await?;
+    let filled = started.elapsed();
+    sql.batch_execute("CREATE INDEX ON articles USING gin (words)").await?;
+    // By itself: statements that are sent together are one transaction, which VACUUM refuses.
+    sql.batch_execute("VACUUM (ANALYZE) articles").await?;
+    let built = started.elapsed().saturating_sub(filled);
+    Ok([filled, built])
 }
 
 async fn copy(sql: &Client, articles: u64, composer: &ArticleComposer) -> Result<()> {

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::table::{ComparisonReport, ComparisonTable, thousands};
 
-const DIMENSIONS: usize = 384;
+pub(crate) const DIMENSIONS: usize = 384;
 const TOPICS: u64 = 200;
 /// Subjects of a topic.
 const SUBJECTS: u64 = 20;
@@ -117,14 +117,14 @@ fn vector(seed: u64, number: u64) -> Vec<f32> {
 }
 
 /// A number around zero, about normally distributed.
-fn deviation(dice: &mut SeededDice) -> f32 {
+pub(crate) fn deviation(dice: &mut SeededDice) -> f32 {
     let bits = dice.below(u64::MAX);
     let sum: u64 = (0..4).map(|part| (bits >> (16 * part)) & 0xffff).sum();
     sum as f32 / 65_536.0 - 2.0
 }
 
 /// With the digits that are sent.
-fn rounded(vector: &[f32]) -> Value {
+pub(crate) fn rounded(vector: &[f32]) -> Value {
     vector.iter().map(|number| (f64::from(*number) * 1e5).round() / 1e5).collect()
 }
 
@@ -155,7 +155,7 @@ fn nearest(args: &SearchComparisonArgs, searches: &[Vec<f32>]) -> Result<[Vec<Ve
 }
 
 /// In parts that a processor sums up side by side.
-fn product(a: &[f32], b: &[f32]) -> f32 {
+pub(crate) fn product(a: &[f32], b: &[f32]) -> f32 {
     let mut sums = [0.0_f32; 16];
     for (a, b) in a.chunks_exact(16).zip(b.chunks_exact(16)) {
         for ((sum, a), b) in sums.iter_mut().zip(a).zip(b) {

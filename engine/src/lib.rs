@@ -12,6 +12,7 @@ mod catalog;
 pub mod credential;
 mod date_time;
 pub mod decide;
+mod derived_cache;
 mod document_cache;
 mod engine;
 mod error;

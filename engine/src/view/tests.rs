@@ -15,6 +15,7 @@ pub(super) use crate::testing::{
 use model::HistoryModel;
 
 mod cached;
+mod cached_postings;
 mod cursors;
 mod date_times;
 mod groups;
@@ -27,6 +28,7 @@ mod searches;
 mod sequences;
 mod times;
 mod tokenizers;
+mod vectors;
 
 /// A list of `limit` items of everything, by id.
 pub(super) fn query(limit: usize) -> ListQuery {

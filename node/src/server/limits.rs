@@ -38,8 +38,8 @@ pub(crate) struct Limits {
     pub(crate) slow_request_ms: u64,
     /// Time allowed for in-flight requests to finish during shutdown.
     pub(crate) drain_ms_max: u64,
-    /// Maximum cache size, allocated on demand and split evenly between documents and file blocks.
-    /// From 1 MiB to 1 TiB.
+    /// Maximum cache size, allocated on demand and shared by documents, file blocks and search
+    /// indexes. From 1 MiB to 1 TiB.
     pub(crate) cache_bytes_max: u64,
     /// Maximum total memory for function invocations; a quarter of the machine's memory by default.
     /// When this memory is exhausted, invocations return 503 `overloaded`.

@@ -127,7 +127,8 @@ pub(super) async fn run(
     let front = front.context("registering API metrics")?;
     let limits = engine_limits(&config);
     let services = Services {
-        env: Arc::new(RocksEnv::new(config.limits.cache_bytes_max as usize / 2)),
+        // The part of the cache that `engine_limits` leaves.
+        env: Arc::new(RocksEnv::new(config.limits.cache_bytes_max as usize / 16 * 5)),
         clock: Arc::new(SystemClock::new()),
         random: Arc::new(|bytes| rand::rng().fill_bytes(bytes)),
         connector,
@@ -281,6 +282,7 @@ fn engine_limits(config: &ServerConfig) -> EngineLimits {
         trigger_history_bytes_max: config.limits.trigger_history_bytes_max,
         // Half of the cache, less a sixteenth for the tables that find the documents.
         document_cache_bytes_max: config.limits.cache_bytes_max as usize / 32 * 15,
+        derived_cache_bytes_max: config.limits.cache_bytes_max as usize / 16 * 3,
         ..EngineLimits::default()
     }
 }

@@ -17,7 +17,7 @@ const engine = [
   "delete globalThis.Intl; delete String.prototype.normalize;",
   execFileSync(process.execPath, [join(folder, "locales.mjs"), ...LOCALES], { encoding: "utf8", maxBuffer: 1 << 26 }),
   ...files.map((name) => readFileSync(join(folder, `${name}.js`), "utf8")),
-].join("\n").replace(/^import \{.*$/gm, "")
+].join("\n").replace(/^import \{.*$|^export (?=function)/gm, "")
 
 /** Packages of the engine that are made of Node's own modules. */
 const PACKAGES = {

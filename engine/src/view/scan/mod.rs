@@ -2,6 +2,7 @@
 //! a page or a group.
 
 pub(super) mod adaptive;
+mod block_max;
 mod combined;
 pub(super) mod deadline;
 mod distance;
@@ -15,7 +16,9 @@ mod preselection;
 mod ranked;
 mod relevance;
 pub(super) mod run;
+mod segments;
 mod source;
 #[cfg(test)]
 mod tests;
 mod top_k;
+mod word_postings;

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any
 
-from .catalog import ProjectCatalog, TableColumn
+from .catalog import USERS_TABLE, ProjectCatalog, TableColumn
 from .requests import JsonRow
 
 TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d([T ])\d\d:\d\d:\d\d(?:\.\d+)?(Z|[+-][\d:]+)?")
@@ -37,7 +37,8 @@ def find_loaded_values(
 ) -> list[str]:
     """Returns the IDs, tokens and timestamps in `rows` that are not literals of `sources`."""
     literals = set(re.findall(r"""['"]([^'"\n]*)(?=['"])""", sources.lower()))
-    return [
+    user_ids = [row["id"] for row in rows.get(USERS_TABLE, []) if row["id"] not in literals]
+    return user_ids + [
         value
         for table in catalog.tables.values()
         for row in rows.get(table.name, [])

@@ -10,7 +10,7 @@ use super::model::{ModelColumn, ObjectKey, ValueSource};
 use super::query_names::apply_edits;
 use super::reader::{DefinitionReader, report_missing_relation};
 use super::render::{quote_key, quote_name, quote_string};
-use super::script::classify_script;
+use super::script::{classify_script, find_block_body};
 use super::tables::USE_COLLECTION_API;
 use super::validate::run_probe;
 use crate::definitions::tokens::tokenize;
@@ -147,6 +147,17 @@ pub(super) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
         let expanded = match statement.command.as_str() {
             "CREATE TABLE" => expand_table(statement.text, &mut temporary),
             "ALTER SEQUENCE" => expand_restart(statement.text),
+            "ALTER TABLE" | "DROP TABLE" => {
+                let tokens = tokenize(statement.text);
+                let cursor = StatementCursor::new(statement.text, &tokens);
+                let renamed = release_names(cursor, &mut temporary);
+                temporary.extend(renamed);
+                None
+            }
+            "DO" => {
+                release_block_names(statement.text, &mut temporary);
+                None
+            }
             _ => None,
         };
         let Some(expanded) = expanded else { continue };
@@ -159,6 +170,44 @@ pub(super) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
     }
     let drops = temporary.iter().map(|name| format!("\n;drop table if exists {name} cascade"));
     Ok(Cow::Owned(apply_edits(script, edits) + &drops.collect::<String>()))
+}
+
+/// Stops tracking the names that a statement drops or renames, since a permanent table can take
+/// them afterwards. Returns the new name of a renamed temporary table.
+fn release_names(
+    mut cursor: StatementCursor<'_>,
+    temporary: &mut BTreeSet<String>,
+) -> Option<String> {
+    let verb = cursor.eat_any(&["drop table", "alter table"])?;
+    cursor.eat("if exists");
+    cursor.eat("only");
+    let keys = cursor.read_list(StatementCursor::read_key).ok()?;
+    cursor.eat("*");
+    let action = cursor.eat_any(&["rename to", "set schema"]);
+    if verb == "alter table" && action.is_none() {
+        return None;
+    }
+    let mut was_temporary = false;
+    for key in &keys {
+        was_temporary |= temporary.remove(&quote_key(key));
+    }
+    let (action, (schema, name)) = (action?, keys.into_iter().next()?);
+    let target = cursor.read_name().ok()?;
+    let renamed = if action == "rename to" { (schema, target) } else { (target, name) };
+    let renamed = quote_key(&renamed);
+    temporary.remove(&renamed);
+    was_temporary.then_some(renamed)
+}
+
+/// The statements of a `DO` block may not run, so no name that they affect is dropped at the end.
+/// At worst, a temporary table remains, without privileges.
+fn release_block_names(text: &str, temporary: &mut BTreeSet<String>) {
+    let Some(range) = find_block_body(text) else { return };
+    let body = &text[range];
+    let tokens = tokenize(body);
+    for start in 0..tokens.len() {
+        release_names(StatementCursor::new(body, &tokens[start..]), temporary);
+    }
 }
 
 fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> {

@@ -24,6 +24,11 @@ alter table cards rename to notes;
 alter table notes disable trigger refuse;
 create temporary table _numbers as select n from generate_series(1, 3) n;
 create table totals as select sum(n) as total from _numbers;
+create table drafts (id int primary key);
+create temporary table kept (id int);
+drop table kept;
+alter table drafts rename to kept;
+insert into kept values (1);
 ";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -40,6 +45,7 @@ async fn renamed_objects_keep_their_policies_and_constraints() -> Result<()> {
 
     let service = cluster.client(1);
     expect_rows(&service, "select total from totals", json!([[6]])).await?;
+    expect_rows(&service, "select id from kept", json!([[1]])).await?;
     ensure!(service.query_rows("select n from _numbers").await.is_err());
     let ann = TestAccount::sign_up(&service, "ann").await?;
     let bob = TestAccount::sign_up(&service, "bob").await?;

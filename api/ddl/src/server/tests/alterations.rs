@@ -146,6 +146,24 @@ fn tables_copy_the_columns_of_tables_and_queries() {
 }
 
 #[test]
+fn only_tables_that_are_still_temporary_are_dropped_at_the_end() {
+    for (changes, dropped) in [
+        ("alter table work rename a to b", Some("work")),
+        ("alter table work rename to old; alter table sales rename to work", Some("old")),
+        ("drop table work; alter table sales rename to work", None),
+        ("drop table if exists other, work cascade", None),
+        ("do $$ begin drop table work; alter table sales rename to work; end $$", None),
+        ("do $$ begin if false then alter table work rename to sales; end if; end $$", None),
+    ] {
+        let script = format!("create temp table work (a int); {changes}");
+        let expanded = table_copies::expand_script(&script).unwrap();
+        let cleanup = expanded.split_once(changes).unwrap().1;
+        let expected = dropped.map(|name| format!("\n;drop table if exists public.{name} cascade"));
+        assert_eq!(cleanup, expected.unwrap_or_default(), "{changes}");
+    }
+}
+
+#[test]
 fn statements_about_the_cluster_are_accepted() {
     let mut stored = define_shop();
     let script = "create role editor nologin; grant editor to authenticator;

@@ -7,7 +7,7 @@ use super::cluster::PlanConflict;
 use super::result::MoveResult;
 
 /// How the notes start that describe no change in the app's behavior. Any other note needs work.
-const HARMLESS_NOTES: [&str; 7] = [
+const HARMLESS_NOTES: [&str; 8] = [
     "ROW-LEVEL SECURITY IS OFF",
     "document IDs are derived from",
     "it is scheduled once all rows are in place",
@@ -15,6 +15,7 @@ const HARMLESS_NOTES: [&str; 7] = [
     "the table has no primary key",
     "the app's callers have no privileges on the table",
     "the policies are created as native policies",
+    "whole numbers are exact in the range of bigint",
 ];
 
 /// The conclusion of a report.

@@ -3,8 +3,8 @@
 
 use aerodb_proto::NewDocument;
 use aerodb_sql::{
-    ColumnSource, HostWrite, RowVerdict, SqlError, SqlResult, SqlValue, StoredRow, TableField,
-    contain_panics,
+    ColumnSource, HostWrite, RowVerdict, SqlError, SqlResult, SqlType, SqlValue, StoredRow,
+    TableField, contain_panics,
 };
 
 use super::super::foreign_keys::KeyChange;
@@ -19,6 +19,33 @@ use crate::sql::{MappedTable, TableKind};
 use crate::state::record::DocumentRecord;
 use crate::work::estimate_parse_steps;
 use crate::{body, prepare};
+
+/// The least float that may have lost digits of its whole part when it was parsed.
+const INEXACT_FLOAT_MIN: f64 = 1e15;
+
+/// Refuses such a float as the new value of a wide `numeric` column that has no fraction.
+fn check_whole_numbers(
+    table: &MappedTable,
+    fields: &Value,
+    old: Option<&StoredRow>,
+    new: &[SqlValue],
+) -> SqlResult<()> {
+    for (at, column) in table.table.definition.columns.iter().enumerate() {
+        if matches!(column.column_type, SqlType::Numeric(Some((16.., 0))))
+            && let Some(Value::Float(float)) = fields.get(&column.name)
+            && float.abs() >= INEXACT_FLOAT_MIN
+            && old.is_none_or(|old| old.values[at] != new[at])
+        {
+            let message = format!(
+                "the value of column \"{}\" may have been rounded: send it as an integer without \
+                 a fraction or an exponent, or as a string",
+                column.name
+            );
+            return Err(SqlError::new("22003", message));
+        }
+    }
+    Ok(())
+}
 
 impl OverlayWriter<'_> {
     /// Writes `sent` over `existing`, as the SQL of `table` leaves it.
@@ -181,6 +208,7 @@ impl OverlayWriter<'_> {
             // An integer ID may come from the counter, and `check_number` checks the others.
             let checked = assigned.iter().chain(sent_id.as_ref().filter(|_| !to.integer_ids));
             check_assignable(table, checked, old.as_ref(), &new).map_err(refuse_sql)?;
+            check_whole_numbers(table, fields, old.as_ref(), &new).map_err(refuse_sql)?;
         }
         assigned.extend(sent_id);
         if let Some(old) = &old {
